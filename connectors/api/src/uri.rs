@@ -30,6 +30,8 @@ pub struct BrokerUri {
     channel_max: Option<u16>,
     connection_timeout: Option<Duration>,
     mechanism: Option<Mechanism>,
+    /// A warning for each value that was replaced.
+    replaced: Vec<&'static str>,
     /// Parameters that mean nothing here: their names, where those can be told.
     ignored: Vec<Option<String>>,
 }
@@ -183,7 +185,7 @@ impl BrokerUri {
             };
             format!("parameter {name} of the URI is ignored{instead}")
         });
-        of_path.into_iter().chain(of_parameters)
+        of_path.into_iter().chain(self.replaced.iter().map(ToString::to_string)).chain(of_parameters)
     }
 }
 
@@ -245,6 +247,7 @@ impl FromStr for BrokerUri {
             channel_max: None,
             connection_timeout: None,
             mechanism: None,
+            replaced: Vec::new(),
             ignored: Vec::new(),
         };
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
@@ -265,7 +268,13 @@ impl BrokerUri {
         match name {
             // Without heartbeats a connection that has died unseen is never noticed.
             "heartbeat" => self.heartbeat = Some(Duration::from_secs(number("heartbeat", 1, u16::MAX.into())?)),
-            "frame_max" => self.frame_max = Some(number("frame_max", LEAST_FRAME_MAX, u32::MAX.into())? as u32),
+            "frame_max" => {
+                let asked = number("frame_max", FRAME_MIN_SIZE, u32::MAX.into())?;
+                if asked < LEAST_FRAME_MAX {
+                    self.replaced.push("frame_max is raised to 8192: RabbitMQ accepts no less since 4.1");
+                }
+                self.frame_max = Some(asked.max(LEAST_FRAME_MAX) as u32);
+            }
             "channel_max" => self.channel_max = Some(number("channel_max", 1, u16::MAX.into())? as u16),
             "connection_timeout" => {
                 self.connection_timeout = Some(Duration::from_millis(number("connection_timeout", 1, u64::MAX)?));
@@ -276,6 +285,10 @@ impl BrokerUri {
                     "amqplain" => Mechanism::AmqPlain,
                     "external" => Mechanism::External,
                     "anonymous" => Mechanism::Anonymous,
+                    "rabbit-cr-demo" => {
+                        self.replaced.push("auth_mechanism=rabbit-cr-demo is not supported; plain is used");
+                        Mechanism::Plain
+                    }
                     _ => return Err(wrong("auth_mechanism")),
                 });
             }
@@ -291,6 +304,8 @@ impl BrokerUri {
     }
 }
 
+/// The smallest `frame_max` that AMQP 0-9-1 allows.
+const FRAME_MIN_SIZE: u64 = 4096;
 /// RabbitMQ accepts no smaller one since 4.1.
 const LEAST_FRAME_MAX: u64 = 8192;
 
@@ -502,7 +517,13 @@ mod tests {
         }
         assert_eq!(parse("amqp://localhost?heartbeat=5").warnings().count(), 0);
         assert!(parse("amqp://localhost/").warnings().all(|warning| warning.contains("/%2f")));
-        let why = "amqp://localhost?frame_max=4096".parse::<BrokerUri>().unwrap_err().to_string();
+        let why = "amqp://localhost?frame_max=4095".parse::<BrokerUri>().unwrap_err().to_string();
         assert!(why.contains("8192"), "{why}");
+    }
+
+    #[test]
+    fn values_of_the_first_release_are_replaced_with_a_warning() {
+        let uri = parse("amqp://localhost?frame_max=4096&auth_mechanism=rabbit-cr-demo");
+        assert_eq!((uri.frame_max(), uri.mechanism(), uri.warnings().count()), (Some(8192), Some(Mechanism::Plain), 2));
     }
 }

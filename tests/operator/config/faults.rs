@@ -180,8 +180,8 @@ fn faults_of_names_and_connectors_are_named_with_line_and_remedy() {
 fn where_messages_are_set_aside_must_be_a_place() {
     for (line, expected) in [
         (
-            "unroutable = \"drop\"",
-            "unroutable: \"drop\" is not \"retry\", \"dead-letter\", \"exchange:NAME\" or the name of a sub-queue such as \";failed\"",
+            "unroutable = \"skip\"",
+            "unroutable: \"skip\" is not \"retry\", \"drop\", \"dead-letter\", \"exchange:NAME\" or the name of a sub-queue such as \";failed\"",
         ),
         (
             "refused = \"retry\"",
