@@ -1,6 +1,7 @@
 //! The project's chores. `cargo xtask` lists them.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
+mod api;
 mod audit;
 mod book;
 mod chaos;
@@ -30,11 +31,15 @@ usage: cargo xtask COMMAND
   package  makes the Debian package of a debug build and tries it: installed, upgraded, removed, on a machine of its own with
            systemd as its first process; looks over scripts, image and compose file (packaging/release.sh makes releases)
   audit    the libraries' licences, sources and known defects, with cargo-deny
+  api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's JSON
+           from there
   bench    the benchmarks of docs/performance.md (release builds; takes some minutes)
-  chaos    200,000 messages while bridge, broker and connection break, and as many between two bridges back to back, both
-           with classic queues of RabbitMQ 3.10 and with quorum queues of 4.x (release build; a quarter of an hour or more);
+  chaos    200,000 messages in each direction while bridge, broker and connection break, and a tenth as many between two
+           bridges back to back, on RabbitMQ 3.10 and 4.x (the release build of `bench`; a quarter of an hour or more);
            `cargo xtask chaos MESSAGES` for more or fewer
-             --acknowledge stored|safe|confirmed   only one bridge, with only this setting
+             --direction to-amqp|to-msmq           only this direction
+             --acknowledge stored|safe|confirmed   only one bridge to AMQP, with only this setting
+             --debug                               use the debug build of `test`
              --runs N                              N runs, each with the next seed for its faults
              --seed N                              the seed of the first run
              --cluster                             three bridges before three nodes of RabbitMQ 4.x, and their rolling upgrade
@@ -54,6 +59,7 @@ fn main() -> ExitCode {
         Some("demo") => demo::run_all(),
         Some("test") => test::run_all(),
         Some("package") => package::build_and_try(),
+        Some("api") => api::write(&rest),
         Some("audit") => audit::run_all(),
         Some("screenshot") => screenshot(),
         Some("bench") => bench(&rest),

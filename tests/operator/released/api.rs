@@ -1,0 +1,1001 @@
+//! Written by `cargo xtask api` at a release. Do not edit.
+
+released! {
+    msmq {
+        [Moment net sequence session timers wire]
+        Moment: impl { ZERO from_start since_start as_timestamp saturating_since }
+    }
+    msmq::net {
+        [Arrival Clock Consignment DialError Dialed Intake Lane Lanes LanesParts LinkSettings ListenError Listener
+            Located Peer PingResponder Places Reception RetrySchedule SessionEnd SessionReport SessionRole SessionTally
+            Sessions Stop StopSwitch Unreachable Verdict Way WordCounters connect dial open_port resolve]
+        Arrival: struct { message frame peer }
+        Clock: impl { start off_by now instant sleep_until sleep unix_now }
+        Consignment: struct { token packet recoverable alone acknowledged }
+        DialError: enum { Resolve{host source} Connect{address source} Lost{0} PeerClosed Session{0} Malformed{0} }
+        Dialed: impl { remote window_left send acknowledged take_messages received close }
+        Lane: impl { peer ip is_open closed reason was_idle send }
+        Lanes: impl { new sessions_with called_by failed worked finished abandon }
+        LanesParts: struct { clock settings reception sessions schedule most ping_port stop }
+        LinkSettings: struct { session max_packet slow_sender_timeout }
+        ListenError: struct { address source }
+        Listener: impl { bind bind_all address run }
+        Located: impl { is_at }
+        Located: struct { addresses server }
+        Peer: struct { address local queue_manager }
+        PingResponder: impl { bind bind_all address run }
+        Places: impl { new within }
+        Places: struct { open pending }
+        RetrySchedule: struct { first longest connect }
+        SessionEnd: impl { close over is_over }
+        SessionReport: struct { peer role since received }
+        SessionRole: enum { Acceptor Initiator }
+        SessionRole: impl { word }
+        SessionTally: struct { opened closes malformed twins }
+        Sessions: impl { new places has_room report tally pending open lane_to lanes_to opened }
+        Stop: impl { requested is_requested }
+        StopSwitch: impl { new stop }
+        Unreachable: struct { reason attempt again_at }
+        Verdict: impl { session_end stored rejected hold }
+        Way: enum { Open{0} Call{0} }
+        WordCounters: impl { count read }
+    }
+    msmq::sequence {
+        [Acknowledged IncomingSequence Lives Numbering OrderAckSchedule OutgoingSequence Place ResendSchedule Step Turn]
+        Acknowledged: struct { arrival awaits_final }
+        IncomingSequence: impl { turn after }
+        IncomingSequence: struct { id number }
+        Numbering: impl { QUEUES new queue sequence place arrival }
+        OrderAckSchedule: impl { DELAY LONGEST new on_message due on_sent }
+        OutgoingSequence: impl { new begin step sent read_to_the_end on_order_ack finish arrival is_due due
+            on_session_end unacknowledged last_acknowledged }
+        Place: impl { of }
+        Place: struct { id number previous }
+        ResendSchedule: impl { on_sent on_progress on_due on_session_end due interval }
+        Step: enum { Send{0} Skip Wait }
+        Turn: enum { Now Past NotYet Stale }
+    }
+    msmq::session {
+        [CloseCause Event Outgoing Receipt SendToken Session SessionSettings Settled Tally]
+        CloseCause: enum { Malformed{0} Unexpected{packet state} WrongServer{wanted own} Refused WrongAnswer{wanted got}
+            WrongClient{own got} Initialization{0} AckTimeout{unacknowledged waited} Idle{0} Counts{what theirs ours}
+            FalseAck{what number} Overrun{0} Local{0} }
+        CloseCause: impl { WORDS word }
+        Event: enum { Opened{remote} Received{message frame receipt} Acknowledged{0} Writable Closed{0} }
+        Outgoing: struct { token packet recoverable alone }
+        SendToken: struct { 0 }
+        Session: impl { excuse_silence acceptor refusing_acceptor initiator initiator_after_ping handle_frame
+            handle_readable_frame receive_unreadable handle_acknowledgment handle_timeout settle send close
+            poll_transmit poll_event deadline window_left unsettled remote is_open is_closed tally }
+        SessionSettings: impl { new }
+        SessionSettings: struct { local window ack_timeout initialization_timeout cleanup_timeout }
+        Settled: enum { Stored Rejected }
+        Tally: struct { received stored rejected sent acknowledged }
+    }
+    msmq::timers {
+        [Timer Timers]
+        Timer: enum { Initialization Cleanup AckWait AckSend }
+        Timers: impl { start start_or_shorten start_if_stopped stop stop_all is_mostly_over next take_ended }
+    }
+    msmq::wire {
+        [AckRequest AddressList BaseHeader ConnectionParameters DebugHeader DeliveryMode DirectField DirectName
+            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter Guid InternalHeader
+            ListElement ListName MAX_PACKET_SIZE Malformed MessageClass MessageId MessageProperties MultiQueueHeader
+            MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody Packet Padding PiggyBackedSession
+            Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader SecurityItem SenderId SessionAck
+            SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader TxSequenceId Unreadable UserHeader
+            UserKind UserMessage WideText append_session_header]
+        AckRequest: impl { POSITIVE_ARRIVAL POSITIVE_READ NEGATIVE_ARRIVAL NEGATIVE_READ EVERYTHING asks }
+        AckRequest: struct { 0 }
+        AddressList: impl { FIXED_SIZE DESTINATION_ID ADMINISTRATION_ID RESPONSE_ID header_size }
+        AddressList: struct { reserved elements format_name_list padding padding_left_out }
+        BaseHeader: impl { SIZE INFINITE DEFAULT_PRIORITY INTERNAL SESSION_HEADER DEBUG_HEADER TRACE priority
+            set_priority has VERSION SIGNATURE }
+        BaseHeader: struct { reserved flags time_to_reach_queue }
+        ConnectionParameters: impl { PACKET_SIZE new encode }
+        ConnectionParameters: struct { internal recoverable_ack_timeout ack_timeout reserved window_size }
+        DebugHeader: impl { FIXED_SIZE }
+        DebugHeader: struct { flags reserved queue }
+        DeliveryMode: enum { Express Recoverable Transactional{0} }
+        DirectField: impl { count }
+        DirectField: struct { name padding }
+        DirectName: struct { protocol address queue }
+        EstablishConnection: impl { PACKET_SIZE request response encode }
+        EstablishConnection: struct { internal client server timestamp operating_system reserved padding }
+        FinalAckBody: impl { SIZE decode encode }
+        FinalAckBody: struct { sequence_id sequence_number previous_sequence_number message }
+        FormatName: enum { Direct{0} Public{queue suffix} Private{machine id suffix} DistributionList{list domain}
+            Machine{machine queue} Connector{site transactional} Multicast{address port} }
+        FormatName: impl { parse_list parse_direct is_read_only }
+        FormatNameError: struct { text why }
+        Frame: impl { new bytes base packet_size }
+        FrameCutter: impl { new cut }
+        Guid: impl { NULL from_wire to_wire from_random derived is_null }
+        InternalHeader: impl { SIZE SESSION_ACK ESTABLISH_CONNECTION CONNECTION_PARAMETERS flags }
+        InternalHeader: struct { base_reserved base_flags time_to_reach_queue reserved unused_flags refused }
+        ListElement: struct { padding_before_name name }
+        ListName: enum { Public{0} Private{machine id} Direct{0} DistributionList{0} }
+        ListName: impl { type_code }
+        Malformed: impl { PARTS part }
+        Malformed: struct { field reason }
+        MessageClass: impl { NORMAL REPORT ACK_REACH_QUEUE ORDER_ACK ACK_RECEIVE NACK_BAD_DST_Q NACK_DELETED
+            NACK_REACH_QUEUE_TIMEOUT NACK_Q_EXCEED_QUOTA NACK_ACCESS_DENIED NACK_HOP_COUNT_EXCEEDED NACK_BAD_SIGNATURE
+            NACK_BAD_ENCRYPTION NACK_COULD_NOT_ENCRYPT NACK_NOT_TRANSACTIONAL_Q NACK_NOT_TRANSACTIONAL_MSG
+            NACK_UNSUPPORTED_CRYPTO_PROVIDER NACK_Q_DELETED NACK_Q_PURGED NACK_RECEIVE_TIMEOUT NACK_RECEIVE_REJECTED
+            name NAMED is_acknowledgment meaning is_negative }
+        MessageClass: struct { 0 }
+        MessageId: impl { SIZE from_wire to_wire }
+        MessageId: struct { source ordinal }
+        MessageProperties: impl { FIXED_SIZE MAX_LABEL_UNITS new set_body }
+        MessageProperties: struct { ack_request class correlation_id body_type app_specific allocation_body_size
+            privacy_level hash_algorithm encryption_algorithm label extension body padding }
+        MultiQueueHeader: struct { destination administration response signature }
+        MultiQueueSignature: impl { FIXED_SIZE }
+        MultiQueueSignature: struct { reserved value padding }
+        OperatingSystem: impl { RESERVED_LOW_BYTE NO_PING_SENT SERVER QUALITY_OF_SERVICE has }
+        OperatingSystem: struct { 0 }
+        OrderAckBody: impl { SIZE decode encode }
+        OrderAckBody: struct { sequence_id sequence_number previous_sequence_number reserved }
+        Packet: enum { Establish{0} Parameters{0} SessionAck{0} User{0} }
+        Packet: impl { decode encode name }
+        Padding: impl { NONE new zeros }
+        PiggyBackedSession: struct { header counted_in_packet_size }
+        Ping: impl { PORT SIZE NOT_A_SERVER REFUSED SIGNATURE request answers is_refusal decode encode response }
+        Ping: struct { flags cookie queue_manager }
+        Protocol: enum { Tcp Os Http Https Ipx Spx }
+        Protocol: impl { is_url }
+        QueueField: enum { None SameAsAdmin PrivateOnSource{0} PrivateOnDestination{0} PrivateOnAdminHost{0} Public{0}
+            Private{machine id} Direct{0} }
+        QueueField: impl { direct naming type_code to_wire }
+        QueuePath: enum { Private{name suffix} Public{name suffix} System{0} }
+        QueueSuffix: enum { Journal SubQueue{0} }
+        Reason: enum { Ends{needed left} Value{0} Size{found least most} NoNul OddLength{0} Because{0} }
+        SecurityHeader: impl { FIXED_SIZE AUTHENTICATED ENCRYPTED DEFAULT_PROVIDER DATA_PRESENT sender_type
+            signature_type is_encrypted set_user sender provider }
+        SecurityHeader: struct { flags sender_id encryption_key signature sender_certificate provider_info }
+        SecurityItem: impl { new }
+        SecurityItem: struct { data padding }
+        SenderId: enum { None Sid{0} QueueManager{0} }
+        SessionAck: impl { PACKET_SIZE new encode }
+        SessionAck: struct { internal header counted_in_packet_size }
+        SessionHeader: impl { SIZE recoverable_acknowledged decode encode_into }
+        SessionHeader: struct { ack_sequence_number recoverable_ack_sequence_number recoverable_ack_bits
+            user_sequence_number recoverable_sequence_number window_size reserved }
+        Sid: impl { from_wire as_wire }
+        SoapHeader: struct { header body }
+        SoapSection: impl { FIXED_SIZE new }
+        SoapSection: struct { reserved text padding }
+        SystemQueue: enum { Journal DeadLetter TransactionalDeadLetter }
+        TransactionHeader: impl { CONNECTOR FINAL_ACK FIRST LAST transaction_index set_transaction_index has FIXED_SIZE
+            }
+        TransactionHeader: struct { flags sequence_id sequence_number previous_sequence_number connector_queue_manager }
+        TxSequenceId: impl { to_u64 from_wire to_wire }
+        TxSequenceId: struct { timestamp ordinal }
+        Unreadable: impl { frame why is_recoverable is_transactional session beginning lasting }
+        UserHeader: impl { NEGATIVE_SOURCE_JOURNAL POSITIVE_SOURCE_JOURNAL SECURITY_HEADER TRANSACTION_HEADER
+            PROPERTIES_HEADER CONNECTOR_TYPE MULTI_QUEUE_HEADER CAME_OVER_HTTP SOAP_HEADER hop_count has FIXED_SIZE }
+        UserHeader: struct { source_queue_manager queue_manager_address time_to_be_received sent_time message_id flags
+            destination admin response connector_type }
+        UserKind: enum { Message OrderAck FinalAck }
+        UserMessage: impl { decode_beginning new decode encode to_packet layout kind ORDERING_LABEL ORDER_QUEUE_ID
+            ORDER_QUEUE_NAME id is_recoverable transaction is_encrypted is_signed destination destination_text
+            admin_queue_text response_queue_text admin_queue response_queue }
+        UserMessage: struct { base user delivery security properties debug soap multi_queue trailer session }
+        WideText: impl { EMPTY from_text from_wire detached as_wire units has_nul is_empty is to_text }
+    }
+    msmq_bodies {
+        [Form Read Target Unread Unwritten Wanted Written read write write_declared]
+        Form: enum { ActiveX Xml DotnetBinary Wcf; _ }
+        Form: impl { name }
+        Read: struct { body content_type form }
+        Target: enum { ActiveXString XmlString Xml }
+        Unread: enum { Malformed{0} Excessive{0} Unsupported{0}; _ }
+        Wanted: enum { Text Json }
+        Written: struct { body body_type content_type }
+    }
+    connector_api {
+        [Address Body BrokerConfig BrokerUri ClientCertificate Connector Delivery DeliveryError Disposition GROUP_ID
+            Headers Incoming Inlet InletError InletOptions MAX_DEPTH MAX_VALUES Mechanism Message Outlet OutletOptions
+            Place Receipt Secret Settlement Status TlsFiles UriError Value conformance conformance_tests memory
+            reconnect]
+        Address: struct { exchange routing_key }
+        Body: enum { Clear{0} Sealed{ciphertext encrypted_key algorithm provider} }
+        Body: impl { bytes into_bytes }
+        BrokerConfig<()>: impl { new }
+        BrokerConfig<()>: struct { uris tls heartbeat confirm_timeout connection_name }
+        BrokerUri: impl { parse expose holds_secret is_tls user password host port endpoint virtual_host heartbeat
+            frame_max channel_max connection_timeout mechanism warnings }
+        ClientCertificate: struct { cert_file key_file }
+        Delivery: impl { accept refuse requeue }
+        Delivery: struct { message receipt }
+        DeliveryError: enum { Retry{reason} Unroutable{reason} Refused{reason} }
+        Disposition: enum { Accept Refuse Requeue }
+        Headers: impl { new get len is_empty table_size iter }
+        Incoming: impl { new }
+        Incoming: struct { address message_id correlation_id reply_to timestamp priority durable expiration content_type
+            content_encoding kind app_id user_id headers redelivered body }
+        InletError: struct { reason }
+        InletOptions: struct { route address prefetch }
+        Mechanism: enum { Plain AmqPlain External Anonymous }
+        Message: struct { address message_id correlation_id reply_to timestamp priority durable expiration content_type
+            headers body }
+        OutletOptions: struct { route max_in_flight }
+        Place: enum { Exchange{0} Queue{0} }
+        Receipt: impl { accept refuse requeue }
+        Secret: impl { expose }
+        Status: enum { Connecting{attempt reason} Up{peer} Blocked{peer reason} Closed }
+        Status: impl { is_connected }
+        TlsFiles: struct { ca_file client }
+        UriError: enum { Scheme Host Port{0} Encoding{0} Path Parameter{0} Value{name value} }
+        Value: enum { Bool{0} Int{0} Text{0} Bytes{0} Table{0} Null Float{0} Decimal{scale unscaled} Timestamp{0}
+            List{0} }
+        Value: impl { table_size }
+    }
+    connector_api::conformance {
+        [Arrived ArrivedValue Rig Source brings_in_every_property_unchanged carries_every_property_unchanged
+            closes_in_bounded_time closes_in_bounded_time_when_the_system_is_frozen closes_its_inlets
+            closes_its_inlets_when_the_system_is_frozen confirms_what_has_arrived
+            delivers_again_what_was_open_when_the_connection_broke delivers_again_what_was_put_back
+            fails_when_its_queue_is_deleted forgets_what_was_accepted forgives_dropped_settlements
+            goes_on_receiving_while_sending_is_blocked keeps_the_order_of_the_calls keeps_within_the_prefetch
+            leaves_nothing_behind_when_an_inlet_is_dropped leaves_what_it_had_to_the_next_inlet
+            loses_no_delivery_when_receiving_is_given_up loses_nothing_when_the_connection_breaks
+            notices_when_the_system_freezes_under_an_inlet numbered numbers opens_inlets_that_do_not_disturb_each_other
+            opens_outlets_that_do_not_disturb_each_other probes_once_with_a_sentence
+            resolves_everything_when_the_system_freezes retries_after_a_negative_confirm says_which_places_are_missing
+            sends_refused_ones_to_the_dead_letters settles_after_the_outlet_is_gone shows_that_it_is_blocked
+            tells_that_a_queue_is_missing tells_unroutable_messages_from_those_around_them
+            waits_for_a_system_that_is_not_there waits_with_inlets_for_a_system_that_is_not_there]
+        Arrived: struct { message_id correlation_id reply_to timestamp priority durable expiration content_type headers
+            body }
+        ArrivedValue: enum { Bool{0} Int{0} Text{0} Bytes{0} Table{0} Null Float{0} Decimal{scale unscaled} Timestamp{0}
+            List{0} }
+        Source: struct { queue entrance dead_letters }
+    }
+    connector_api::memory {
+        [MemoryConnector MemorySystem PEER Treatment]
+        MemorySystem: impl { delete cancel_inlets forbid waiting unsettled drain refused new arrived take treat
+            reconnect unblock confirm_after }
+        Treatment: enum { Accept Nack Unroutable Refuse }
+    }
+    connector_api::reconnect {
+        [Attempt STEADY delay in_turn]
+        Attempt: struct { number reason is_news }
+    }
+    connector_amqp091 {
+        [Amqp091Config Amqp091Connector BrokerUri CHATTY_LOG_TARGETS ConfigError TlsFiles UriError]
+        Amqp091Config: struct { name uris tls heartbeat connection_name connect_timeout confirm_timeout }
+        Amqp091Connector: impl { new }
+        ConfigError: enum { NoUri HalfIdentity UnusedTls NoCertificateForLogin }
+        TlsFiles: struct { ca_file cert_file key_file }
+    }
+    connector_amqp10 {
+        [Amqp10Connector ConfigError Login Settings parses]
+        Amqp10Connector: impl { new }
+        ConfigError: enum { NoUri UnusedTls TwoLogins NoCertificateForLogin AmqPlain }
+        Login: struct { user password }
+        Settings: struct { name broker login clock }
+    }
+    mqbridge {
+        [admin bridge cli commands config daemon directory identity mqqb net security store telemetry]
+    }
+    mqbridge::admin {
+        [commands decoding describe domain explaining http page queues registering reload send socket status]
+    }
+    mqbridge::admin::commands {
+        [run_check run_directory run_send run_status]
+    }
+    mqbridge::admin::decoding {
+        [run_decode]
+    }
+    mqbridge::admin::describe {
+        [Content Looking NotPackets Piece capture decode_file in_words packet_to_json ping_to_json]
+        Content: enum { Packet{0 1} Ping{0} Malformed{0} Incomplete Missing Passed }
+        Looking: struct { bodies keys }
+        NotPackets: enum { Empty OddDigits{0} Row{line offset} }
+        Piece: impl { to_json is_whole to_text shown }
+        Piece: struct { offset length content }
+    }
+    mqbridge::admin::describe::capture {
+        [CaptureError Ports Sighting Tally is_capture read_capture]
+        CaptureError: enum { Damaged{at why} }
+        Ports: impl { STANDARD }
+        Ports: struct { session }
+        Sighting: impl { to_json }
+        Sighting: struct { frame time from to piece }
+        Tally: struct { frames sightings fragments unknown_links }
+    }
+    mqbridge::admin::domain {
+        [check_domain check_domain_online run_show]
+    }
+    mqbridge::admin::explaining {
+        [run_route]
+    }
+    mqbridge::admin::http {
+        [Endpoint]
+        Endpoint: impl { bind address run }
+    }
+    mqbridge::admin::page {
+        [EVERY Excerpt HTML History Hosts ICON KEPT MAX_SERIES Page PageOptions PageStatus SCRIPT STYLE Sample
+            SeriesExcerpt SetAside Subject]
+        Excerpt: struct { every_s kept last_slot series left_out }
+        History: impl { new next_due record since }
+        Hosts: impl { new allow }
+        Page: impl { new keep_history }
+        PageOptions: impl { of }
+        PageOptions: struct { disclosure hosts }
+        PageStatus: struct { at uptime_ms report }
+        Sample: struct { 0 1 2 }
+        SeriesExcerpt: struct { subject name first_slot samples }
+        SetAside: struct { body_preview queues }
+        Subject: enum { Route ReturnRoute Destination }
+    }
+    mqbridge::admin::queues {
+        [commands]
+    }
+    mqbridge::admin::queues::commands {
+        [run_queue]
+    }
+    mqbridge::admin::registering {
+        [run_register run_verify]
+    }
+    mqbridge::admin::reload {
+        [Asked Fault ReloadReport Requests run_reload]
+        Fault: struct { problem shown }
+        ReloadReport: impl { taken faulty renamed }
+        ReloadReport: struct { file taken changes next_start accept_as log_level warnings problems }
+    }
+    mqbridge::admin::send {
+        [Mode SendError SendRequest Sent send]
+        Mode: enum { Express Recoverable Transactional{wait_final} }
+        SendError: enum { Destination{name expected} Queue{0} Message{0} Label{0} Sign{0} Seal{0} Dial{0}
+            CutOff{acknowledged count why} Refused{id class} NoFinalWord{0} Timeout{acknowledged count timeout} }
+        SendRequest: struct { to host port label body body_type delivery priority correlation_id response_queue
+            admin_queue app_specific time_to_reach_queue time_to_be_received extension sender sign encrypt count timeout
+            source }
+        Sent: struct { first count taken_by }
+    }
+    mqbridge::admin::socket {
+        [AskError ControlDesk ControlSocket Request SocketError ask_status]
+        AskError: enum { NotRunning{socket source} NoAnswer{socket source} Unknown{socket} Refused{0} }
+        ControlDesk: impl { new }
+        ControlSocket: impl { bind run }
+        Request: enum { Status Reload LogLevel{level} QueueList QueuePeek{queue limit} QueuePeekBodies{queue limit}
+            QueueMove{from to conditions limit rate dry_run} QueuePurge{queue} QueueExport{queue} QueueImport{queue} }
+        SocketError: struct { socket source }
+    }
+    mqbridge::admin::status {
+        [render render_keys]
+    }
+    mqbridge::bridge {
+        [Acknowledger Admission AsideMessage AsideQueue BadCondition BodyForm BodyPreview Bridge Cannot Changes
+            Condition ConnectorFigures ConnectorStatus Credentials Desk Differences DirectoryFigures DirectoryStatus
+            Disclosure Element Example ExampleDelivery Explainer Export FIRST_PRIVATE_ID Figures Foundation Handling
+            Import Imported InternalQueues KeyCacheStatus KeySlots Line Listed Live Marks Move MoveOrder Opener
+            OpenerFigures Ordinals Origin Outcome Outgoing OutgoingState OutgoingStatus OwnName OwnNames OwnQueues Parts
+            Peek PeekRow Plan PrivateKeyStatus Purge QueueError QueueFigures QueueManagerStatus QueueObject QueueStatus
+            Readiness Record RecordReason Refit RefusalStatus Rejection Renewal ReplyAddresses Resealer
+            ReturnRouteStatus RouteEntry RouteFigures RouteState RouteStatus RouteTable RouteTableError Sealer
+            SendersList SessionFigures SessionStatus StartError StateBoard StatusReport Stopping Tally Terms Verdict
+            View translate]
+        Acknowledger: impl { all all_at_once report companion }
+        Admission: impl { new routes is_ours judge find is_acks }
+        AsideMessage: struct { message_id class reason origin at sent_at bytes delivery encrypted label body }
+        AsideQueue: struct { name kind messages bytes newest not_shown }
+        BodyForm: enum { Text Hex }
+        BodyPreview: struct { form shown bytes is_cut }
+        Bridge: impl { start keys refit view lost stop }
+        Cannot: enum { Routes{0} Store{0} Directory{0} }
+        Changes: struct { routes connectors }
+        Condition: enum { MessageId{0} Label{0} Class{0} Reason{0} Origin{0} SourceMachine{0} OlderThan{0} }
+        ConnectorFigures: struct { name is_up is_blocked reconnects status }
+        ConnectorStatus: impl { new }
+        ConnectorStatus: struct { name state peer reason attempt }
+        Credentials: struct { key certificate }
+        Differences: impl { is_empty }
+        Differences: struct { added changed removed unchanged }
+        DirectoryFigures: struct { is_up cache status }
+        DirectoryStatus: struct { kind state server reason unreachable_for_s cache }
+        Disclosure: enum { Nothing Beginning{0} }
+        Element: struct { format_name verdict because route admits example replies failures way notes }
+        Example: struct { label app_specific body_type sender response_queue delivery machine called }
+        ExampleDelivery: enum { Express Recoverable Transactional }
+        Explainer: impl { new explain }
+        Export: impl { queue some unreadable }
+        Figures: struct { queue_manager started_at is_ready not_ready reloads routes return_routes refusals refused
+            refused_without_route stored queues outgoing destinations outward unacknowledged final_acks_owed
+            final_acks_awaited sessions signatures bodies out_of_sequence opener skew connectors directory store }
+        Foundation: struct { own clock_skew store replies opener sealer }
+        Handling: enum { Transparent NonTransparent{opener ciphers resealer} }
+        Import: impl { imported put }
+        Imported: struct { messages bytes duplicates unfit unfit_reason }
+        InternalQueues: impl { set_aside begin_export begin_import begin_move begin_purge peek }
+        KeyCacheStatus: struct { machines keys hits misses joined evictions rsa_operations rsa_ms private_keys }
+        KeySlots: impl { replace }
+        Line: struct { what is class outcome }
+        Listed: enum { List{0} At{0} }
+        Live<()>: impl { new now }
+        Marks: struct { authenticated certificate_verified signature signature_unread }
+        Move: impl { tally step }
+        MoveOrder: struct { from to conditions limit rate dry_run }
+        Opener: impl { figures }
+        OpenerFigures: struct { cache rsa_time private_keys }
+        Ordinals: impl { new try_next next }
+        Origin: struct { name value from }
+        Outcome: enum { Published{exchange routing_key properties headers} Refused{class outcome why} SetAside{why}
+            Held{why} }
+        OutgoingState: enum { Idle Waiting Connected Failing{reason since attempt} Stopped }
+        OutgoingState: impl { word }
+        OutgoingStatus: struct { queue destination state reason failing_for_s attempt sent_messages expired_messages
+            queue_messages queue_bytes queue_oldest_seconds last_acknowledged unacknowledged_messages final_acks_awaited
+            next_resend_s }
+        OwnName: enum { Configured AcceptAs Local Called }
+        OwnNames: impl { mean why }
+        OwnQueues: impl { new }
+        Parts: struct { config guid store connectors places keyring credentials directory clock chance }
+        Peek: impl { next next_with_packets left }
+        PeekRow: struct { message_id label class reason origin set_aside_at bytes sent_at delivery }
+        PrivateKeyStatus: struct { fingerprint bits published former }
+        Purge: impl { tally step }
+        QueueError: enum { Unknown{name nearest} Senseless{0} Busy{0} Underway{0} Store{0} Stopping }
+        QueueFigures: struct { name messages bytes oldest quota }
+        QueueManagerStatus: struct { name guid version listen uptime_s }
+        QueueObject: struct { path; .. }
+        QueueStatus: impl { has_no_route }
+        QueueStatus: struct { name kind messages bytes oldest_age_s }
+        Readiness: enum { Ready NotReady{0} }
+        Record: struct { priority received_at marks reason frame }
+        RecordReason: struct { origin class reason at }
+        Refit: impl { counters plan carry_out }
+        RefusalStatus: struct { route outcome class messages }
+        Rejection: enum { NoDestination UnknownQueue{name nearest registered} OtherHost{name host}
+            OtherQueueManager{machine own} NotADestination{name} NotTransactionalMessage{name}
+            NotTransactionalQueue{name} HopCount{hops} Expired{age limit aim} TooLarge{size limit} BadSignature{0}
+            WrongOwner{certificate wrong has_directory} Untrusted{certificate wrong} Unproven{signed} AccessDenied{list
+            denied} Unopened{0} NotEncrypted NotPrivate QueueFull{0} }
+        Rejection: impl { takes_its_turn is_for_others leaves_dead_letter has_no_queue terms }
+        Renewal: struct { config connectors routes directory }
+        ReplyAddresses: impl { of }
+        ReturnRouteStatus: struct { name queue connector destination state reason received_messages duplicates
+            rejected_messages }
+        RouteEntry: struct { config queue private_id guid clock_skew handling signatures trust access object replies
+            counters; .. }
+        RouteFigures: struct { name queue format_names destination connector is_required is_ready not_ready state
+            reading latency refused waiting set_aside }
+        RouteState: enum { Waiting Forwarding Failing{reason since} Stopped }
+        RouteState: impl { word reason }
+        RouteStatus: struct { name queue format_names connector state reason received_messages duplicates
+            confirmed_messages rejected_messages dead_lettered_messages set_aside_messages queue_messages queue_bytes
+            queue_oldest_seconds }
+        RouteTable: impl { entries by_path by_private_id by_guid registered_as nearest }
+        RouteTableError: enum { Store{0} Trust{route why} Lost{0} PrivateId{id first second} }
+        SendersList: enum { Route Directory Descriptor }
+        SessionFigures: struct { each open pending places tally }
+        SessionStatus: struct { peer source_machine role age_s received_messages }
+        StartError: enum { Listen{0} Routes{0} Store{0} NoCertificate{0} Directory{0} NoConnector{route connector}
+            Stopping{0} }
+        StateBoard: impl { of }
+        StatusReport: struct { queue_manager ready not_ready rejected_without_route refusals final_acks_owed routes
+            return_routes outgoing queues sessions directory connectors key_cache }
+        Stopping: struct { }
+        Tally: struct { messages bytes unfit unfit_reason unreadable stopped }
+        Terms: impl { UNKNOWN_QUEUE EXPIRED UNSENDABLE ALL }
+        Terms: struct { class reason }
+        Verdict: enum { Taken LeadsElsewhere Refused }
+        View: impl { figures guid internal queues liveness readiness headline pulse report }
+    }
+    mqbridge::bridge::translate {
+        [Circumstances Contents Found LeadsTo Resealed Translated Unsendable Untranslatable encode frameworks to_amqp
+            to_msmq]
+        Circumstances: struct { fresh now acks leads_to }
+        Contents: enum { AsItCame Clear{0} Resealed{0} }
+        Found: struct { contents marks }
+        Resealed: enum { Msmq{message provider} Jwe{0} }
+        Translated: struct { destination message }
+        Unsendable: enum { NoDestination{0} Destination{0} Label{0} Header{name what} TooLarge{size limit} Wire{0} }
+        Untranslatable: enum { RoutingKey{0} Extension{size limit} Expired{age limit} }
+    }
+    mqbridge::bridge::translate::frameworks {
+        [FrameworkHeaders MAX_HEADERS OMITTED UNPARSED Unparsed read recognise write]
+        FrameworkHeaders: impl { get len is_empty iter }
+        Unparsed: enum { NotUtf8{0} CutOff Xml{0} Root DocumentType Reference{0} TooDeep TooMany Json{line column} }
+    }
+    mqbridge::cli {
+        [AddCertArgs AddMachineArgs BodyAs COMMIT CheckArgs Cli Command CompletionsArgs ConfigArgs DecodeArgs Delivery
+            DirectoryArgs DirectoryCommand DirectoryFileCommand EncryptWith Exit ExplainArgs FoundInDomain ImportArgs
+            InitArgs JsonArgs KeyArgs KeyCommand Lifetime LoginArgs ManualArgs MoveArgs Names NewKeyArgs ObjectArgs
+            PeekArgs PurgeArgs QueueArgs QueueCommand QueueFileArgs RELEASE RegisterArgs ReloadArgs RetireArgs RouteArgs
+            RouteCommand RunArgs Said SendArgs SignWith StatusArgs Surroundings VERSION VerifyArgs VersionArgs
+            add_problems adopt check completions control_socket directory id init key load load_to_run
+            load_without_directory manual parse print_json read register route_warning said_as_json show show_domain
+            survey_line version]
+        AddCertArgs: struct { config owner certificate ldif name groups json }
+        AddMachineArgs: struct { config guid name addresses key_files certificates json }
+        BodyAs: enum { AsIs ActivexString XmlString Xml }
+        CheckArgs: struct { config online json }
+        Cli: struct { command }
+        Command: enum { Run{0} Check{0} Init{0} Id{0} Send{0} Status{0} Reload{0} Queue{0} Route{0} Directory{0} Key{0}
+            Decode{0} Completions{0} Man{0} Version{0} }
+        CompletionsArgs: struct { shell }
+        ConfigArgs: struct { config }
+        DecodeArgs: struct { file json body report key port }
+        Delivery: enum { Express Recoverable Transactional }
+        DirectoryArgs: struct { command }
+        DirectoryCommand: enum { File{0} Register{0} Verify{0} }
+        DirectoryFileCommand: enum { Check{0} Show{0} AddCert{0} AddMachine{0} }
+        EncryptWith: struct { cipher key }
+        Exit: enum { Done Failed Usage Configuration }
+        ExplainArgs: struct { config names label app_specific body_type sender sender_machine response_queue delivery
+            called json }
+        FoundInDomain: struct { base_dn survey machine queues names }
+        ImportArgs: struct { file queue into connector dry_run json }
+        InitArgs: struct { config id json }
+        JsonArgs: struct { config json }
+        KeyArgs: struct { command }
+        KeyCommand: enum { Show{0} New{0} Rotate{0} Retire{0} NewCert{0} }
+        Lifetime: enum { For{0} Infinite }
+        LoginArgs: struct { bind_dn password_file }
+        ManualArgs: struct { folder }
+        MoveArgs: struct { config from to conditions limit rate dry_run json }
+        Names: struct { 0 }
+        NewKeyArgs: struct { file json }
+        ObjectArgs: struct { computer_dn base_dn foreign key_files }
+        PeekArgs: struct { config queue limit body json }
+        PurgeArgs: struct { config queue yes json }
+        QueueArgs: struct { command }
+        QueueCommand: enum { List{0} Peek{0} Move{0} Purge{0} Export{0} Import{0} }
+        QueueCommand: impl { config }
+        QueueFileArgs: struct { config queue file json }
+        RegisterArgs: struct { config ldif missing apply create_computer take_over sites object login json }
+        ReloadArgs: struct { config json log_level }
+        RetireArgs: struct { config file former json }
+        RouteArgs: struct { command }
+        RouteCommand: enum { Explain{0} Import{0} }
+        RunArgs: struct { config require_state }
+        Said: impl { print }
+        Said: struct { text json }
+        SendArgs: struct { to host port label body body_file body_type body_as delivery wait_final priority
+            correlation_id response_queue admin_queue app_specific time_to_reach_queue time_to_be_received
+            extension_file sender sign encrypt count timeout json }
+        SignWith: struct { key certificate }
+        StatusArgs: struct { config json keys }
+        Surroundings: struct { out err environment now }
+        VerifyArgs: struct { config object login json }
+        VersionArgs: struct { json }
+    }
+    mqbridge::cli::register {
+        [LoginArgs ObjectArgs RegisterArgs VerifyArgs print_ldif]
+    }
+    mqbridge::commands {
+        [BuiltIn Cli Command Exit Surroundings execute parse]
+        BuiltIn: struct { make_connector chatty_log_targets }
+    }
+    mqbridge::config {
+        [Accepts AckWanted Acknowledge AdminConfig Amqp091Config Amqp10Config AmqpSource AmqpTarget AmqpUri AnyConnector
+            Aside Authenticate BadRoutingKey BodyConversion BodyPolicy CipherChoice ClientCertificate Config
+            ConnectorConfig Contents Delivery Destination DirectoryConfig ExtensionPolicy FileUse Framework Hash
+            HttpConfig InForce KeyCacheConfig KeysConfig LdapConfig LdapSecurity LdapUri LogConfig LogFormat LogLevel
+            MsmqSource MsmqTarget NamedFile NotALogLevel NotAQuantity OnQuota Password PasswordSource Placeholder
+            Privacy Problem Problems Protection QueueManagerConfig Reseal ResealForm ReturnRoute Route
+            RoutingKeyTemplate SecurityMode Senders Severity Signature StoreConfig Summary TlsFiles Unpack Unroutable
+            UriSource check_sendable check_sub_queue control_socket load parse_size parse_time private_key read_trust]
+        Accepts: enum { NonTransactional Transactional Both }
+        AckWanted: impl { any }
+        AckWanted: struct { reach receive }
+        Acknowledge: enum { Stored Safe Confirmed }
+        AdminConfig: struct { socket }
+        Amqp10Config: struct { broker login }
+        AmqpSource: struct { connector queue prefetch settle_after }
+        AmqpTarget: struct { connector exchange routing_key is_address group_id content_type body max_in_flight
+            strict_order extension_limit extension_policy unpack }
+        AmqpUri: impl { parse read_file expose is_tls }
+        AnyConnector: enum { Amqp091{0} Amqp10{0}; _ }
+        AnyConnector: impl { broker }
+        Aside: enum { DeadLetter SubQueue{0} Exchange{0} }
+        Authenticate: enum { Optional Required }
+        BodyConversion<()>: struct { form policy }
+        BodyPolicy: enum { Pass SetAside }
+        CipherChoice: enum { Aes128 Aes192 Aes256 Rc2 Rc4 Rsa512 }
+        CipherChoice: impl { DEFAULT }
+        Config: impl { all_connectors directory_file needs_directory inspect }
+        Config: struct { queue_manager store keys key_cache directory connectors other_connectors routes return_routes
+            admin http log source_files named_files warnings }
+        ConnectorConfig: enum { Amqp091{0} }
+        Contents: impl { read }
+        Delivery: enum { Express Recoverable Transactional }
+        Destination: enum { Fixed{0} ReplyTo }
+        DirectoryConfig: enum { File{0} Ldap{0} }
+        ExtensionPolicy: enum { Omit DeadLetter }
+        FileUse: enum { Public Secret Uris Authorities PrivateKey{min_bits} OurOwn }
+        Framework: enum { NServiceBus Rebus }
+        Framework: impl { word }
+        Hash: enum { Md2 Md4 Md5 Sha1 Sha256 Sha512 }
+        HttpConfig: struct { listen page hosts body_preview }
+        InForce: impl { other_connectors other_routes take_over }
+        InForce: struct { config contents }
+        KeyCacheConfig: struct { machines keys_per_machine lifetime }
+        KeysConfig: struct { private_key_file of_providers former_key_files }
+        LdapConfig: struct { uris base_dn bind_dn password ca_file connect_timeout timeout cache_lifetime }
+        LdapSecurity: enum { Ldaps StartTls }
+        LdapUri: impl { parse }
+        LdapUri: struct { security host port }
+        LogConfig: struct { format level repeat_limit }
+        LogFormat: enum { Auto Text Json Journald }
+        LogLevel: enum { Error Warn Info Debug Trace }
+        LogLevel: impl { WORDS word }
+        MsmqSource: impl { guid_at is_proven_by_directory }
+        MsmqSource: struct { queue private_id guid accepts acknowledge authenticate privacy senders in_directory
+            min_hash min_signature trust ciphers quota on_quota ignore_expiry journal }
+        MsmqTarget: struct { queue delivery time_to_reach_queue time_to_be_received body_type body journal dead_letter
+            acknowledgments carry_headers pack quota }
+        NamedFile: impl { inspect }
+        NamedFile: struct { path used_as config_file line key }
+        NotALogLevel: struct { }
+        OnQuota: enum { Hold Refuse }
+        Password: impl { new expose }
+        PasswordSource: enum { Given{0} File{0} }
+        PasswordSource: impl { read }
+        Placeholder: enum { Label Queue Class AppSpecific SenderMachine }
+        Placeholder: impl { name }
+        Privacy: enum { Optional None Required }
+        Problem: struct { severity file line key text }
+        Problems: impl { and errors warnings iter is_fine }
+        Protection: enum { Transparent Own{sign encrypt} }
+        QueueManagerConfig: impl { is_called }
+        QueueManagerConfig: struct { name accept_as state_dir listen ping max_sessions max_message clock_skew
+            handshake_timeout slow_sender_timeout idle_timeout retry_interval retry_interval_max ping_first
+            connect_timeout insecure_nacks shutdown_timeout }
+        Reseal: struct { machine form }
+        ResealForm: enum { Msmq Jwe }
+        ReturnRoute: impl { signs }
+        ReturnRoute: struct { name from to protection required }
+        Route: struct { name from to mode reseal refused unroutable required }
+        RoutingKeyTemplate: impl { MAX_LENGTH fixed }
+        SecurityMode: enum { Transparent NonTransparent }
+        Senders: enum { Everyone Listed{0} }
+        Senders: impl { named }
+        Severity: enum { Error Warning }
+        Signature: enum { V1 V2 V3 }
+        StoreConfig: struct { quota journal_quota dead_letter_quota }
+        Summary: struct { 0 }
+        Unpack: enum { Only{0} Auto }
+        Unpack: impl { word }
+        Unroutable: enum { Retry SetAside{0} }
+        UriSource: enum { Given{0} File{0} }
+        UriSource: impl { read brokers }
+    }
+    mqbridge::daemon {
+        [DaemonError MakeConnector Process STORE_FILE require_state shield_memory store_options]
+        DaemonError: enum { Identity{0} NoState{state_dir what} Store{0} Start{0} Listen{0} Socket{0} Directory{0}
+            Connector{name why} Lost{0} System{what source} }
+        Process: impl { begin run }
+    }
+    mqbridge::directory {
+        [Answer CertificateDigest Condition Directory Host Machine MachineAddress NoKey NotAMachineAddress NotAPathName
+            PathName PrivacyLevel PublicKeys Queue Reach Standing Unavailable User cached digest file ldap published
+            registration]
+        CertificateDigest: struct { 0 }
+        Condition: struct { kind reach cache }
+        Host: enum { Ip{0} Name{0} }
+        Machine: impl { key_for key_for_jwe }
+        Machine: struct { guid name addresses keys has_damaged_keys certificates has_damaged_certificates }
+        MachineAddress: struct { host port }
+        PathName: impl { identity is_private }
+        PathName: struct { machine queue }
+        PrivacyLevel: enum { None Optional Body }
+        PrivacyLevel: impl { of_attribute }
+        PublicKeys: impl { all named }
+        PublicKeys: struct { base enhanced aes }
+        Queue: struct { path guid private_id access is_transactional authenticate privacy quota_kib }
+        Reach: enum { Untried Reachable{server} Unreachable{since reason} }
+        Standing: enum { Agrees Differs{0} Missing }
+        Standing: impl { of_queue of_manager complaint_of_queue complaint_of_manager }
+        Unavailable: struct { reason }
+        User: struct { sid name groups group_sids certificates has_damaged_certificates }
+    }
+    mqbridge::directory::cached {
+        [CacheCounts CacheReport CachedDirectory]
+        CacheCounts: struct { hits misses lookups }
+        CacheReport: impl { total }
+        CacheReport: struct { users_by_sid users_by_certificate machines_by_guid machines_by_name queues_by_guid
+            queues_by_path }
+        CachedDirectory: impl { new forget report }
+    }
+    mqbridge::directory::file {
+        [EditError FileDirectory NewCertificate NewMachine NewUser Snapshot WhoseName add_certificate add_machine groups
+            read read_for whose_name]
+        EditError: enum { Faulty{0} WouldBeFaulty{0} Refused{0} Write{path why} }
+        FileDirectory: impl { open open_for missed of path adopt snapshot }
+        NewCertificate: struct { owner file new_user }
+        NewMachine: struct { guid name addresses key_files certificates }
+        NewUser: struct { name groups }
+        Snapshot: impl { is_empty users machines queues user_by_sid user_by_certificate machine_by_guid machine_by_name
+            queue_by_guid queue_by_path }
+        WhoseName: enum { Known UserWithoutDomain{0} Nobodys{hint} }
+    }
+    mqbridge::directory::ldap {
+        [Account LdapDirectory Registrar Survey inspect]
+        Account: enum { Group Distribution User{0} Elsewhere{0} Nobody }
+        LdapDirectory: impl { account names_of survey new forget try_servers }
+        Registrar: impl { open server nothing_below_base computer_named sites signers find apply }
+        Survey: impl { warning }
+        Survey: struct { server users machines queues is_registered }
+    }
+    mqbridge::directory::published {
+        [BadDescriptor Malformed PublishedKeys SignCertificates access_list add_sign_certificate read_public_keys
+            read_sign_certificates sign_certificate_identifier write_public_keys write_sign_certificates]
+        BadDescriptor: enum { TooShort{0} Revision{0} Absolute Offset{offset size} Owner ListCut ListRevision{0}
+            Entry{number} }
+        Malformed: enum { TooShort{value size least} Length{value said least} Damaged{value} }
+        PublishedKeys: struct { keys unknown damaged }
+        SignCertificates: struct { certificates damaged }
+    }
+    mqbridge::directory::registration {
+        [Attribute Change Choices Finding Found MAX_COMPUTER_NAME Object RegisteredQueue Registration UnreadKey
+            UnreadableCertificates as_foreign changes child computer_account computer_name first_certificate
+            has_too_long_a_name render report signing too_long_a_name]
+        Attribute: struct { name values is_kept }
+        Change: enum { Add{what object} Modify{what dn removed replaced added} }
+        Choices: struct { computer_dn create_computer foreign has_others_keys sites }
+        Finding: struct { is_good text next }
+        Found: impl { ATTRIBUTES computer_alone queue }
+        Found: struct { computer manager queues }
+        Object: impl { values is_foreign guid }
+        Object: struct { dn attributes }
+        RegisteredQueue: struct { name route common_name guid has_own_guid object takes_both }
+        Registration: impl { new }
+        Registration: struct { name accepted options computer create_computer certificate manager keys queues }
+        UnreadKey: struct { provider file process }
+    }
+    mqbridge::identity {
+        [Alone Former FormerKey FormerKeyCard IDENTITY_FILE Identity IdentityCard IdentityError Made PrivateKeys
+            PublicKeyCard PublishedKey Retired Rotated RotationError inspect_state new_key_file]
+        Alone: impl { COMMAND BRIDGE wait }
+        Former: enum { Number{0} File{0} }
+        FormerKey: struct { key file number }
+        FormerKeyCard: impl { of }
+        FormerKeyCard: struct { file number bits fingerprint }
+        Identity: impl { card certificate_file certificate retire open }
+        Identity: struct { guid created key key_file }
+        IdentityCard: struct { name guid created names public_keys former_keys }
+        IdentityError: enum { Absent{0} StateDirectory{path why} Read{path why} Write{path why} Damaged{path why}
+            PrivateKey{0} Key{path why} Exists{0} PublishedFormer{0} TooManyFormer{state_dir count} Busy{0}
+            Certificate{path why} }
+        Made: struct { identity key }
+        PrivateKeys: impl { open keyring }
+        PrivateKeys: struct { published former }
+        PublicKeyCard: impl { of of_published purpose }
+        PublicKeyCard: struct { providers bits fingerprint pem publickeyblob }
+        PublishedKey: struct { key file providers }
+        Retired: struct { file remains_in }
+        Rotated: struct { identity former_file former certificate }
+        RotationError: enum { Identity{0} Configured{0} Full{count} NotFormer{what state_dir there} Published{0}
+            Link{file target} ConfiguredFormer{0} }
+    }
+    mqbridge::mqqb {
+        [Moment sequence session timers wire]
+    }
+    mqbridge::mqqb::sequence {
+        [Acknowledged IncomingSequence Lives Numbering OrderAckSchedule OutgoingSequence Place ResendSchedule Step Turn]
+    }
+    mqbridge::mqqb::session {
+        [CloseCause Event Outgoing Receipt SendToken Session SessionSettings Settled Tally]
+    }
+    mqbridge::mqqb::timers {
+        [Timer Timers]
+    }
+    mqbridge::mqqb::wire {
+        [AckRequest AddressList BaseHeader ConnectionParameters DebugHeader DeliveryMode DirectField DirectName
+            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter Guid InternalHeader
+            ListElement ListName MAX_PACKET_SIZE Malformed MessageClass MessageId MessageProperties MultiQueueHeader
+            MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody Packet Padding PiggyBackedSession
+            Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader SecurityItem SenderId SessionAck
+            SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader TxSequenceId Unreadable UserHeader
+            UserKind UserMessage WideText append_session_header]
+    }
+    mqbridge::net {
+        [Arrival Clock Consignment DialError Dialed Intake Lane Lanes LanesParts LinkSettings ListenError Listener
+            Located Peer PingResponder Places Reception RetrySchedule SessionEnd SessionReport SessionRole SessionTally
+            Sessions Stop StopSwitch Unreachable Verdict Way WordCounters connect dial open_port resolve]
+    }
+    mqbridge::security {
+        [Access AccessDenied AccessEntry AccessList Authenticity BadAuthority BadJwe BadSignature CacheFigures
+            CacheLimits CannotSeal CannotSealJwe CannotSign CarriedSignature Certificate CertificateError Cipher
+            CipherPolicy Claimant ClearBody DirectoryAnswer Flight FormatNameLists Groups HashAlgorithm Holding Jwe
+            KeyCache KeyError KeyForm Keyring Landing Lookup OpenedJwe OpenedSignature Owner Permit PrivateKey Proof
+            ProvenKey Provider PublicKey QueueNames Reading ReceivedJwe SealedBody SealedWith SealingKey SendKeyCache
+            SignatureClaim SignatureForm SignaturePolicy SignatureVersion Signer Trust Trusted Trustee Unopened
+            UnopenedJwe Untrusted UnwrappedKeys UserCertificate Whose WrongOwner]
+        Access: enum { Allow Deny }
+        AccessDenied: enum { Denied NotAllowed NoSenderId QueueManager Unreadable{0} }
+        AccessEntry: struct { access trustee }
+        AccessList: impl { everyone entries why_unreadable permit permit_user }
+        Authenticity: enum { Unsigned Proven{0} }
+        Authenticity: impl { of proof }
+        BadAuthority: enum { NoCertificate PrivateKey NotPem NotX509{0} NoAuthority{0} MayNotSign{0} NameConstraints{0}
+            UnknownSignature{0} ShortKey{at bits} }
+        BadJwe: enum { Algorithm{0 1} Compressed Critical ShortKey{0} Closed; _ }
+        BadSignature: enum { NoCertificate Certificate{0} UnknownHash{0} ObsoleteHash{0} WeakHash{found least}
+            ShortKey{found least} LongKey{0} Exponent{0} Length{found modulus} NotOpened{0} LabelWithNul
+            WeakVersion{found least} HashDiffers }
+        BadSignature: impl { is_unread }
+        CacheFigures: struct { hits misses joined evictions rsa_operations machines keys }
+        CacheLimits: struct { machines keys_per_machine lifetime }
+        CannotSeal: enum { NoSuchCipher{provider cipher} Failed Encrypted }
+        CannotSealJwe: struct { }
+        CannotSign: enum { ObsoleteHash{0} NoName NoLists OtherKey Failed{0} }
+        CarriedSignature: impl { of }
+        CarriedSignature: struct { value versions }
+        Certificate: impl { from_der der key digest names }
+        CertificateError: enum { NotX509 NotRsa Key{0} NotMade{0} }
+        Cipher: enum { Aes128 Aes192 Aes256 Rc2 Rc4 }
+        Cipher: impl { ALL from_calg calg name }
+        CipherPolicy: struct { ciphers min_key_bits }
+        Claimant: impl { sender is_registered owner }
+        ClearBody: impl { of plaintext sealed_with }
+        DirectoryAnswer: enum { Unavailable Unknown Certificates{0} Damaged{0} }
+        Flight: impl { land }
+        FormatNameLists: enum { Destination DestinationWithPadding All AllWithPadding }
+        Groups: struct { names sids }
+        HashAlgorithm: enum { Md2 Md4 Md5 Sha1 Sha256 Sha512 }
+        HashAlgorithm: impl { from_calg calg }
+        Holding: struct { fingerprint bits published former }
+        Jwe: impl { as_str }
+        KeyCache: impl { new look_up put sweep clear figures }
+        KeyError: enum { Pkcs1 Encrypted Der NotAKey NotAPublicKey Size{0} Exponent Generation Encoding }
+        KeyForm: enum { AsTransported ZeroSalt Effective40 }
+        Keyring: impl { MAX_KEYS_PER_PROVIDER MAX_FORMER MAX_BITS new put retire opens_all_of holdings published }
+        Lookup: enum { Hit{0} Miss{0} Joined{0} }
+        OpenedJwe: struct { plaintext content_type }
+        OpenedSignature: impl { certificate verify }
+        Owner: impl { sender is_proven }
+        PrivateKey: impl { BITS from_file from_pem to_pem public }
+        Proof: impl { certificate version hash reading described }
+        Provider: enum { Base Enhanced Aes }
+        Provider: impl { ALL of_privacy_level privacy_level name type_code min_key_bits key_size }
+        PublicKey: impl { MIN_BITS MAX_BITS MIN_JWE_BITS from_blob from_pem bits to_pem fingerprint thumbprint to_blob }
+        QueueNames: enum { Property Wire WireWithPadding Name NameWithoutNul PropertyWithoutNul PropertyLower
+            PropertyShort PropertyLowerShort }
+        Reading: struct { queue_names label_with_nul absent_connector_as_zeros same_as_admin_repeated lists ciphertext
+            digest_info big_endian }
+        ReceivedJwe: impl { read }
+        SealedBody: impl { of source provider cipher encryption_key open }
+        SealedWith: struct { provider cipher key_bits form }
+        SealingKey: impl { provider cipher seal }
+        SendKeyCache: impl { new }
+        SignatureClaim: impl { of certificate open }
+        SignatureForm: enum { Property Wire }
+        SignaturePolicy: impl { MAX_KEY_BITS MAX_EXPONENT }
+        SignaturePolicy: struct { min_hash min_key_bits min_version }
+        SignatureVersion: enum { V1 V2 V3 }
+        SignatureVersion: impl { signature_type }
+        Signer: struct { key certificate hash form }
+        Trust: impl { MIN_BITS add_pem has_root judge trace }
+        Trustee: enum { Everyone Sid{0} Group{0} }
+        Unopened: enum { Cipher{0} ShortKey{found least} Closed }
+        UnopenedJwe: enum { Form Algorithm{0} Closed }
+        Untrusted: enum { SelfIssued UnknownIssuer IssuerSignature IssuerAlgorithm Expired{whose until}
+            NotYetValid{whose from} Version Usage Authority Constraint Other{0} }
+        UnwrappedKeys: impl { operations }
+        UserCertificate: impl { decode_all encode_all }
+        UserCertificate: struct { identifier certificate }
+        Whose: enum { Senders Intermediate }
+        WrongOwner: enum { DirectoryUnavailable UnknownSender OtherCertificate DamagedRegistration Malformed{0} }
+    }
+    mqbridge::store {
+        [Depth Enqueued Foreign ForeignKey HeadState IfFull InSequence Instead Keep Latest Medium NewMessage Note Noted
+            Offer Position Pulse QueueId Reader Reason Refusal ReturnAddress SequenceKey SequenceState SetAside Store
+            StoreCondition StoreError StoreOptions StoredMessage Stream Subject Transfer TransferItem Transferred
+            VolumeSpace Waiter Writing queues_in]
+        Depth: struct { messages bytes }
+        Enqueued: enum { Stored{0} Duplicate Refused{used quota kept} OutOfTurn{0 1} }
+        Foreign: struct { key may_be_repeated }
+        HeadState: struct { queue messages oldest newest }
+        IfFull: enum { Stop Remove }
+        InSequence: struct { key place from }
+        Instead: struct { answers dead_letter }
+        Keep: struct { queue quota }
+        Latest: struct { messages unreadable }
+        NewMessage: struct { queue priority frame received_at duplicate_key sequence foreign marks queue_quota
+            counts_too stream companions if_full }
+        Note: impl { new }
+        Offer: struct { message id writing may_be_repeated waiter }
+        Position: impl { priority arrival of_lowest_priority }
+        Pulse: struct { turns is_at_disk }
+        QueueId: impl { number }
+        Reader: impl { next wait rewind skip }
+        Reason: enum { None KeepOr{0} Set{0} }
+        Refusal: struct { sequence received_at stream companions }
+        ReturnAddress: impl { UNKNOWN is_known }
+        ReturnAddress: struct { ip direct }
+        SequenceKey: struct { source destination }
+        SequenceState: struct { last seen from }
+        SetAside: struct { origin class reason at }
+        Store: impl { condition commits has_lost_its_writer offer write_head checkpoint heads head_filled is_any_in_head
+            end_stream note notes pulse queue queue_when_made open_queue drop_queues find queues transfer shift message
+            begin_life set_aside set_aside_with requeue limit remove_keeping restore open open_on sequences ready remove
+            remove_with take_ordinals expire_history reader snapshot latest depth total_depth oldest look_for_file close
+            }
+        StoreCondition: struct { used quota file volume commits failures is_writable }
+        StoreError: enum { Full{used quota} QueueFull{used quota} NoMemory Interrupted VolumeFull{free reserve}
+            InUse{place pid} Unreadable{position reason} NoSuchQueue{0} Disk{0} Missing{0} Closed }
+        StoreOptions: struct { quota history_lifetime history_rows }
+        StoredMessage: struct { position frame received_at may_be_repeated marks reason }
+        Stream: impl { new is_broken began_late }
+        Subject: enum { Machine Queue }
+        Transfer: struct { from to items reason quota if_full }
+        TransferItem: struct { position is_repeat companions }
+        Transferred: struct { moved removed stopped }
+        VolumeSpace: struct { size free reserve }
+        Writing: enum { AtOnce Late Never }
+    }
+    mqbridge::telemetry {
+        [Counters GAP GENUINE Kind Latency LatencyReading Metric OPENED OutwardCounter OutwardCounters OutwardReading
+            Refusal RouteCounter RouteCounters RouteReading STALE SessionSkew Skew SkewReading UNOPENED UNREAD
+            WordCounters log millis]
+        Counters: impl { rejected refusals reloaded reloads rejected_by }
+        Counters: struct { signatures bodies out_of_sequence outward skew; .. }
+        Kind: enum { Express Recoverable Transactional }
+        Latency: impl { BOUNDS stored at_least read }
+        LatencyReading: struct { cumulative sum }
+        Metric: struct { name help labels }
+        OutwardCounter: enum { Sent Resent Expired OrderAcks }
+        OutwardCounter: impl { metric }
+        OutwardCounters: impl { expired order_ack read sent resent }
+        OutwardReading: impl { of }
+        OutwardReading: struct { sent resent expired order_acks }
+        Refusal: struct { route reason class }
+        RouteCounter: enum { Express Recoverable Transactional ReceivedBytes Duplicates Held Confirmed Retried Returned
+            Expired DeadLettered SetAside Unparsed InFlight UnreadBodies }
+        RouteCounter: impl { metric }
+        RouteCounters: impl { duplicate held retried returned expired dead_lettered set_aside unparsed unread_body read
+            received confirmed in_flight }
+        RouteCounters: struct { latency; .. }
+        RouteReading: impl { of received }
+        RouteReading: struct { express recoverable transactional received_bytes duplicates held confirmed retried
+            returned expired dead_lettered set_aside unparsed in_flight unread_bodies }
+        SessionSkew: impl { note settle }
+        Skew: impl { largest }
+        SkewReading: struct { ahead behind }
+    }
+    mqbridge::telemetry::log {
+        [JOURNAL_SOCKET LogError LogHandle LogLayer Record Sink init layer]
+        LogError: enum { AlreadyStarted Thread{0} }
+        LogHandle: impl { level set_level change_level settle flush }
+        Record: struct { line datagram }
+    }
+    testkit {
+        [BrokerOptions Browser Call Certificates Domain Mono PackagingTools PortBlock PrivateBroker PrivateCluster
+            PrivateDomain PrivatePrometheus ProtonBroker Proxy Release ScratchDir Screen ScriptedBroker SharedBroker
+            SharedDomain TestkitError Tls actionlint install_jq_if_missing install_manual_judges_if_missing left_out
+            node_with_amqplib powershell windows_sysroot]
+        BrokerOptions: struct { plugins tls release }
+        Browser: impl { install_if_missing running hurry open resize evaluate picture requests complaints }
+        Call: impl { answer frame refuse }
+        Call: struct { channel method arguments }
+        Certificates: impl { make authority_file server_file server_key_file client_file client_key_file }
+        Domain: impl { BASE_DN ADMINISTRATOR PASSWORD at uri plain_uri address authority_file directory samba_tool
+            add_user ldapmodify ldapsearch ldapsearch_as ldapsearch_below }
+        Mono: impl { installed compile command }
+        PackagingTools: impl { install_if_missing }
+        PackagingTools: struct { }
+        PortBlock: impl { SIZE claim port }
+        PrivateBroker: impl { install_if_missing running new start kill restart pause resume rabbitmqctl cpu_time uri
+            tls_uri port tls_port management_port certificates directory }
+        PrivateCluster: impl { SIZE running nodes cut_off rejoin }
+        PrivateDomain: impl { install_if_missing running start kill pause resume domain }
+        PrivatePrometheus: impl { install_if_missing promtool running ask }
+        ProtonBroker: impl { install_if_missing running port uri order restart accepted }
+        Proxy: impl { to refusing port uri cut drop_connections heal stall }
+        Release: enum { Packaged Newest }
+        Release: impl { VARIABLE word of_this_run install_if_missing }
+        ScratchDir: impl { new path }
+        Screen: struct { width height scale dark }
+        ScriptedBroker: impl { uri }
+        SharedBroker: impl { VARIABLE NEWEST_VARIABLE uri newest_uri start }
+        SharedDomain: impl { VARIABLE open }
+        TestkitError: enum { Missing{program remedy} Install{command output} Command{command output} NoPorts{wanted from
+            to} NotStarted{server seconds reason log} NotRunning{0} NoDomain{0} NoAddress Shared{0} Io{what source} }
+        Tls: enum { Off Plain Mutual }
+    }
+}

@@ -1,0 +1,171 @@
+//! Lists the public API in the form that `tests/operator/released.rs` compiles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use crate::step::{Failure, cargo_command, root, run, target};
+
+const CRATES: [&str; 7] =
+    ["msmq", "msmq_bodies", "connector_api", "connector_amqp091", "connector_amqp10", "mqbridge", "testkit"];
+const LISTING: &str = "tests/operator/released/api.rs";
+const WIDTH: usize = 120;
+
+/// Writes the listing for this work tree, or from a folder with rustdoc's JSON of another version.
+pub(crate) fn write(arguments: &[String]) -> Result<(), Failure> {
+    let folder = arguments.first().map_or_else(document, |folder| Ok(folder.into()))?;
+    let mut crates = BTreeMap::new();
+    for name in CRATES {
+        let path = folder.join(name).with_extension("json");
+        let json = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        crates.insert(name, Crate(json.map_err(|source| Failure::File { path, source })?));
+    }
+    let mut listing = Listing { crates: &crates, described: BTreeSet::new(), lines: Vec::new() };
+    for name in CRATES {
+        let krate = &crates[name];
+        listing.module(name, krate, krate.item(&krate.0["root"]))?;
+    }
+    let lines = listing.lines.join("\n");
+    let text = format!("//! Written by `cargo xtask api` at a release. Do not edit.\n\nreleased! {{\n{lines}\n}}\n");
+    let path = root().join(LISTING);
+    fs::write(&path, text).map_err(|source| Failure::File { path, source })
+}
+
+fn document() -> Result<PathBuf, Failure> {
+    let mut command = cargo_command(&["doc", "--workspace", "--no-deps", "--lib"]);
+    command.env("RUSTDOC", root().join("xtask/unstable-rustdoc.sh"));
+    run(command.env("RUSTDOCFLAGS", "-Zunstable-options --output-format=json --document-hidden-items"))?;
+    Ok(target().join("doc"))
+}
+
+struct Listing<'a> {
+    crates: &'a BTreeMap<&'static str, Crate>,
+    /// Definition paths of the types whose members are listed. A type can have several public paths.
+    described: BTreeSet<String>,
+    lines: Vec<String>,
+}
+
+impl<'a> Listing<'a> {
+    fn module(&mut self, path: &str, krate: &'a Crate, module: &'a Value) -> Result<(), Failure> {
+        let mut items = BTreeSet::new();
+        let (mut members, mut modules) = (Vec::new(), BTreeMap::new());
+        for item in krate.exports(module) {
+            let import = item["inner"].get("use").unwrap_or(item);
+            items.insert(name(import));
+            let summary = &krate.0["paths"][import["id"].to_string()];
+            let definition = krate.item(&import["id"]);
+            if summary["kind"] == "module" {
+                modules.extend(self.find_module(summary).map(|found| (name(import), found)));
+            } else if !definition.is_null() && self.described.insert(summary["path"].to_string()) {
+                members.extend(krate.members(name(import), definition));
+            }
+        }
+        if items.is_empty() {
+            return Err(Failure::Because(format!("{path} has no items; has rustdoc's JSON format changed?")));
+        }
+        self.lines.push(format!("    {path} {{"));
+        self.wrap(&format!("[{}]", Vec::from_iter(items).join(" ")));
+        members.sort();
+        for entry in members {
+            self.wrap(&entry);
+        }
+        self.lines.push("    }".to_owned());
+        modules
+            .into_iter()
+            .try_for_each(|(name, (krate, module))| self.module(&format!("{path}::{name}"), krate, module))
+    }
+
+    /// A re-exported module can belong to another crate of the workspace.
+    fn find_module(&self, summary: &Value) -> Option<(&'a Crate, &'a Value)> {
+        let krate = self.crates.get(summary["path"][0].as_str()?)?;
+        let mut paths = krate.0["paths"].as_object()?.iter();
+        let (id, _) = paths.find(|(_, other)| other["kind"] == "module" && other["path"] == summary["path"])?;
+        Some((krate, &krate.0["index"][id]))
+    }
+
+    fn wrap(&mut self, entry: &str) {
+        let mut line = " ".repeat(7);
+        for word in entry.split_whitespace() {
+            if line.len() + word.len() >= WIDTH {
+                self.lines.push(std::mem::replace(&mut line, " ".repeat(11)));
+            }
+            line.extend([" ", word]);
+        }
+        self.lines.push(line);
+    }
+}
+
+/// Rustdoc's JSON for one crate.
+struct Crate(Value);
+
+impl Crate {
+    fn item(&self, id: &Value) -> &Value {
+        &self.0["index"][id.to_string()]
+    }
+
+    fn items<'a>(&'a self, ids: &'a Value) -> impl Iterator<Item = &'a Value> {
+        elements(ids).map(|id| self.item(id)).filter(|item| !item.is_null())
+    }
+
+    /// The items of a module, with glob imports expanded.
+    fn exports<'a>(&'a self, module: &'a Value) -> Vec<&'a Value> {
+        let expand = |item: &'a Value| {
+            let import = &item["inner"]["use"];
+            if import["is_glob"] == true { self.exports(self.item(&import["id"])) } else { vec![item] }
+        };
+        self.items(&module["inner"]["module"]["items"]).flat_map(expand).collect()
+    }
+
+    /// The entries for the fields or variants of a type, and for its associated items.
+    fn members(&self, type_name: &str, item: &Value) -> Vec<String> {
+        let Some(inner) = item["inner"].get("struct").or(item["inner"].get("enum")) else { return Vec::new() };
+        let arguments = vec!["()"; type_parameters(inner)].join(", ");
+        let arguments = if arguments.is_empty() { arguments } else { format!("<{arguments}>") };
+        let shape = if let Some(variants) = inner.get("variants") {
+            let variant = |variant: &Value| match self.fields(variant, &variant["inner"]["variant"]["kind"]) {
+                fields if fields.is_empty() => name(variant).to_owned(),
+                fields => format!("{}{{{fields}}}", name(variant)),
+            };
+            let rest = if is_non_exhaustive(item) || inner["has_stripped_variants"] == true { "; _" } else { "" };
+            ("enum", self.items(variants).map(variant).collect::<Vec<_>>().join(" ") + rest)
+        } else {
+            ("struct", self.fields(item, &inner["kind"]))
+        };
+        let blocks = self.items(&inner["impls"]).map(|block| &block["inner"]["impl"]);
+        // Generic functions, and those of one instance of a generic type, can't be named without their type arguments.
+        let blocks =
+            blocks.filter(|block| block["trait"].is_null() && type_parameters(block) == type_parameters(inner));
+        let associated = blocks.flat_map(|block| self.items(&block["items"]));
+        let associated = associated.filter(|item| type_parameters(&item["inner"]["function"]) == 0);
+        let entries = [shape, ("impl", associated.map(name).collect::<Vec<_>>().join(" "))].into_iter();
+        let entries = entries.filter(|(kind, body)| !matches!((*kind, body.as_str()), ("impl", "") | (_, "; ..")));
+        entries.map(|(kind, body)| format!("{type_name}{arguments}: {kind} {{ {body} }}")).collect()
+    }
+
+    /// The public fields of a struct or variant, followed by `; ..` if it may have others.
+    fn fields(&self, item: &Value, kind: &Value) -> String {
+        let named = kind.get("plain").unwrap_or(&kind["struct"]);
+        let ids = kind.get("tuple").unwrap_or(&named["fields"]);
+        let has_private = named["has_stripped_fields"] == true || elements(ids).any(Value::is_null);
+        let rest = if has_private || is_non_exhaustive(item) { "; .." } else { "" };
+        self.items(ids).map(name).collect::<Vec<_>>().join(" ") + rest
+    }
+}
+
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn name(item: &Value) -> &str {
+    item["name"].as_str().unwrap_or_default()
+}
+
+fn is_non_exhaustive(item: &Value) -> bool {
+    elements(&item["attrs"]).any(|attribute| attribute == "non_exhaustive")
+}
+
+fn type_parameters(inner: &Value) -> usize {
+    elements(&inner["generics"]["params"]).filter(|parameter| parameter["kind"].get("lifetime").is_none()).count()
+}
