@@ -1,14 +1,28 @@
 //! What becomes of the deliveries of one channel.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use connector_api::{Disposition, Receipt};
 use futures_util::FutureExt;
-use lapin::Channel;
 use lapin::options::{BasicAckOptions, BasicNackOptions, BasicRejectOptions};
-use tokio::sync::Notify;
+use lapin::types::ShortString;
+use lapin::{Channel, Consumer};
+use tokio::sync::{Notify, OnceCell};
+use tokio::time::sleep;
 
+use crate::backlog::{Account, Backlog};
+use crate::barrier;
 use crate::channels::Place;
+
+/// The queue that a channel consumes from.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) queue: ShortString,
+    pub(crate) prefetch: u16,
+    /// Whether the broker allows a passive declaration.
+    pub(crate) may_inspect: bool,
+}
 
 /// Settles the deliveries of a channel. What is put back goes back when the inlet takes the next one, or all at once when the
 /// channel is closed: a quorum queue without a delivery limit puts what comes back singly behind everything else, and what
@@ -16,11 +30,16 @@ use crate::channels::Place;
 #[derive(Debug)]
 pub(crate) struct Deliveries {
     pub(crate) channel: Channel,
+    pub(crate) source: Source,
+    pub(crate) account: Account,
     /// Free again with the channel.
     _place: Place,
     state: Mutex<State>,
     /// Something was put back, or nothing is open any more.
     moved: Notify,
+    /// Wakes the task that sends acknowledgments.
+    accepted: Arc<Notify>,
+    barrier: OnceCell<Option<Consumer>>,
 }
 
 #[derive(Debug, Default)]
@@ -31,32 +50,79 @@ struct State {
     put_back: Vec<u64>,
     /// Nobody collects them any more: they go back one by one.
     is_left: bool,
+    /// Tags that a `multiple` acknowledgment must not cover.
+    held: BTreeSet<u64>,
+    last_tag: u64,
+    /// Accepted, and not acknowledged yet.
+    accepted: Vec<u64>,
+    frames_sent: u64,
+    /// The number of deliveries that these frames have settled.
+    settled: u64,
+}
+
+impl State {
+    fn hold(&mut self, tag: u64) {
+        // A skipped tag went to the barrier's consumer, and is never settled.
+        if tag.saturating_sub(self.last_tag) > 1 {
+            self.held.insert(self.last_tag + 1);
+        }
+        self.held.insert(tag);
+        self.last_tag = tag;
+    }
+
+    /// The first poll hands the frame to lapin; the rest would wait until it is written. Does nothing on a closed channel.
+    /// Runs under the lock, because frames must keep their order around a `multiple` acknowledgment.
+    fn send(&mut self, deliveries: usize, frame: impl Future<Output = lapin::Result<()>>) {
+        drop(frame.now_or_never());
+        self.frames_sent += 1;
+        self.settled += deliveries as u64;
+    }
 }
 
 impl Deliveries {
-    pub(crate) fn new((channel, place): (Channel, Place)) -> Arc<Self> {
-        Arc::new(Self { channel, _place: place, state: Mutex::default(), moved: Notify::new() })
+    pub(crate) fn new((channel, place): (Channel, Place), source: Source, backlog: &Backlog) -> Arc<Self> {
+        let this = Arc::new(Self {
+            account: backlog.account(channel.id()),
+            channel,
+            source,
+            _place: place,
+            state: Mutex::default(),
+            moved: Notify::new(),
+            accepted: Arc::default(),
+            barrier: OnceCell::new(),
+        });
+        tokio::spawn(send_acks(Arc::downgrade(&this), Arc::clone(&this.accepted)));
+        this
     }
 
     /// Delivery tags count from one on every channel, and the broker closes a channel over one that it does not know: so a
     /// receipt knows its channel, which is never used again for another.
     pub(crate) fn receipt(self: &Arc<Self>, tag: u64) -> Receipt {
-        self.state().open += 1;
+        self.account.release_oldest();
+        let mut state = self.state();
+        state.open += 1;
+        state.hold(tag);
         let this = Arc::clone(self);
         Receipt::new(move |disposition| this.settle(tag, disposition))
     }
 
     /// Counts what nobody has received among what goes back.
     pub(crate) fn put_back(&self, tag: u64) {
-        self.state().put_back.push(tag);
+        self.account.release_oldest();
+        let mut state = self.state();
+        state.hold(tag);
+        state.put_back.push(tag);
     }
 
     /// Gives back what was put back, in the order in which it came.
     pub(crate) fn give_back(&self) {
-        let mut tags = std::mem::take(&mut self.state().put_back);
+        let mut state = self.state();
+        let mut tags = std::mem::take(&mut state.put_back);
         tags.sort_unstable();
         for tag in tags {
-            self.requeue(tag);
+            state.held.remove(&tag);
+            // Not by `basic.reject`: since 4.3 that counts against the delivery limit of a quorum queue, and this does not.
+            state.send(1, self.channel.basic_nack(tag, BasicNackOptions { multiple: false, requeue: true }));
         }
     }
 
@@ -76,36 +142,84 @@ impl Deliveries {
         self.state().open == 0
     }
 
-    /// The first poll hands the frame to lapin; the rest would be waiting until it is written. On a channel that is gone it
-    /// does nothing.
-    fn settle(&self, tag: u64, disposition: Disposition) {
-        let refuse = BasicRejectOptions { requeue: false };
-        match disposition {
-            Disposition::Accept => drop(self.channel.basic_ack(tag, BasicAckOptions::default()).now_or_never()),
-            Disposition::Refuse => drop(self.channel.basic_reject(tag, refuse).now_or_never()),
-            Disposition::Requeue => {}
+    /// Whether the queue has replaced every settled delivery by a new one.
+    pub(crate) fn is_refilled(&self) -> bool {
+        self.account.delivered() >= self.state().settled + u64::from(self.source.prefetch)
+    }
+
+    /// Waits until the settlements made so far survive the end of the channel.
+    pub(crate) async fn prepare_close(&self) {
+        self.flush();
+        if self.state().frames_sent <= barrier::SOFT_LIMIT {
+            return;
         }
+        if self.state().is_left {
+            // The consumer is cancelled, so there is nothing to observe.
+            sleep(barrier::TIMEOUT).await;
+        } else {
+            self.barrier.get_or_init(|| barrier::wait(self)).await;
+        }
+    }
+
+    fn settle(&self, tag: u64, disposition: Disposition) {
         let mut state = self.state();
         state.open = state.open.saturating_sub(1);
-        if disposition == Disposition::Requeue {
-            state.put_back.push(tag);
+        match disposition {
+            Disposition::Accept => {
+                state.held.remove(&tag);
+                state.accepted.push(tag);
+                if state.accepted.len() == 1 {
+                    self.accepted.notify_one();
+                }
+            }
+            Disposition::Refuse => {
+                state.held.remove(&tag);
+                state.send(1, self.channel.basic_reject(tag, BasicRejectOptions { requeue: false }));
+            }
+            Disposition::Requeue => state.put_back.push(tag),
         }
         let (is_left, is_news) = (state.is_left, disposition == Disposition::Requeue || state.open == 0);
         drop(state);
         if is_left {
             self.give_back();
-        } else if is_news {
+        }
+        if is_news {
             self.moved.notify_one();
         }
     }
 
-    /// Not by `basic.reject`: since 4.3 that counts against the delivery limit of a quorum queue, and this does not.
-    fn requeue(&self, tag: u64) {
-        let requeue = BasicNackOptions { multiple: false, requeue: true };
-        let _ = self.channel.basic_nack(tag, requeue).now_or_never();
+    /// Sends one acknowledgment for the accepted tags before the first held one, and one each for the rest.
+    fn flush(&self) {
+        let mut state = self.state();
+        let mut tags = std::mem::take(&mut state.accepted);
+        tags.sort_unstable();
+        let first_held = state.held.first();
+        let (run, rest) = tags.split_at(tags.partition_point(|tag| first_held.is_none_or(|held| tag < held)));
+        if let Some(&last) = run.last() {
+            state.send(run.len(), self.channel.basic_ack(last, BasicAckOptions { multiple: run.len() > 1 }));
+        }
+        for &tag in rest {
+            state.send(1, self.channel.basic_ack(tag, BasicAckOptions::default()));
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Deliveries {
+    fn drop(&mut self) {
+        self.flush();
+        self.accepted.notify_one();
+    }
+}
+
+/// There is no timer: a batch is what was accepted until this task got to run.
+async fn send_acks(deliveries: Weak<Deliveries>, accepted: Arc<Notify>) {
+    loop {
+        accepted.notified().await;
+        let Some(deliveries) = deliveries.upgrade() else { return };
+        deliveries.flush();
     }
 }

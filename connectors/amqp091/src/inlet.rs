@@ -7,21 +7,24 @@ use std::time::Duration;
 
 use connector_api::{Delivery, Inlet, InletError, InletOptions, reconnect};
 use futures_util::future::BoxFuture;
+use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
-use lapin::Consumer;
 use lapin::options::{BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{FieldTable, ShortString};
+use lapin::{Channel, Consumer};
+use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Sleep, sleep, timeout};
 
+use crate::channels::Place;
 use crate::decode::incoming;
-use crate::deliveries::Deliveries;
+use crate::deliveries::{Deliveries, Source};
 use crate::departures::Departures;
 use crate::error::describe;
 use crate::lanes::NotOpened;
 use crate::link::{Link, loss};
 use crate::routes::Routes;
-use crate::{CONNECTION_LOST, places};
+use crate::{CONNECTION_LOST, large, places};
 
 /// The supervisor sees the end of a connection at the latest after its next look, and knows why.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
@@ -50,9 +53,9 @@ pub(crate) async fn inlet(
     match subscribed {
         Ok((deliveries, consumer)) => {
             inlet.state = State::Open(Subscription {
-                queue: inlet.queue.clone(),
+                runtime: Handle::current(),
                 deliveries,
-                consumer: Some(consumer),
+                consumer: Some(Box::new(consumer)),
                 lost,
                 departures,
             });
@@ -82,43 +85,69 @@ impl From<NotOpened> for NoConsumer {
     }
 }
 
-async fn subscribe(link: &Link, options: &InletOptions) -> Result<(Arc<Deliveries>, Consumer), NoConsumer> {
+type Subscribed = (Arc<Deliveries>, Peekable<Consumer>);
+
+async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, NoConsumer> {
     let InletOptions { route, address, prefetch } = options;
     let queue = ShortString::try_new(address.as_str()).map_err(|_| {
         NoConsumer::Refused(format!("the name of the queue has {} bytes, and AMQP allows 255", address.len()))
     })?;
-    let (deliveries, consumer) = consume(link, &queue, route, *prefetch).await?;
-    match places::consumers(&deliveries.channel, &queue).await {
-        Ok(1..) => return Ok((deliveries, consumer)),
-        // A stream counts none; nor does a quorum queue that has just lost its leader.
-        Ok(0) => drop(deliveries.channel.close(200, "OK".into()).await),
+    let _request = link.backlog().request();
+    let (channel, place) = link.channel().await?;
+    let may_inspect = match places::inspect(&channel, &queue).await {
+        Ok(_) => true,
         // Some releases don't tell everybody, and have closed the channel.
-        Err(error) if error.is_amqp_soft_error() => {}
+        Err(error) if places::refuses_access(&error) => false,
         Err(error) => return Err(error.into()),
+    };
+    // A prefetch of 0 would mean without a bound.
+    let source = Source { queue, prefetch: (*prefetch).max(1), may_inspect };
+    if may_inspect {
+        let (deliveries, mut consumer) = consume(link, (channel, place), &source, route).await?;
+        if !may_be_stream(&deliveries, &mut consumer).await? {
+            return Ok((deliveries, consumer));
+        }
+        drop(deliveries.channel.close(200, "OK".into()).await);
+    } else {
+        drop((channel, place));
     }
-    drop((consumer, deliveries));
-    if places::is_stream(link, &queue).await? {
+    if places::is_stream(link, &source.queue).await? {
         return Err(NoConsumer::Refused(places::stream(address)));
     }
-    consume(link, &queue, route, *prefetch).await
+    consume(link, link.channel().await?, &source, route).await
+}
+
+/// A stream counts no consumers; nor does a quorum queue that has just lost its leader. The count may be behind more
+/// deliveries than the backlog holds, so a first delivery without a stream offset decides as well.
+async fn may_be_stream(deliveries: &Deliveries, consumer: &mut Peekable<Consumer>) -> lapin::Result<bool> {
+    let has_offset = async {
+        let first = Pin::new(consumer).peek().await?.as_ref().ok()?;
+        let (properties, _) = large::unpack(first.properties.clone(), first.data.clone().into());
+        Some(properties.headers().as_ref().is_some_and(|headers| headers.contains_key("x-stream-offset")))
+    };
+    tokio::select! {
+        biased;
+        Some(false) = has_offset => Ok(false),
+        queue = places::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
+    }
 }
 
 async fn consume(
     link: &Link,
-    queue: &ShortString,
+    channel: (Channel, Place),
+    source: &Source,
     route: &str,
-    prefetch: u16,
-) -> Result<(Arc<Deliveries>, Consumer), NoConsumer> {
-    let deliveries = Deliveries::new(link.channel().await?);
+) -> Result<Subscribed, NoConsumer> {
+    let deliveries = Deliveries::new(channel, source.clone(), link.backlog());
+    link.register(&deliveries);
     let channel = &deliveries.channel;
-    // 0 would mean without a bound.
-    channel.basic_qos(prefetch.max(1), BasicQosOptions::default()).await?;
+    channel.basic_qos(source.prefetch, BasicQosOptions::default()).await?;
     let (options, arguments) = (BasicConsumeOptions::default(), FieldTable::default());
-    let consumer = channel.basic_consume(queue.clone(), consumer_tag(route), options, arguments).await?;
-    Ok((deliveries, consumer))
+    let consumer = channel.basic_consume(source.queue.clone(), consumer_tag(route), options, arguments).await?;
+    Ok((deliveries, consumer.peekable()))
 }
 
-/// What operators see in the broker's list of consumers. Each channel has only this one.
+/// What operators see in the broker's list of consumers.
 fn consumer_tag(route: &str) -> ShortString {
     let mut tag = format!("mqbridge {route}");
     tag.truncate(tag.floor_char_boundary(0xFF));
@@ -224,11 +253,12 @@ enum End {
 }
 
 struct Subscription {
-    queue: String,
+    /// The inlet may be dropped on any thread.
+    runtime: Handle,
     /// Lives as long as one of them is open: with its channel, the broker puts back whatever is not settled.
     deliveries: Arc<Deliveries>,
     /// Until it ends.
-    consumer: Option<Consumer>,
+    consumer: Option<Box<Peekable<Consumer>>>,
     lost: watch::Receiver<Option<String>>,
     departures: Arc<Departures>,
 }
@@ -248,7 +278,7 @@ impl Subscription {
             let is_open = self.deliveries.channel.status().connected();
             match item {
                 // On a channel that is gone it can't be settled, and comes again on another.
-                Some(Ok(_)) if !is_open => {}
+                Some(Ok(_)) if !is_open => self.deliveries.account.release_oldest(),
                 Some(Ok(delivery)) => return Ok(delivery),
                 Some(Err(error)) if error.is_amqp_soft_error() => return Err(End::Channel(describe(&error))),
                 None if is_open => return Err(End::Cancelled),
@@ -264,7 +294,7 @@ impl Subscription {
     /// done before.
     fn depart(&mut self) -> Option<oneshot::Receiver<()>> {
         let consumer = self.consumer.take()?;
-        self.departures.begin(&self.queue, Arc::clone(&self.deliveries), consumer, self.lost.clone())
+        Some(self.departures.begin(&self.runtime, Arc::clone(&self.deliveries), *consumer, self.lost.clone()))
     }
 }
 

@@ -18,6 +18,8 @@
 //! nested too deep would end the process otherwise.
 
 mod attribution;
+mod backlog;
+mod barrier;
 mod channels;
 mod config;
 mod cork;

@@ -3,18 +3,21 @@
 use std::fmt;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use async_rs::Runtime;
 use connector_api::BrokerUri;
+use futures_util::future::join_all;
 use lapin::tcp::{AsyncTcpStream, RustlsConnector};
 use lapin::{Channel, Connection, ConnectionProperties};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::backlog::Backlog;
 use crate::channels::{Channels, Place};
 use crate::cork::Cork;
+use crate::deliveries::Deliveries;
 use crate::error::{ConnectError, Stage};
 use crate::lane::Purpose;
 use crate::lanes::NotOpened;
@@ -39,6 +42,7 @@ pub(crate) struct Link {
     pub(crate) blocked: watch::Sender<bool>,
     pub(crate) channels: Channels,
     pub(crate) cork: Cork,
+    inlets: Mutex<Vec<Weak<Deliveries>>>,
     line: Line,
 }
 
@@ -87,6 +91,7 @@ impl Link {
             blocked: watch::Sender::new(false),
             channels: Channels::default(),
             cork,
+            inlets: Mutex::default(),
             line,
         })
     }
@@ -101,10 +106,28 @@ impl Link {
         Ok((channel, place.opened()))
     }
 
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.line.0.backlog
+    }
+
+    /// Registers a channel whose settlements [`close`](Self::close) waits for.
+    pub(crate) fn register(&self, deliveries: &Arc<Deliveries>) {
+        let mut inlets = self.inlets.lock().unwrap_or_else(PoisonError::into_inner);
+        inlets.retain(|inlet| inlet.strong_count() > 0);
+        inlets.push(Arc::downgrade(deliveries));
+    }
+
     /// Says goodbye, and hangs up after the limit whether or not there was an answer.
     pub(crate) async fn close(&self, limit: Duration) {
+        self.backlog().disable();
+        let inlets = std::mem::take(&mut *self.inlets.lock().unwrap_or_else(PoisonError::into_inner));
+        let inlets: Vec<_> = inlets.iter().filter_map(Weak::upgrade).collect();
+        let closing = async {
+            join_all(inlets.iter().map(|inlet| inlet.prepare_close())).await;
+            self.connection.close(200, "OK".into()).await
+        };
         // No answer, or a connection that is lost already: both end in hanging up.
-        let _ = timeout(limit, self.connection.close(200, "OK".into())).await;
+        let _ = timeout(limit, closing).await;
         self.line.0.hang_up();
     }
 
@@ -178,7 +201,7 @@ async fn connect(
                         stream.into_rustls(tls, &host).await.map_err(|error| ConnectError::from_tls(&peer, &error))?;
                 }
                 line.reach(Stage::Handshake);
-                Ok(AsyncTcpStream::Plain(Screened::new(cork.on(stream))))
+                Ok(AsyncTcpStream::Plain(Screened::new(cork.on(stream), line.backlog.clone())))
             };
             steps.await.map_err(|error| line.fail(error))
         },
@@ -200,7 +223,10 @@ impl Drop for Line {
 
 /// A hand on lapin's socket, and how far it came.
 #[derive(Debug, Default)]
-struct Socket(Mutex<SocketState>);
+struct Socket {
+    state: Mutex<SocketState>,
+    backlog: Backlog,
+}
 
 #[derive(Debug)]
 struct SocketState {
@@ -218,7 +244,7 @@ impl Default for SocketState {
 
 impl Socket {
     fn state(&self) -> MutexGuard<'_, SocketState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn reach(&self, stage: Stage) {
@@ -242,6 +268,7 @@ impl Socket {
     }
 
     fn hang_up(&self) {
+        self.backlog.disable();
         let mut state = self.state();
         state.hung_up = true;
         if let Some(stream) = state.stream.take() {

@@ -6,7 +6,7 @@ use connector_api::Place;
 use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{Channel, ErrorKind, ExchangeKind};
+use lapin::{Channel, ErrorKind, ExchangeKind, Queue};
 
 use crate::error::describe;
 use crate::lanes::NotOpened;
@@ -46,7 +46,7 @@ pub(crate) async fn missing(link: Arc<Link>, wanted: &[Place]) -> Result<Vec<Str
 const NO_RIGHT: &str =
     "; the user has no right to it, or RabbitMQ is 4.2.6 or 4.3.0, which let only those look who may configure";
 
-fn refuses_access(error: &lapin::Error) -> bool {
+pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };
     matches!(refusal.kind(), AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED))
 }
@@ -59,15 +59,14 @@ async fn look(channel: &Channel, place: &Place, name: ShortString) -> lapin::Res
             // The kind is not looked at.
             channel.exchange_declare(name, ExchangeKind::Direct, passive, FieldTable::default()).await
         }
-        Place::Queue(_) => consumers(channel, &name).await.map(drop),
+        Place::Queue(_) => inspect(channel, &name).await.map(drop),
     }
 }
 
-/// How many consumers a queue has.
-pub(crate) async fn consumers(channel: &Channel, queue: &ShortString) -> lapin::Result<u32> {
+/// Counts the ready messages and the consumers of a queue.
+pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Result<Queue> {
     let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
-    let found = channel.queue_declare(queue.clone(), passive, FieldTable::default()).await?;
-    Ok(found.consumer_count())
+    channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
 }
 
 /// A sentence for each of these queues that is a stream; an error when the connection fails on the way.

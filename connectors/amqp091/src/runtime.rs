@@ -10,6 +10,7 @@ use async_rs::util::Task;
 use futures_util::{AsyncRead, AsyncWrite, Stream};
 use lapin::tcp::AsyncTcpStream;
 
+use crate::backlog::Backlog;
 use crate::cork::{Cork, Corked};
 use crate::screen::Screened;
 
@@ -74,6 +75,6 @@ impl Reactor for ScreeningTokio {
         address: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::TcpStream>> + Send + 'static {
         let connecting = self.0.tcp_connect_addr(address);
-        async { Ok(Screened::new(Cork::default().on(AsyncTcpStream::Plain(connecting.await?)))) }
+        async { Ok(Screened::new(Cork::default().on(AsyncTcpStream::Plain(connecting.await?)), Backlog::default())) }
     }
 }

@@ -19,6 +19,7 @@ use std::task::{Context, Poll, ready};
 use connector_api::{MAX_DEPTH, MAX_VALUES};
 use futures_util::{AsyncRead, AsyncWrite};
 
+use crate::backlog::Backlog;
 use crate::large;
 
 const FRAME_METHOD: u8 = 1;
@@ -52,11 +53,12 @@ pub(crate) struct Screened<S> {
     passing: usize,
     /// The last method was a delivery, whose content header follows.
     is_delivery: bool,
+    backlog: Backlog,
 }
 
 impl<S> Screened<S> {
-    pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, buffer: Vec::new(), filled: 0, taken: 0, cleared: 0, passing: 0, is_delivery: false }
+    pub(crate) const fn new(stream: S, backlog: Backlog) -> Self {
+        Self { stream, buffer: Vec::new(), filled: 0, taken: 0, cleared: 0, passing: 0, is_delivery: false, backlog }
     }
 
     /// Clears as many bytes as it can.
@@ -89,6 +91,12 @@ impl<S> Screened<S> {
             if kind == FRAME_HEADER {
                 let unclear = || unreadable("a content header that can't be read");
                 screen_content_header(payload).ok_or_else(unclear)?;
+                if self.is_delivery {
+                    // The body size follows class and weight.
+                    let body = payload.get(4..).and_then(<[u8]>::first_chunk).ok_or_else(unclear)?;
+                    let bytes = u64::from_be_bytes(*body).saturating_add(size as u64);
+                    self.backlog.add(u16::from_be_bytes([first, second]), bytes);
+                }
                 if is_packed {
                     let frames = large::pack([first, second], payload).ok_or_else(unclear)?;
                     self.passing = frames.len();
@@ -123,9 +131,11 @@ fn unreadable(what: &str) -> io::Error {
 impl<S: AsyncRead + Unpin> AsyncRead for Screened<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, out: &mut [u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
+        let allowance = if this.taken == this.cleared { ready!(this.backlog.poll_allowance(context)) } else { 0 };
         while this.taken == this.cleared {
             this.make_room();
-            let room = this.buffer.get_mut(this.filled..).unwrap_or_default();
+            let end = this.buffer.len().min(this.filled.saturating_add(allowance));
+            let room = this.buffer.get_mut(this.filled..end).unwrap_or_default();
             let read = ready!(Pin::new(&mut this.stream).poll_read(context, room))?;
             if read == 0 {
                 return Poll::Ready(Ok(0));
@@ -320,7 +330,7 @@ mod tests {
         let stream = pieces.fold(Box::new(io::empty()) as Box<dyn io::Read>, |before, next| {
             Box::new(io::Read::chain(before, next)) as Box<dyn io::Read>
         });
-        let mut screened = Screened::new(AllowStdIo::new(stream));
+        let mut screened = Screened::new(AllowStdIo::new(stream), Backlog::default());
         let mut output = Vec::new();
         let mut piece = vec![0; take];
         loop {

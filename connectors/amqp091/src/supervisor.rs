@@ -8,8 +8,9 @@ use connector_api::reconnect::{self, Attempt};
 use futures_util::StreamExt;
 use lapin::Event;
 use tokio::sync::watch;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use crate::backlog;
 use crate::channels::{ChannelLimit, Channels};
 use crate::error::describe;
 use crate::lane::Purpose;
@@ -115,6 +116,8 @@ impl Supervisor {
         let connection = &link.connection;
         let mut events = Box::pin(connection.events_listener());
         let mut look_after = interval(LOOK_AFTER);
+        let mut backlog_tick = interval(backlog::TICK);
+        backlog_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut steady = Box::pin(sleep(reconnect::STEADY));
         let mut is_steady = false;
         *failures = failures.saturating_add(1);
@@ -129,6 +132,7 @@ impl Supervisor {
                     _ => {}
                 },
                 _ = look_after.tick() => {}
+                _ = backlog_tick.tick(), if self.purpose == Purpose::Consuming => link.backlog().tick(),
                 () = &mut steady, if !is_steady => {
                     is_steady = true;
                     *failures = 0;

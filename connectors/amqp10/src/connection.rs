@@ -22,7 +22,7 @@ use crate::{Settings, sasl, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const GOODBYE: Duration = Duration::from_secs(3);
-/// Our session windows, renewed by each flow. Link credit is the brake.
+/// Our session windows, renewed by each flow. A receiver announces a smaller incoming one.
 const WINDOW: u32 = 1 << 30;
 const MOST_LINKS: u32 = 64;
 const LEAST_FRAME: u32 = 512;

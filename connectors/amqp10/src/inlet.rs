@@ -4,8 +4,10 @@
 //! asks for more or leaves, and then goes back in the order in which it came.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use bytes::BytesMut;
 use connector_api::{Delivery, Disposition, Incoming, Inlet, InletError, InletOptions, Receipt, reconnect};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -22,6 +24,14 @@ use crate::{decode, places};
 type Commands = mpsc::UnboundedSender<Command>;
 /// Answers by being dropped.
 type Done = oneshot::Sender<()>;
+
+/// State that an inlet shares with its task.
+#[derive(Default)]
+struct Shared {
+    dialect: OnceLock<Dialect>,
+    /// Encoded size of the messages that wait for `receive`.
+    buffered: AtomicUsize,
+}
 
 /// Deliveries are numbered from 0 in the order of their arrival.
 enum Command {
@@ -42,10 +52,10 @@ impl Inlets {
     pub(crate) fn open(&self, lane: Arc<Lane>, options: InletOptions, stop: Stop) -> Box<dyn Inlet> {
         let ((commands, inbox), (outbox, messages)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         self.living().push((options.address.clone(), commands.clone()));
-        let failure = Arc::default();
-        let task = Task { lane, options, inbox, outbox, book: Book::default() };
+        let (failure, shared) = (Arc::default(), Arc::default());
+        let task = Task { lane, options, inbox, outbox, shared: Arc::clone(&shared), book: Book::default() };
         tokio::spawn(task.run(Arc::clone(&failure), stop));
-        Box::new(Handle { commands, messages, failure, handed: 0, done: None })
+        Box::new(Handle { commands, messages, failure, shared, saw_dead_letter: false, handed: 0, done: None })
     }
 
     /// Waits until former inlets of the address have returned what they hold.
@@ -73,8 +83,10 @@ fn tell(commands: &Commands, command: Command) {
 
 struct Handle {
     commands: Commands,
-    messages: mpsc::UnboundedReceiver<Incoming>,
+    messages: mpsc::UnboundedReceiver<(Incoming, usize)>,
     failure: Arc<OnceLock<String>>,
+    shared: Arc<Shared>,
+    saw_dead_letter: bool,
     handed: u64,
     done: Option<Done>,
 }
@@ -87,11 +99,20 @@ impl Inlet for Handle {
                 tell(&self.commands, Command::Want(number));
             }
             let message = self.messages.recv().await.filter(|_| self.failure.get().is_none());
-            let message = message.ok_or_else(|| InletError::new(self.failure.get().map_or(CLOSED, String::as_str)))?;
+            let (message, size) =
+                message.ok_or_else(|| InletError::new(self.failure.get().map_or(CLOSED, String::as_str)))?;
+            self.shared.buffered.fetch_sub(size, Ordering::Relaxed);
+            self.saw_dead_letter |= message.headers.get("x-first-death-reason").is_some();
             self.handed += 1;
             let commands = self.commands.clone();
             Ok(Delivery { message, receipt: Receipt::new(move |how| tell(&commands, Command::Settle(number, how))) })
         })
+    }
+
+    /// After a restart, Artemis and ActiveMQ redeliver with `delivery-count` 0. RabbitMQ clears `first-acquirer` on every
+    /// former dead letter, so its redelivery can look like its first delivery.
+    fn marks_redeliveries(&self) -> bool {
+        self.shared.dialect.get() == Some(&Dialect::RabbitMq) && !self.saw_dead_letter
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
@@ -125,7 +146,8 @@ struct Task {
     lane: Arc<Lane>,
     options: InletOptions,
     inbox: mpsc::UnboundedReceiver<Command>,
-    outbox: mpsc::UnboundedSender<Incoming>,
+    outbox: mpsc::UnboundedSender<(Incoming, usize)>,
+    shared: Arc<Shared>,
     book: Book,
 }
 
@@ -154,6 +176,7 @@ impl Task {
         failure.get_or_init(|| CLOSED.to_owned());
         if let Some(receiver) = &mut receiver
             && self.obey_all(receiver).is_ok()
+            && (receiver.connection.dialect != Dialect::RabbitMq || receiver.begin_detach().is_ok())
         {
             receiver.connection.close().await;
         }
@@ -172,13 +195,18 @@ impl Task {
     async fn work(&mut self, slot: &mut Option<Receiver>) -> Result<(), Fault> {
         let limit = self.lane.settings.broker.confirm_timeout;
         let receiver = slot.insert(within(limit, Box::pin(self.attach())).await?);
+        self.shared.dialect.get_or_init(|| receiver.connection.dialect);
         let mut steady = Box::pin(sleep(reconnect::STEADY).fuse());
         loop {
             self.obey_all(receiver)?;
             if self.book.left_at.is_none() {
                 self.refill(receiver)?;
             } else {
-                if self.book.has_successor || self.book.returning.len() == self.book.unsettled.len() {
+                let is_settled = self.book.returning.len() == self.book.unsettled.len();
+                if is_settled && receiver.connection.dialect == Dialect::RabbitMq {
+                    return within(limit, receiver.detach()).await;
+                }
+                if self.book.has_successor || is_settled {
                     within(limit, self.hand_back(receiver)).await?;
                 }
                 if self.book.unsettled.is_empty() {
@@ -230,6 +258,7 @@ impl Task {
     fn take(&mut self, arrival: Option<Arrival>, receiver: &mut Receiver) -> Result<(), Fault> {
         let Some(Arrival { id, payload }) = arrival else { return Ok(()) };
         let InletOptions { route, address: queue, .. } = &self.options;
+        let size = payload.as_ref().map_or(0, BytesMut::len);
         let message = match payload {
             Some(payload) => {
                 decode::incoming(&payload.freeze(), queue, receiver.connection.dialect, self.lane.settings.clock)
@@ -239,8 +268,11 @@ impl Task {
         };
         match message {
             Ok(_) if self.book.left_at.is_some() => self.book.returning.extend([self.book.arrived]),
-            // If the inlet is gone, its `Leave` is on the way.
-            Ok(message) => drop(self.outbox.send(message)),
+            Ok(message) => {
+                self.shared.buffered.fetch_add(size, Ordering::Relaxed);
+                // If the inlet is gone, its `Leave` is on the way.
+                drop(self.outbox.send((message, size)));
+            }
             Err(reason) => {
                 tracing::warn!(event = "delivery_unreadable", route, queue, reason, "a message is rejected unread");
                 return receiver.reject(id);
@@ -255,6 +287,7 @@ impl Task {
     }
 
     fn refill(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
+        receiver.renew_window(self.shared.buffered.load(Ordering::Relaxed))?;
         if self.book.wanted == Some(self.book.arrived) {
             self.put_back(receiver)?;
         }
@@ -267,6 +300,7 @@ impl Task {
     /// Waits for the drain first: with credit left, the messages would come here again.
     async fn hand_back(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
         while receiver.credit > 0 {
+            receiver.renew_window(0)?;
             self.take(receiver.next().await?, receiver)?;
         }
         if self.book.returning.is_empty() {

@@ -9,10 +9,12 @@ use fe2o3_amqp::types::performatives::{Flow, Transfer};
 use crate::connection::{Connection, link};
 use crate::dialect::Dialect;
 use crate::fault::Fault;
-use crate::wire::malformed;
+use crate::wire::{MAX_FRAME, malformed};
 
 /// Four times what MSMQ carries. Not announced to the broker, which would close the link over one such message.
 pub(crate) const MAX_MESSAGE: usize = 16 << 20;
+/// Limit for the bytes that have arrived and are not handed out. An incomplete message does not count, so any size passes.
+const MAX_BUFFERED: usize = 16 << 20;
 const HANDLE: u32 = 0;
 
 pub(crate) struct Arrival {
@@ -26,6 +28,9 @@ pub(crate) struct Receiver {
     /// How many more deliveries may come, an incomplete one among them.
     pub(crate) credit: u32,
     delivery_count: u32,
+    /// Transfer frames that the broker may still send. Link credit can't limit bytes; the session window can.
+    window: u32,
+    is_detached: bool,
     incomplete: Option<Arrival>,
     /// The first and last of accepted deliveries in a row, not yet told.
     accepted: Option<(u32, u32)>,
@@ -47,7 +52,15 @@ impl Receiver {
             ));
         }
         let delivery_count = answer.initial_delivery_count.unwrap_or(0);
-        Ok(Self { connection, credit: 0, delivery_count, incomplete: None, accepted: None })
+        Ok(Self {
+            connection,
+            credit: 0,
+            delivery_count,
+            window: 0,
+            is_detached: false,
+            incomplete: None,
+            accepted: None,
+        })
     }
 
     /// Handles one frame. Cancel safe.
@@ -65,6 +78,7 @@ impl Receiver {
     }
 
     fn on_transfer(&mut self, transfer: &Transfer, part: &Bytes) -> Result<Option<Arrival>, Fault> {
+        self.window = self.window.saturating_sub(1);
         let begun = || Some(Arrival { id: transfer.delivery_id?, payload: Some(BytesMut::new()) });
         let mut arrival = self.incomplete.take().or_else(begun).ok_or_else(|| malformed("no delivery id"))?;
         if transfer.delivery_id.is_some_and(|id| id != arrival.id) {
@@ -81,6 +95,28 @@ impl Receiver {
         self.credit = self.credit.checked_sub(1).ok_or_else(|| Fault::new("the broker sent beyond its credit"))?;
         self.delivery_count = self.delivery_count.wrapping_add(1);
         Ok((!transfer.aborted).then_some(arrival))
+    }
+
+    /// Opens the session window as far as `buffered` bytes allow, once half of that is used. It never shrinks.
+    pub(crate) fn renew_window(&mut self, buffered: usize) -> Result<(), Fault> {
+        let window = MAX_BUFFERED.saturating_sub(buffered) as u32 / MAX_FRAME;
+        if window <= 2 * self.window {
+            return Ok(());
+        }
+        self.window = window;
+        self.send(Flow { handle: None, delivery_count: None, link_credit: None, ..self.flow() })
+    }
+
+    /// Closes the link. Before it answers, RabbitMQ applies the settlements that the session has held back, and returns the
+    /// other messages to their places. Ending the session instead would lose those settlements.
+    pub(crate) async fn detach(&mut self) -> Result<(), Fault> {
+        self.begin_detach()?;
+        while !matches!(self.connection.next().await?, FrameBody::Detach(_)) {}
+        Ok(())
+    }
+
+    pub(crate) fn begin_detach(&mut self) -> Result<(), Fault> {
+        if std::mem::replace(&mut self.is_detached, true) { Ok(()) } else { self.connection.detach(HANDLE, true) }
     }
 
     /// Raises the credit to this.
@@ -101,8 +137,11 @@ impl Receiver {
     pub(crate) async fn sync(&mut self) -> Result<(), Fault> {
         // RabbitMQ's echo comes from the queue itself. Not every broker answers one.
         if self.connection.dialect == Dialect::RabbitMq {
-            self.send(Flow { echo: true, ..self.flow() })?;
-            while !matches!(self.connection.next().await?, FrameBody::Flow(Flow { handle: Some(_), .. })) {}
+            // The first one can overtake settlements that the session holds back for a busy quorum queue.
+            for _ in 0..2 {
+                self.send(Flow { echo: true, ..self.flow() })?;
+                while !matches!(self.connection.next().await?, FrameBody::Flow(Flow { handle: Some(_), .. })) {}
+            }
         }
         self.connection.wire.flush().await
     }
@@ -146,7 +185,9 @@ impl Receiver {
     }
 
     const fn flow(&self) -> Flow {
-        self.connection.flow(HANDLE, self.delivery_count, self.credit)
+        let mut flow = self.connection.flow(HANDLE, self.delivery_count, self.credit);
+        flow.incoming_window = self.window;
+        flow
     }
 
     fn send(&mut self, flow: Flow) -> Result<(), Fault> {

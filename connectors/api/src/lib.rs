@@ -188,11 +188,21 @@ pub trait Inlet: Send {
     /// back to the queue.
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>>;
 
+    /// Whether every message that was delivered before has [`Incoming::redelivered`]. If not, any delivery may be a repeat.
+    ///
+    /// Ask after each delivery: the answer can depend on the peer, which is unknown at first, and on the messages seen.
+    fn marks_redeliveries(&self) -> bool {
+        true
+    }
+
     /// Ends it as dropping does, and resolves when what was not handed over, and what was put back before, is in the queue
     /// again: another inlet that is opened then gets it before what is behind it. While deliveries are open it may have to stay
     /// with them, for the order; then it resolves at once, and the next inlet of this connector for the same queue gets it all
-    /// the same. So settle what can be settled before, and drop what goes back after calling this. A foreign system that does
+    /// the same. So settle or drop all receipts after the last `receive`, before awaiting this. A foreign system that does
     /// not answer is waited for without end.
+    ///
+    /// If no receipt is open, all earlier accepts and refusals have taken effect when it resolves, and the other messages are back
+    /// in their original order, also for another consumer.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 

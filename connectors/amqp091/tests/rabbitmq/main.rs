@@ -10,8 +10,11 @@ mod events;
 mod faults;
 mod inlets;
 mod limits;
+#[path = "../../../api/tests/shared/load.rs"]
+mod load;
 mod peer;
 mod raw;
 mod refusals;
 mod scripted;
 mod tls;
+mod under_load;

@@ -32,10 +32,9 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
         let broker = ScriptedBroker::start(move |call| {
             let cancel = || call.answer(CANCEL, &[TAG, &[1]].concat());
             match call.method {
-                DECLARE => {
-                    let found = call.answer((50, 11), b"\x05queue\0\0\0\0\0\0\0\x01");
+                CONSUME => {
                     let delivery = if takes_long { delivery(call) } else { Vec::new() };
-                    Some([found, delivery, cancel()].concat())
+                    Some([call.answer((60, 21), TAG), delivery, cancel()].concat())
                 }
                 _ => None,
             }

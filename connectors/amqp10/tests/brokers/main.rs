@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_methods, reason = "it runs beside real peers, in real time")]
 
 mod client;
+#[path = "../../../api/tests/shared/load.rs"]
+mod load;
 mod malformed;
 mod on_proton;
 mod on_rabbitmq4;

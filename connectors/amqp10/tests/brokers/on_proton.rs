@@ -8,6 +8,7 @@ use serde_json::json;
 use testkit::ProtonBroker;
 
 use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, inlet, make, receive};
+use crate::load::{TIMEOUT, expect, publish, subscribe};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);
@@ -132,4 +133,20 @@ async fn a_transaction_travels_as_three_properties() {
     let flat = ["index", "first", "last"].map(|key| &properties[format!("msmq-transaction-{key}")]);
     assert_eq!(json!(flat), json!([7, true, false]));
     assert_eq!(receive(&mut *inlet(&connector, "q").await).await.message.headers, message.headers);
+}
+
+#[tokio::test]
+async fn an_inlet_with_more_than_its_buffer_under_way_closes_in_order() {
+    let broker = ProtonBroker::running().unwrap();
+    broker.declare("q", false).await;
+    let connector = connector(&broker.uri());
+    publish(&connector, "q", 0, 40, 1 << 20).await;
+    for numbers in [0..1, 1..40] {
+        let mut inlet = subscribe(&connector, "q").await;
+        for number in numbers {
+            expect(&mut *inlet, number).await.accept();
+        }
+        assert!(!inlet.marks_redeliveries());
+        tokio::time::timeout(TIMEOUT, inlet.close()).await.unwrap();
+    }
 }

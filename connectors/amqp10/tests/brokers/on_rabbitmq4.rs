@@ -7,10 +7,11 @@ use connector_api::{BrokerConfig, ClientCertificate, Connector, Message, Place, 
 use lapin::options::{QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties};
-use testkit::{BrokerOptions, PrivateBroker, Release, SharedBroker, Tls};
+use testkit::{BrokerOptions, PrivateBroker, Proxy, Release, SharedBroker, Tls};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, fresh_name, inlet, make, receive};
+use crate::load::{HEARTBEAT, check_byte_limit, check_handover};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);
@@ -52,10 +53,8 @@ impl Rabbit {
     async fn queue(&self, name: &str, kind: &str, arguments: &[(&str, &str)]) {
         let mut table = FieldTable::default();
         for &(key, text) in arguments.iter().chain(&[("x-queue-type", kind)]) {
-            table.insert(
-                key.into(),
-                text.parse().map_or_else(|_| AMQPValue::LongString(text.into()), AMQPValue::LongInt),
-            );
+            let typed = text.parse().map(AMQPValue::LongInt).or_else(|_| text.parse().map(AMQPValue::Boolean));
+            table.insert(key.into(), typed.unwrap_or_else(|_| AMQPValue::LongString(text.into())));
         }
         let durable = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         self.channel.queue_declare(name.into(), durable, table).await.unwrap();
@@ -179,5 +178,34 @@ async fn a_message_from_a_delay_queue_is_no_repeat() {
     let (rabbit, delay) = (Rabbit::shared().await, fresh_name());
     let (connector, queue) = (connector(&rabbit.uri), rabbit.declare_source(&delay).await);
     deliver(&connector, vec![Message { expiration: Some(1), ..numbered(&at(delay), 0) }]).await;
-    assert!(!receive(&mut *inlet(&connector, &queue).await).await.message.redelivered);
+    for _ in 0..2 {
+        let mut inlet = inlet(&connector, &queue).await;
+        assert!(!receive(&mut *inlet).await.message.redelivered);
+        assert!(!inlet.marks_redeliveries(), "its redelivery looks the same");
+        inlet.close().await;
+    }
+}
+
+#[tokio::test]
+#[expect(clippy::print_stdout, reason = "a failure shows its case")]
+async fn closing_keeps_settlements_and_order() {
+    let rabbit = Rabbit::shared().await;
+    for (kind, limit) in [("quorum", Some("20")), ("quorum", Some("-1")), ("classic", None)] {
+        for single in ["true", "false"] {
+            let (queue, mut arguments) = (fresh_name(), vec![("x-single-active-consumer", single)]);
+            arguments.extend(limit.map(|limit| ("x-delivery-limit", limit)));
+            println!("{kind}, {arguments:?}");
+            rabbit.queue(&queue, kind, &arguments).await;
+            check_handover(|| connector(&rabbit.uri), &queue, single == "true").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn buffered_bytes_are_limited() {
+    let rabbit = Rabbit::shared().await;
+    let (queue, proxy) = (rabbit.bound_queue().await, Proxy::to(config(&rabbit.uri).uris[0].port()).unwrap());
+    let reader = make(BrokerConfig { heartbeat: HEARTBEAT, ..config(&proxy.uri()) });
+    check_byte_limit(&connector(&rabbit.uri), &reader, &proxy, &queue).await;
+    rabbit.delete(&queue).await;
 }

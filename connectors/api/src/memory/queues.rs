@@ -47,6 +47,23 @@ impl MemorySystem {
         self.0.wake_inlets();
     }
 
+    /// While set, no delivery has [`Incoming::redelivered`], and [`Inlet::marks_redeliveries`] is `false`.
+    pub fn hide_redeliveries(&self, hide: bool) {
+        self.0.state().queues.hides_redeliveries = hide;
+    }
+
+    /// While set, accepts are ignored. Their messages count against the prefetch, and return to the queue when the connection
+    /// or the inlet ends.
+    pub fn lose_settlements(&self, lose: bool) {
+        self.0.state().queues.loses_accepts = lose;
+    }
+
+    /// Declares a queue that delivers only to its oldest inlet. The next one takes over as soon as that one ends, even if
+    /// deliveries are still open.
+    pub fn single_active_consumer(&self, queue: impl Into<String>) {
+        self.0.state().queues.by_name.entry(queue.into()).or_default().single_active = true;
+    }
+
     /// Puts a message into a queue, which is made when it is not there.
     pub fn put(&self, queue: impl Into<String>, message: Incoming) {
         self.0.state().queues.by_name.entry(queue.into()).or_default().push(message);
@@ -85,6 +102,8 @@ pub(super) struct Queues {
     next_consumer: u64,
     /// How often in a row inlets have failed, by connector and route.
     failures: HashMap<(u64, String), u32>,
+    hides_redeliveries: bool,
+    loses_accepts: bool,
 }
 
 #[derive(Debug, Default)]
@@ -95,6 +114,7 @@ struct Queue {
     refused: Vec<Incoming>,
     /// Why nobody may take from it.
     forbidden: Option<String>,
+    single_active: bool,
 }
 
 impl Queue {
@@ -113,6 +133,8 @@ struct Consumer {
     prefetch: usize,
     /// Delivered and not settled, by place.
     open: BTreeMap<u64, Incoming>,
+    /// How many of the open ones had their accept ignored.
+    lost_accepts: usize,
     /// Why it gets nothing more.
     ended: Option<String>,
 }
@@ -131,7 +153,15 @@ impl Queues {
 
     /// The connections of these connectors are lost: whatever their inlets have open goes back.
     pub(super) fn recover(&mut self, is_lost: impl Fn(u64) -> bool) {
-        for (_, consumer) in self.consumers.extract_if(|_, consumer| is_lost(consumer.line)) {
+        self.remove_consumers(|_, consumer| is_lost(consumer.line));
+    }
+
+    fn remove_if_finished(&mut self, consumer: u64) {
+        self.remove_consumers(|id, one| *id == consumer && one.ended.is_some() && one.open.len() == one.lost_accepts);
+    }
+
+    fn remove_consumers(&mut self, filter: impl FnMut(&u64, &mut Consumer) -> bool) {
+        for (_, consumer) in self.consumers.extract_if(filter) {
             if let Some(queue) = self.by_name.get_mut(&consumer.queue) {
                 queue.ready.extend(consumer.open.into_iter().map(|(place, mut message)| {
                     message.redelivered = true;
@@ -162,21 +192,31 @@ impl Queues {
         self.next_consumer += 1;
         let prefetch = usize::from(options.prefetch.max(1));
         let queue = options.address.clone();
-        let consumer = Consumer { line, queue, prefetch, open: BTreeMap::new(), ended: None };
+        let consumer = Consumer { line, queue, prefetch, open: BTreeMap::new(), lost_accepts: 0, ended: None };
         self.consumers.insert(self.next_consumer, consumer);
         Ok(self.next_consumer)
     }
 
+    fn is_standby(&self, consumer: u64) -> bool {
+        let Some(Consumer { queue, .. }) = self.consumers.get(&consumer) else { return false };
+        self.by_name.get(queue).is_some_and(|queue| queue.single_active)
+            && self.consumers.iter().any(|(id, other)| *id < consumer && other.queue == *queue && other.ended.is_none())
+    }
+
     /// The next message for an inlet, when there is one and it may have it.
     fn deliver(&mut self, consumer: u64) -> Result<Option<(u64, Incoming)>, String> {
+        let is_active = !self.is_standby(consumer);
         let Some(found) = self.consumers.get_mut(&consumer) else { return Err("cancelled".to_owned()) };
         if let Some(reason) = &found.ended {
             return Err(reason.clone());
         }
         let queue = self.by_name.get_mut(&found.queue);
-        let next = queue.filter(|_| found.open.len() < found.prefetch).and_then(|queue| queue.ready.pop_first());
-        Ok(next.inspect(|(place, message)| {
-            found.open.insert(*place, message.clone());
+        let next =
+            queue.filter(|_| is_active && found.open.len() < found.prefetch).and_then(|queue| queue.ready.pop_first());
+        Ok(next.map(|(place, mut message)| {
+            found.open.insert(place, message.clone());
+            message.redelivered &= !self.hides_redeliveries;
+            (place, message)
         }))
     }
 
@@ -185,6 +225,10 @@ impl Queues {
         let Some(mut message) = found.open.remove(&place) else { return };
         if let Some(queue) = self.by_name.get_mut(&found.queue) {
             match disposition {
+                Disposition::Accept if self.loses_accepts => {
+                    found.open.insert(place, message);
+                    found.lost_accepts += 1;
+                }
                 Disposition::Accept => {}
                 Disposition::Refuse => queue.refused.push(message),
                 Disposition::Requeue => {
@@ -193,9 +237,7 @@ impl Queues {
                 }
             }
         }
-        if found.ended.is_some() && found.open.is_empty() {
-            self.consumers.remove(&consumer);
-        }
+        self.remove_if_finished(consumer);
     }
 
     /// Ends the inlets of a queue; what they have open may still be settled.
@@ -209,10 +251,8 @@ impl Queues {
     fn leave(&mut self, consumer: u64) {
         if let Some(found) = self.consumers.get_mut(&consumer) {
             found.ended.get_or_insert_with(|| "the inlet is gone".to_owned());
-            if found.open.is_empty() {
-                self.consumers.remove(&consumer);
-            }
         }
+        self.remove_if_finished(consumer);
     }
 }
 
@@ -249,6 +289,10 @@ impl Inlet for MemoryInlet {
             }
         }
         .boxed()
+    }
+
+    fn marks_redeliveries(&self) -> bool {
+        !self.system.state().queues.hides_redeliveries
     }
 
     fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
@@ -290,6 +334,7 @@ impl Drop for MemoryInlet {
     fn drop(&mut self) {
         if let Ok(consumer) = self.consumer {
             self.system.state().queues.leave(consumer);
+            self.system.wake_inlets();
         }
     }
 }

@@ -125,6 +125,25 @@ async fn faults_of_a_queue_come_on_demand() {
     assert_eq!(system.drain("in"), [Incoming { redelivered: true, ..message(2) }], "a dropped delivery is back");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_standby_gets_a_lost_accept_again_without_a_flag() {
+    let system = MemorySystem::new();
+    let connector = system.connector("memory");
+    let open = || connector.inlet(InletOptions { route: "inward".to_owned(), address: "in".to_owned(), prefetch: 2 });
+    system.single_active_consumer("in");
+    system.put("in", message(0));
+    system.put("in", message(1));
+    let (mut active, mut standby) = (open().await, open().await);
+    assert!(standby.marks_redeliveries());
+    system.hide_redeliveries(true);
+    system.lose_settlements(true);
+    assert!(!standby.marks_redeliveries());
+
+    active.receive().await.unwrap().accept();
+    let (repeat, ()) = tokio::join!(biased; standby.receive(), async { active.close().await });
+    assert_eq!(repeat.unwrap().message, message(0));
+}
+
 /// A route that opens the next one at once keeps no processor busy.
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "the time is virtual")]

@@ -1,0 +1,237 @@
+//! Limits the bytes that a connection has read and its inlets have not handed out.
+//!
+//! RabbitMQ implements neither `prefetch-size` nor `channel.flow`, and lapin queues all it reads. So reading pauses.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+const LIMIT: u64 = 16 << 20;
+/// The period of [`Backlog::tick`]; well below the shortest heartbeat.
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+/// Bytes read for each tick of a pause, so that lapin does not report missing heartbeats.
+const TRICKLE: usize = 64;
+/// After so many ticks without progress, a pending request overrides the limit.
+const STALL_TICKS: u32 = 4;
+/// RabbitMQ drops a connection after a write has blocked for 30 s. So after a pause of 20 s another [`LIMIT`] is read.
+const MAX_PAUSE_TICKS: u32 = 80;
+
+/// Shared by a connection's stream and its inlets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Backlog(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    channels: HashMap<u16, Entry>,
+    last_serial: u64,
+    bytes: u64,
+    /// Size of the latest message. It may be incomplete, so it must not cause a pause.
+    latest: u64,
+    requests: usize,
+    paused_ticks: u32,
+    stalled_ticks: u32,
+    is_overridden: bool,
+    is_disabled: bool,
+    may_trickle: bool,
+    reader: Option<Waker>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    /// Channel numbers are reused.
+    serial: u64,
+    sizes: VecDeque<u32>,
+    delivered: u64,
+}
+
+impl State {
+    const fn is_paused(&self) -> bool {
+        self.bytes.saturating_sub(self.latest) >= LIMIT && !self.is_overridden && !self.is_disabled
+    }
+
+    fn entry(&mut self, account: &Account) -> Option<&mut Entry> {
+        self.channels.get_mut(&account.channel).filter(|entry| entry.serial == account.serial)
+    }
+
+    fn remove(&mut self, channel: u16) {
+        if let Some(entry) = self.channels.remove(&channel) {
+            self.bytes -= entry.sizes.into_iter().map(u64::from).sum::<u64>();
+            self.wake();
+        }
+    }
+
+    fn wake(&mut self) {
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+}
+
+impl Backlog {
+    /// Starts counting the deliveries of a channel.
+    pub(crate) fn account(&self, channel: u16) -> Account {
+        let mut state = self.state();
+        state.remove(channel);
+        state.last_serial += 1;
+        let serial = state.last_serial;
+        state.channels.insert(channel, Entry { serial, ..Entry::default() });
+        Account { backlog: self.clone(), channel, serial }
+    }
+
+    /// Counts a delivery whose content header was read.
+    pub(crate) fn add(&self, channel: u16, size: u64) {
+        let size = u32::try_from(size).unwrap_or(u32::MAX);
+        let mut state = self.state();
+        let Some(entry) = state.channels.get_mut(&channel) else { return };
+        entry.sizes.push_back(size);
+        entry.delivered += 1;
+        state.bytes += u64::from(size);
+        state.latest = size.into();
+    }
+
+    /// Returns the maximum size of the next read.
+    pub(crate) fn poll_allowance(&self, context: &Context<'_>) -> Poll<usize> {
+        let mut state = self.state();
+        if !state.is_paused() {
+            state.paused_ticks = 0;
+            return Poll::Ready(usize::MAX);
+        }
+        if std::mem::take(&mut state.may_trickle) {
+            return Poll::Ready(TRICKLE);
+        }
+        state.reader = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    pub(crate) fn tick(&self) {
+        let mut state = self.state();
+        if state.is_paused() {
+            state.stalled_ticks = if state.requests > 0 { state.stalled_ticks.saturating_add(1) } else { 0 };
+            state.is_overridden = state.stalled_ticks > STALL_TICKS;
+            state.may_trickle = true;
+            state.paused_ticks += 1;
+            if state.paused_ticks >= MAX_PAUSE_TICKS {
+                state.channels.values_mut().flat_map(|entry| &mut entry.sizes).for_each(|size| *size = 0);
+                state.bytes = 0;
+            }
+            state.wake();
+        }
+    }
+
+    /// Hold the guard while waiting for a reply, which may be behind the deliveries of a stalled inlet.
+    pub(crate) fn request(&self) -> RequestGuard {
+        self.state().requests += 1;
+        RequestGuard(self.clone())
+    }
+
+    /// Lets lapin read to the end of a connection that is closing.
+    pub(crate) fn disable(&self) {
+        let mut state = self.state();
+        state.is_disabled = true;
+        state.wake();
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One channel's part of the backlog; released when dropped.
+#[derive(Debug)]
+pub(crate) struct Account {
+    pub(crate) backlog: Backlog,
+    channel: u16,
+    serial: u64,
+}
+
+impl Account {
+    pub(crate) fn release_oldest(&self) {
+        let mut state = self.backlog.state();
+        if let Some(size) = state.entry(self).and_then(|entry| entry.sizes.pop_front()) {
+            state.bytes -= u64::from(size);
+            state.stalled_ticks = 0;
+            state.wake();
+        }
+    }
+
+    /// The number of deliveries read on this channel.
+    pub(crate) fn delivered(&self) -> u64 {
+        self.backlog.state().entry(self).map_or(0, |entry| entry.delivered)
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        let mut state = self.backlog.state();
+        if state.entry(self).is_some() {
+            state.remove(self.channel);
+        }
+    }
+}
+
+pub(crate) struct RequestGuard(Backlog);
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        let mut state = self.0.state();
+        state.requests -= 1;
+        if state.requests == 0 {
+            (state.is_overridden, state.stalled_ticks) = (false, 0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_paused(backlog: &Backlog) -> bool {
+        backlog.state().is_paused()
+    }
+
+    #[test]
+    fn a_reused_channel_number_has_its_own_account() {
+        let backlog = Backlog::default();
+        let old = backlog.account(1);
+        backlog.add(1, LIMIT);
+        let new = backlog.account(1);
+        backlog.add(1, u64::MAX);
+        assert!(!is_paused(&backlog), "one message of any size passes");
+        backlog.add(1, 1);
+        old.release_oldest();
+        drop(old);
+        assert!(is_paused(&backlog));
+        drop(new);
+        assert!(!is_paused(&backlog));
+    }
+
+    #[test]
+    fn a_pause_ends_before_the_broker_drops_the_connection() {
+        let backlog = Backlog::default();
+        let _account = backlog.account(1);
+        for _ in 0..2 {
+            (0..2).for_each(|_| backlog.add(1, LIMIT));
+            (1..MAX_PAUSE_TICKS).for_each(|_| backlog.tick());
+            assert!(is_paused(&backlog));
+            backlog.tick();
+            assert_eq!(backlog.poll_allowance(&Context::from_waker(Waker::noop())), Poll::Ready(usize::MAX));
+        }
+    }
+
+    #[test]
+    fn a_request_overrides_the_limit_only_without_progress() {
+        let backlog = Backlog::default();
+        let (account, request) = (backlog.account(1), backlog.request());
+        (0..4).for_each(|_| backlog.add(1, LIMIT));
+        for _ in 0..2 {
+            account.release_oldest();
+            (0..STALL_TICKS).for_each(|_| backlog.tick());
+            assert!(is_paused(&backlog));
+        }
+        backlog.tick();
+        assert!(!is_paused(&backlog));
+        drop(request);
+        assert!(is_paused(&backlog));
+    }
+}

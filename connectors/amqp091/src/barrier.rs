@@ -1,0 +1,60 @@
+//! Waits until a channel can be closed without losing settlements.
+//!
+//! A RabbitMQ channel with more than 32 commands pending at a quorum queue keeps further settlements in its own memory
+//! (`rabbit_fifo_client`, `unsent_commands`), and `channel.close` discards them. `basic.cancel` would wait for the queue, but it
+//! lets the next consumer overtake the unsettled messages.
+
+use std::time::Duration;
+
+use lapin::Consumer;
+use lapin::options::{BasicConsumeOptions, BasicQosOptions};
+use lapin::types::{AMQPValue, FieldTable};
+use tokio::time::{sleep, timeout};
+
+use crate::deliveries::Deliveries;
+use crate::places;
+
+/// RabbitMQ's default for `quorum_commands_soft_limit`.
+pub(crate) const SOFT_LIMIT: u64 = 32;
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(25);
+/// Sorts after the inlet's tag: RabbitMQ 3 requeues the messages of a channel's consumers in that order.
+const PROBE_TAG: &str = "mqbridge-closing";
+
+/// The result must be kept until the channel is closed, because lapin cancels a consumer that is dropped.
+pub(crate) async fn wait(deliveries: &Deliveries) -> Option<Consumer> {
+    let mut probe = None;
+    // An inner error means that the channel is closed already; the broker redelivers.
+    if timeout(TIMEOUT, observe(deliveries, &mut probe)).await.is_err() {
+        let queue = deliveries.source.queue.as_str();
+        tracing::info!(event = "settlements_unconfirmed", queue, "the last acknowledgments could not be verified");
+    }
+    probe
+}
+
+async fn observe(deliveries: &Deliveries, probe: &mut Option<Consumer>) -> lapin::Result<()> {
+    let Deliveries { channel, source, .. } = deliveries;
+    let mut was_empty = false;
+    // While the queue has messages, it sends one for each settlement that it has applied.
+    while channel.status().connected() && !deliveries.is_refilled() {
+        let is_empty = source.may_inspect && {
+            let queue = places::inspect(channel, &source.queue).await?;
+            // A quorum queue that is too busy to answer reports no messages and no consumers.
+            queue.message_count() == 0 && queue.consumer_count() > 0
+        };
+        if is_empty && was_empty {
+            // Adding a consumer goes through the queue's log, behind the pending commands. Its priority leaves new messages
+            // to the inlet's consumer.
+            let mut arguments = FieldTable::default();
+            arguments.insert("x-priority".into(), AMQPValue::LongInt(-1));
+            channel.basic_qos(1, BasicQosOptions::default()).await?;
+            let options = BasicConsumeOptions::default();
+            *probe = Some(channel.basic_consume(source.queue.clone(), PROBE_TAG.into(), options, arguments).await?);
+            // `consume-ok` is sent before the queue has answered.
+            return places::inspect(channel, &source.queue).await.map(drop);
+        }
+        was_empty = is_empty;
+        sleep(POLL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Checks of inlets under load, included by the tests of both AMQP connectors.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use connector_api::conformance::{Arrived, numbered, numbers};
+use connector_api::{Address, Body, Connector, Delivery, Inlet, InletOptions, Message, OutletOptions};
+use futures_util::future::join_all;
+use testkit::Proxy;
+use tokio::time::{sleep, timeout};
+
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
+const PREFETCH: usize = 2048;
+
+/// Publishes messages numbered from `first`.
+pub(crate) async fn publish(connector: &dyn Connector, queue: &str, first: usize, count: usize, size: usize) {
+    let address = Address { exchange: String::new(), routing_key: queue.to_owned() };
+    let body = Bytes::from(vec![0; size]);
+    let message = |number| Message { body: Body::Clear(body.clone()), ..numbered(&address, number) };
+    let mut outlet = connector.outlet(OutletOptions { route: queue.to_owned(), max_in_flight: count }).await;
+    let settlements = outlet.deliver((first..first + count).map(message).collect()).await;
+    timeout(TIMEOUT, join_all(settlements)).await.unwrap().into_iter().for_each(Result::unwrap);
+}
+
+pub(crate) async fn subscribe(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet> {
+    let options = InletOptions { route: queue.to_owned(), address: queue.to_owned(), prefetch: PREFETCH as u16 };
+    timeout(TIMEOUT, connector.inlet(options)).await.unwrap()
+}
+
+pub(crate) async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
+    let delivery = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap();
+    assert_eq!(numbers(&[Arrived::from(&delivery.message)]), [number]);
+    delivery
+}
+
+/// After a close the next consumer gets exactly the unsettled messages, unchanged and in order.
+#[expect(clippy::print_stdout, reason = "a failure shows its case")]
+pub(crate) async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
+    // The first message stays open, so that no acknowledgment can cover several.
+    let is_settled = |number: usize| (1..300).contains(&number) && !number.is_multiple_of(50);
+    for (count, closes_connector) in [(PREFETCH + 400, false), (400, false), (400, true)] {
+        println!("{count} messages, closing the connector: {closes_connector}");
+        let (first, second) = (connect(), connect());
+        publish(&first, queue, 0, count, 10).await;
+        let mut inlet = subscribe(&first, queue).await;
+        let mut deliveries = Vec::new();
+        for number in 0..350 {
+            deliveries.push(expect(&mut *inlet, number).await);
+        }
+        let originals: Vec<_> = deliveries.iter().map(|delivery| delivery.message.clone()).collect();
+        let mut standby = None;
+        if is_single_active {
+            let waiting = standby.insert(subscribe(&second, queue).await).receive();
+            assert!(timeout(Duration::from_millis(100), waiting).await.is_err());
+        }
+        for (number, delivery) in deliveries.into_iter().enumerate().filter(|(number, _)| is_settled(*number)) {
+            if number.is_multiple_of(3) { delivery.refuse() } else { delivery.accept() }
+        }
+        timeout(TIMEOUT, if closes_connector { first.close() } else { inlet.close() }).await.unwrap();
+
+        let mut next = if let Some(standby) = standby { standby } else { subscribe(&second, queue).await };
+        for number in (0..count).filter(|number| !is_settled(*number)) {
+            let Delivery { message, receipt } = expect(&mut *next, number).await;
+            if let Some(mut expected) = originals.get(number).cloned() {
+                assert!(next.marks_redeliveries());
+                let mut headers = Arrived::from(&message).headers;
+                headers.remove("x-delivery-count");
+                assert_eq!(headers, Arrived::from(&expected).headers);
+                (expected.redelivered, expected.headers) = (true, message.headers.clone());
+                assert_eq!(message, expected);
+            }
+            receipt.accept();
+        }
+        timeout(TIMEOUT, next.close()).await.unwrap();
+    }
+}
+
+/// `reader` connects through `proxy` with [`HEARTBEAT`]. Its inlet must survive a pause without reading the whole queue.
+pub(crate) async fn check_byte_limit(writer: &dyn Connector, reader: &dyn Connector, proxy: &Proxy, queue: &str) {
+    publish(writer, queue, 0, 80, 1 << 20).await;
+    let mut inlet = subscribe(reader, queue).await;
+    expect(&mut *inlet, 0).await.accept();
+    sleep(HEARTBEAT * 3).await;
+    // Linux buffers up to 36 MiB in the sockets.
+    let mebibytes = proxy.bytes_forwarded() >> 20;
+    assert!(mebibytes < 60, "{mebibytes} MiB were read");
+    for number in 1..40 {
+        let delivery = expect(&mut *inlet, number).await;
+        assert!(!delivery.message.redelivered);
+        delivery.accept();
+    }
+    timeout(TIMEOUT, inlet.close()).await.unwrap();
+    let mut inlet = subscribe(reader, queue).await;
+    // Deliveries that are handed out do not count.
+    let mut open = Vec::new();
+    for number in 40..80 {
+        open.push(expect(&mut *inlet, number).await);
+    }
+}
