@@ -133,10 +133,12 @@ impl OutgoingSequence {
         let Some(arrival) = self.numbering.arrival(id, number) else { return Vec::new() };
         let rest = self.sent.split_off(&arrival.saturating_add(1));
         let done = std::mem::replace(&mut self.sent, rest);
+        let before = self.acknowledged;
         // Of what is not sent yet it says nothing.
         self.acknowledged = self.acknowledged.max(self.furthest.map(|furthest| furthest.min(arrival)));
         self.finished.retain(|finished| Some(*finished) > self.acknowledged);
-        if done.is_empty() {
+        // It is progress even if final acknowledgments have taken out all that it covers.
+        if done.is_empty() && self.acknowledged == before {
             return Vec::new();
         }
         self.schedule.on_progress(now, !self.sent.is_empty());
@@ -323,6 +325,15 @@ mod tests {
         sequence.finish(2, at(1));
         assert_eq!(pass(&mut sequence, &[1, 2, 3], 2), [(0, 2), (2, 4)]);
         assert_eq!(order_ack(&mut sequence, 3, 3), [1, 3]);
+    }
+
+    #[test]
+    fn a_reader_that_is_faster_than_the_order_acknowledgment_causes_no_resend() {
+        let mut sequence = sequence();
+        pass(&mut sequence, &[1, 2], 0);
+        sequence.finish(1, at(20));
+        assert_eq!(order_ack(&mut sequence, 1, 20), Vec::<u64>::new());
+        assert_eq!(sequence.due(), Some(at(50)));
     }
 
     #[test]
