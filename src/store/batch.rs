@@ -3,6 +3,7 @@
 //! Requests are taken in order, so that quotas and duplicates are judged as if each had its own transaction. Rows
 //! that come are collected and put in at the end, sorted: the engine then packs its pages and touches each once.
 
+mod deliveries;
 mod relocation;
 
 use std::collections::BTreeMap;
@@ -22,8 +23,8 @@ use super::line::{LateRow, Request};
 use super::schema::{self, Head, MessageKey, Row, cut};
 use super::sequences::Sequences;
 use super::{
-    Enqueued, Foreign, Instead, NewMessage, Note, Position, QueueId, Refusal, SetAside, Shared, StoreError, Stream,
-    Transferred,
+    DeliveryRecord, DeliveryUpdate, Enqueued, Foreign, Instead, NewMessage, Note, Position, QueueId, Refusal, RowKey,
+    SetAside, Shared, StoreError, Stream, Transferred,
 };
 use crate::mqqb::sequence::Turn;
 
@@ -51,6 +52,8 @@ pub(super) struct Books {
     pub(super) history: History,
     pub(super) foreign: ForeignHistory,
     pub(super) sequences: Sequences,
+    /// Rows in the table `notes`, for the estimate of free space.
+    pub(super) notes: u64,
     /// Bytes that all queues together may hold.
     pub(super) quota: u64,
     /// What the volume has left, as far as that can be known.
@@ -141,7 +144,7 @@ pub(super) struct Content {
 impl Books {
     /// What the file holds.
     pub(super) fn content(&self) -> Content {
-        let history_rows = (self.history.rows() + self.foreign.rows() + self.sequences.rows()) as u64;
+        let history_rows = (self.history.rows() + self.foreign.rows() + self.sequences.rows()) as u64 + self.notes;
         Content { bytes: self.ledger.bytes(), messages: self.ledger.messages(), history_rows }
     }
 
@@ -194,6 +197,7 @@ impl Request {
         match (self, outcome) {
             (
                 Self::Store { done, .. }
+                | Self::StoreDelivery { done, .. }
                 | Self::Refuse { done, .. }
                 | Self::Replace { done, .. }
                 | Self::Restore { done, .. },
@@ -207,7 +211,10 @@ impl Request {
             (Self::TakeOrdinals { done, .. }, Outcome::TakeOrdinals(first)) => done(Ok(first)),
             (Self::Shift { done, .. }, Outcome::Shifted(result)) => done(Ok(result)),
             (Self::BeginLife { done, .. }, Outcome::Lives(lives)) => done(Ok(lives)),
-            (Self::Note { done, .. } | Self::WriteHead { done, .. }, Outcome::Done) => done(Ok(())),
+            (
+                Self::Note { done, .. } | Self::UpdateDeliveries { done, .. } | Self::WriteHead { done, .. },
+                Outcome::Done,
+            ) => done(Ok(())),
             (Self::Rows { .. } | Self::Reserve { .. }, _) => {}
             (request, outcome) => request.fail(StoreError::Disk(format!("{outcome:?} is no answer to the request"))),
         }
@@ -224,7 +231,9 @@ impl Request {
             }
             // The writer knows.
             Self::Rows { .. } | Self::Reserve { .. } => {}
-            Self::Store { message, done, .. } | Self::Restore { message, done, .. } => {
+            Self::Store { message, done, .. }
+            | Self::StoreDelivery { message, done, .. }
+            | Self::Restore { message, done, .. } => {
                 if let Some(stream) = &message.stream {
                     stream.break_off();
                 }
@@ -250,7 +259,9 @@ impl Request {
             Self::TakeOrdinals { done, .. } => done(Err(error)),
             Self::Shift { done, .. } => done(Err(error)),
             Self::BeginLife { done, .. } => done(Err(error)),
-            Self::Note { done, .. } | Self::WriteHead { done, .. } => done(Err(error)),
+            Self::Note { done, .. } | Self::UpdateDeliveries { done, .. } | Self::WriteHead { done, .. } => {
+                done(Err(error));
+            }
         }
     }
 }
@@ -274,6 +285,8 @@ pub(super) fn apply(
         new_slices: Vec::new(),
         dropped_slices: Vec::new(),
         notes: Vec::new(),
+        new_deliveries: Vec::new(),
+        delivery_updates: Vec::new(),
     };
     let mut outcomes = Vec::with_capacity(requests.len());
     for request in requests {
@@ -281,6 +294,10 @@ pub(super) fn apply(
             Request::Store { message, may_be_repeated, .. } => {
                 Outcome::Store(batch.store_in_stream(message, *may_be_repeated))
             }
+            Request::StoreDelivery { message, record, is_retry, .. } => {
+                Outcome::Store(batch.store_delivery(transaction, message, record, *is_retry)?)
+            }
+            Request::UpdateDeliveries { update, .. } => batch.update_deliveries(update).map(|()| Outcome::Done)?,
             // The writer has seen to both before the transaction.
             Request::Offer(_) | Request::WriteHead { .. } => Outcome::Done,
             Request::Rows { rows, is_whole, .. } => {
@@ -333,7 +350,7 @@ pub(super) fn apply(
             }
         });
     }
-    let changed = batch.books.changed() || !batch.notes.is_empty();
+    let changed = batch.books.changed() || !batch.notes.is_empty() || !batch.delivery_updates.is_empty();
     if changed {
         batch.write(transaction)?;
     }
@@ -365,6 +382,8 @@ struct Batch<'t, 'r> {
     dropped_slices: Vec<(u64, u16)>,
     /// Later ones of a key replace earlier ones.
     notes: Vec<&'r Note>,
+    new_deliveries: Vec<(&'r DeliveryRecord, RowKey)>,
+    delivery_updates: Vec<&'r DeliveryUpdate>,
 }
 
 impl<'r> Batch<'_, 'r> {
@@ -673,6 +692,7 @@ impl<'r> Batch<'_, 'r> {
                 };
             }
         }
+        self.write_deliveries(transaction)?;
         let reservations = self.books.reservations.changed();
         if !self.notes.is_empty() || !reservations.is_empty() {
             let mut table = transaction.open_table(schema::NOTES)?;

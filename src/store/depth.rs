@@ -250,7 +250,7 @@ struct Directory {
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) id: QueueId,
-    name: String,
+    pub(super) name: String,
     messages: AtomicU64,
     bytes: AtomicU64,
     /// Bytes that it may be filled to by what is moved into it.

@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 
 use super::late::reservations::Block;
 use super::{
-    Enqueued, Instead, Keep, NewMessage, Note, Offer, Position, QueueId, Refusal, SetAside, StoreError, Stream,
-    Transfer, Transferred,
+    DeliveryRecord, DeliveryUpdate, Enqueued, Instead, Keep, NewMessage, Note, Offer, Position, QueueId, Refusal,
+    SetAside, StoreError, Stream, Transfer, Transferred,
 };
 
 /// Messages that may wait. Removals are not counted: they are bounded by what the readers gave out.
@@ -20,6 +20,9 @@ const MOST_BYTES: usize = 32 << 20;
 /// Requests of one batch, and bytes of its frames.
 const BATCH_REQUESTS: usize = 4096;
 const BATCH_BYTES: usize = 16 << 20;
+/// Deliveries gather up to these limits. A commit for the first of a burst alone would delay all the others.
+const BURST_MESSAGES: usize = 128;
+const BURST_BYTES: usize = 1 << 20;
 
 /// Called with the outcome on the writer's thread.
 pub(super) type Done<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
@@ -47,6 +50,16 @@ pub(super) enum Request {
         message: NewMessage,
         may_be_repeated: bool,
         done: Done<Enqueued>,
+    },
+    StoreDelivery {
+        message: NewMessage,
+        record: Box<DeliveryRecord>,
+        is_retry: bool,
+        done: Done<Enqueued>,
+    },
+    UpdateDeliveries {
+        update: DeliveryUpdate,
+        done: Done<()>,
     },
     Refuse {
         refusal: Refusal,
@@ -123,14 +136,18 @@ pub(super) struct LateRow {
 
 impl Request {
     fn messages(&self) -> usize {
-        usize::from(matches!(self, Self::Offer(_) | Self::Store { .. } | Self::Restore { .. }))
+        usize::from(matches!(
+            self,
+            Self::Offer(_) | Self::Store { .. } | Self::StoreDelivery { .. } | Self::Restore { .. }
+        ))
     }
 
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Offer(Offer { message, .. }) | Self::Store { message, .. } | Self::Restore { message, .. } => {
-                message.frame.len()
-            }
+            Self::Offer(Offer { message, .. })
+            | Self::Store { message, .. }
+            | Self::StoreDelivery { message, .. }
+            | Self::Restore { message, .. } => message.frame.len(),
             _ => 0,
         }
     }
@@ -166,6 +183,8 @@ struct Waiting {
     requests: VecDeque<Request>,
     messages: usize,
     bytes: usize,
+    /// Deliveries wait, and the writer has not been woken for them.
+    is_gathering: bool,
     nudged: bool,
     closed: bool,
     closing: Option<Closing>,
@@ -219,13 +238,23 @@ impl Line {
         }
         waiting.messages += request.messages();
         waiting.bytes += request.bytes();
+        let is_unnoticed = waiting.requests.is_empty() || waiting.is_gathering;
+        let may_wait = matches!(request, Request::StoreDelivery { .. }) && waiting.bytes < BURST_BYTES;
         waiting.requests.push_back(request);
-        let first = waiting.requests.len() == 1;
+        waiting.is_gathering = is_unnoticed && may_wait && waiting.messages < BURST_MESSAGES;
+        let wakes = is_unnoticed && !waiting.is_gathering;
         drop(waiting);
-        if first {
+        if wakes {
             self.work.notify_one();
         }
         Ok(())
+    }
+
+    /// Wakes the writer for the deliveries that have gathered.
+    pub(super) fn end_burst(&self) {
+        if std::mem::take(&mut self.lock().is_gathering) {
+            self.work.notify_one();
+        }
     }
 
     /// Resolves when there is room, or the store is closed.

@@ -22,6 +22,7 @@
 mod batch;
 mod condition;
 mod database;
+mod deliveries;
 mod depth;
 mod fault;
 mod foreign;
@@ -64,6 +65,7 @@ use crate::mqqb::wire::MessageId;
 
 pub use self::condition::{StoreCondition, VolumeSpace};
 pub use self::database::Medium;
+pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, RowKey};
 pub use self::foreign::ForeignKey;
 pub use self::late::{HeadState, Offer, Waiter, Writing};
 pub use self::latest::Latest;
@@ -173,6 +175,27 @@ pub struct NewMessage {
     /// When its queue is full the message is refused for good, and this is stored in its place. `None`: it is not taken
     /// now, nor anything of its stream behind it.
     pub if_full: Option<Instead>,
+}
+
+impl NewMessage {
+    /// A message without duplicate check, sequence, companions or queue quota.
+    pub(crate) const fn plain(queue: QueueId, priority: u8, frame: Bytes, received_at: u64) -> Self {
+        Self {
+            queue,
+            priority,
+            frame,
+            received_at,
+            duplicate_key: None,
+            sequence: None,
+            foreign: None,
+            marks: 0,
+            queue_quota: u64::MAX,
+            counts_too: None,
+            stream: None,
+            companions: Vec::new(),
+            if_full: None,
+        }
+    }
 }
 
 /// A transactional message that is refused: its sequence moves on, and its sender is told.
@@ -486,6 +509,10 @@ impl Store {
     /// The messages that came into a queue last, at most `limit` and about `bytes` of them (at least one).
     pub fn latest(&self, queue: QueueId, limit: usize, bytes: usize) -> Result<Latest, StoreError> {
         latest::read(&self.writer.shared, queue, limit, bytes)
+    }
+
+    pub(crate) fn queue_name(&self, queue: QueueId) -> Option<String> {
+        self.writer.shared.queues.by_id(queue).map(|queue| queue.name.clone())
     }
 
     /// How full a queue is.

@@ -1,5 +1,6 @@
 //! Reading a queue in order, beside the writer.
 
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
@@ -7,7 +8,6 @@ use bytes::{Bytes, BytesMut};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use tokio::sync::watch;
 
-use super::database::Engine;
 use super::depth::Queue;
 use super::fault::{Fault, guarded};
 use super::late::head::Head;
@@ -58,28 +58,57 @@ impl Reader {
     /// * [`StoreError::Disk`] when the queue can't be read at all for now: try again after a pause.
     /// * [`StoreError::Closed`] when the store has closed.
     pub fn next(&mut self, limit: usize, bytes: usize) -> Result<Vec<StoredMessage>, StoreError> {
+        let mut reading = self.begin(limit, bytes);
+        let end = reading.read(&self.shared, &self.queue)?;
+        self.finish(reading, end)
+    }
+
+    /// Like [`Reader::next`], but reads the disk on a blocking thread. Does not suspend if nothing new has arrived or the
+    /// queue has no rows.
+    ///
+    /// Cancel safe: a cancelled read moves no cursor, and the next call repeats its work.
+    pub(crate) async fn read(&mut self, limit: usize, bytes: usize) -> Result<Vec<StoredMessage>, StoreError> {
+        if self.is_drained() {
+            return Ok(Vec::new());
+        }
+        let mut reading = self.begin(limit, bytes);
+        if let Some(end) = reading.read_without_disk(&self.shared, &self.queue) {
+            return self.finish(reading, Ok(end));
+        }
+        let (shared, queue) = (Arc::clone(&self.shared), Arc::clone(&self.queue));
+        let task = tokio::task::spawn_blocking(move || reading.read(&shared, &queue).map(|end| (reading, end)));
+        let (reading, end) = task.await.map_err(|error| self.shared.place.failed(&error))??;
+        self.finish(reading, end)
+    }
+
+    /// Whether the last read reached the end of the queue.
+    pub(crate) const fn is_at_end(&self) -> bool {
+        self.drained
+    }
+
+    /// Whether the last read reached the end of the queue and nothing has arrived since.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.drained && matches!(self.arrivals.has_changed(), Ok(false)) && !self.shared.closed.load(Ordering::Acquire)
+    }
+
+    fn begin(&mut self, limit: usize, bytes: usize) -> Reading {
         self.drained = false;
         // Seen before the snapshot is taken: what is committed after it counts as not seen.
         self.arrivals.borrow_and_update();
-        let engine = self.shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(engine) = engine.as_ref() else { return Err(self.shared.not_open()) };
-        let head = self.queue.head();
-        let mut reading = Reading {
-            head: &head,
+        Reading {
+            head: VecDeque::new(),
             repeated_below: self.shared.repeated_below,
-            given_below: &mut self.given_below,
+            given_below: self.given_below,
             last: self.last,
             messages: Vec::new(),
             limit: limit.max(1),
             bytes: bytes.max(1),
-        };
-        let end = if head.writing().is_some() && self.queue.rows() == 0 {
-            Ok(reading.read_head(None))
-        } else {
-            guarded(|| reading.read(engine, self.queue.id))
-        };
-        let messages = reading.messages;
-        drop(head);
+        }
+    }
+
+    fn finish(&mut self, reading: Reading, end: Result<End, Fault>) -> Result<Vec<StoredMessage>, StoreError> {
+        let Reading { given_below, messages, .. } = reading;
+        self.given_below = given_below;
         match end {
             Ok(End::Queue) => self.drained = true,
             Ok(End::Limit) => {}
@@ -107,6 +136,7 @@ impl Reader {
         if self.drained && !self.shared.closed.load(Ordering::Acquire) {
             // The other end lives in the queue, which is held here: this can't fail.
             let _ = self.arrivals.changed().await;
+            self.drained = false;
         }
     }
 
@@ -147,19 +177,54 @@ impl<E: Into<redb::Error>> From<E> for Damage {
 }
 
 /// One look at a queue.
-struct Reading<'a> {
-    head: &'a Head,
+struct Reading {
+    /// Copied, so that the head is not locked while the disk is read.
+    head: VecDeque<StoredMessage>,
     repeated_below: u64,
-    given_below: &'a mut [u64; schema::LOWEST as usize + 1],
+    given_below: [u64; schema::LOWEST as usize + 1],
     last: u64,
     messages: Vec<StoredMessage>,
     limit: usize,
     bytes: usize,
 }
 
-impl Reading<'_> {
-    fn read(&mut self, engine: &Engine, queue: QueueId) -> Result<End, Fault> {
-        let transaction = engine.get()?.begin_read()?;
+impl Reading {
+    /// Fails if the store is not open. After a [`Fault`], the messages read so far are valid.
+    fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<End, Fault>, StoreError> {
+        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
+        let head = queue.head();
+        self.copy_head(&head);
+        if head.writing().is_some() && queue.rows() == 0 {
+            return Ok(Ok(self.read_head(None)));
+        }
+        // Under the lock, so that a message that moves to the disk is in the copy or in the transaction.
+        let transaction = guarded(|| Ok(engine.get()?.begin_read()?));
+        drop(head);
+        Ok(transaction.and_then(|transaction| guarded(move || self.read_rows(&transaction, queue.id))))
+    }
+
+    /// Returns `None` if the queue has rows or the store is not open.
+    fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<End> {
+        let engine = shared.engine.try_read().ok()?;
+        let head = queue.head();
+        (engine.is_some() && queue.rows() == 0).then(|| {
+            self.copy_head(&head);
+            self.read_head(None)
+        })
+    }
+
+    /// Copies one message more than the limit, which tells a full batch from the end of the queue.
+    fn copy_head(&mut self, head: &Head) {
+        let last = self.last;
+        let unread = (0..=schema::LOWEST).flat_map(|inverse_priority| {
+            head.iter_from(self.next_of(inverse_priority))
+                .take_while(move |(at, _)| at.inverse_priority == inverse_priority && at.arrival <= last)
+        });
+        self.head = unread.take(self.limit.saturating_add(1)).map(|(position, offer)| offer.read(position)).collect();
+    }
+
+    fn read_rows(&mut self, transaction: &ReadTransaction, queue: QueueId) -> Result<End, Fault> {
         let table = transaction.open_table(schema::MESSAGES)?;
         let mut from = self.next_of(0);
         let last = schema::message_key(queue, Position { inverse_priority: u8::MAX, arrival: u64::MAX });
@@ -189,7 +254,7 @@ impl Reading<'_> {
                 if self.is_full() {
                     return Ok(End::Limit);
                 }
-                match read_message(&transaction, self.repeated_below, key.value(), value.value()) {
+                match read_message(transaction, self.repeated_below, key.value(), value.value()) {
                     Ok(message) => self.give(message),
                     Err(damage) => return Ok(End::Damaged(position, damage)),
                 }
@@ -200,18 +265,13 @@ impl Reading<'_> {
 
     /// Gives the messages of the head that stand before a row, or all of them.
     fn read_head(&mut self, row: Option<Position>) -> End {
-        let (head, last) = (self.head, self.last);
-        for inverse_priority in 0..=schema::LOWEST {
-            let is_due = |position: Position| {
-                position.inverse_priority == inverse_priority
-                    && position.arrival <= last
-                    && row.is_none_or(|row| position < row)
-            };
-            for (position, offer) in head.iter_from(self.next_of(inverse_priority)).take_while(|(at, _)| is_due(*at)) {
-                if self.is_full() {
-                    return End::Limit;
-                }
-                self.give(offer.read(position));
+        while let Some(message) = self.head.pop_front_if(|message| row.is_none_or(|row| message.position < row)) {
+            if self.is_full() {
+                return End::Limit;
+            }
+            // A message that was just written has been read from its row.
+            if message.position >= self.next_of(message.position.inverse_priority) {
+                self.give(message);
             }
         }
         End::Queue
@@ -371,4 +431,54 @@ pub(super) fn sequences(shared: &Shared) -> Result<Vec<(SequenceKey, SequenceSta
         shared.suspect();
         shared.place.failed(&fault.why)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::store::{NewMessage, Store, StoreOptions};
+
+    fn message(queue: QueueId) -> NewMessage {
+        NewMessage {
+            queue,
+            priority: 3,
+            frame: Bytes::from_static(b"frame"),
+            received_at: 0,
+            duplicate_key: None,
+            sequence: None,
+            foreign: None,
+            marks: 0,
+            queue_quota: u64::MAX,
+            counts_too: None,
+            stream: None,
+            companions: Vec::new(),
+            if_full: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn read_suspends_only_for_the_disk_and_is_cancel_safe() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 10 };
+        let store = Store::open(&directory.path().join("store"), options).unwrap();
+        let queue = store.queue("orders").unwrap();
+        let mut reader = store.reader(queue);
+        assert_eq!(reader.read(10, 1000).now_or_never(), Some(Ok(Vec::new())), "no rows");
+        store.restore(message(queue), None).await.unwrap();
+        {
+            let _stalled_disk = store.writer.shared.engine.write().unwrap();
+            assert_eq!(reader.read(10, 1000).now_or_never(), None);
+        }
+        assert_eq!(reader.read(10, 1000).await.unwrap().len(), 1);
+        assert_eq!(reader.read(10, 1000).now_or_never(), Some(Ok(Vec::new())), "nothing new");
+        store.restore(message(queue), None).await.unwrap();
+        reader.wait().await;
+        assert_eq!(reader.read(10, 1000).await.unwrap().len(), 1, "waiting does not hide an arrival");
+        store.close(true).await.unwrap();
+        assert_eq!(reader.read(10, 1000).await, Err(StoreError::Closed));
+    }
 }

@@ -52,6 +52,13 @@
 //!            0   u8   'r', a reservation           -> u64 when it was made, seconds since 1970 (UTC)
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096
+//!
+//!            0   u8   'd', a delivery record       -> 0   u8   flags: 0x01 has an id, 0x02 owned, 0x04 not unique
+//!            1   u64  running number                  1   13   the key of its message in `messages`
+//!                                                     14  u64  source
+//!                                                     22  16   fingerprint
+//!                                                     38  36   if the MSMQ id is kept: that id, the destination's GUID
+//!                                                     …   u32  CRC-32 of the bytes before
 //! ```
 //!
 //! A message moved to another queue gets a new arrival there, and its slices stay where they are: hence the body.

@@ -175,7 +175,8 @@ impl Store {
         self.move_one(from, to, TransferItem { position, is_repeat: false, companions: Vec::new() }, Reason::None)
     }
 
-    fn move_one(
+    /// Moves one message, within the limit of its new queue.
+    pub(crate) fn move_one(
         &self,
         from: QueueId,
         to: QueueId,

@@ -92,6 +92,7 @@ fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, F
     let sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
     let lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
     let reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
+    let notes = redb::ReadableTableMetadata::len(&transaction.open_table(schema::NOTES)?)?;
     transaction.commit()?;
     let quota = options.quota;
     Ok(Books {
@@ -99,6 +100,7 @@ fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, F
         history,
         foreign,
         sequences,
+        notes,
         quota,
         volume: None,
         repeated_below,
@@ -500,6 +502,7 @@ const fn is_message(request: &Request) -> bool {
         request,
         Request::Offer(_)
             | Request::Store { .. }
+            | Request::StoreDelivery { .. }
             | Request::Refuse { .. }
             | Request::Replace { .. }
             | Request::Restore { .. }

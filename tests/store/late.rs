@@ -339,6 +339,26 @@ fn rule_10_memory_is_bounded_over_all_queues() {
 }
 
 #[test]
+fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
+    let (_, store, queue) = memory();
+    let stuck = Session::new(2, store.queue("stuck").unwrap(), Writing::Never);
+    let frame = Bytes::from(vec![0; 4 << 20]);
+    for number in 1..=24 {
+        let mut offer = stuck.message(number);
+        offer.message.frame = frame.clone();
+        store.offer(offer);
+        catch_up(&store);
+    }
+    // A repeat waits for its original.
+    let healthy = Session::new(PLAIN, queue, Writing::Never);
+    healthy.send(&store, [1]);
+    healthy.send(&store, [1]);
+    confirm(&store, queue, &[1]);
+    assert_eq!(healthy.acknowledged(), [1, 1]);
+    assert_eq!(stuck.outcomes.lock().unwrap()[0], (24, Err(StoreError::NoMemory)));
+}
+
+#[test]
 fn rule_12_what_is_kept_gets_a_row_and_its_neighbours_stay_as_they_are() {
     let (disk, store, queue) = memory();
     let kept = store.queue("kept").unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -91,9 +92,19 @@ impl fmt::Debug for Head {
 pub(in crate::store) struct Heads {
     queues: Mutex<Vec<Arc<Queue>>>,
     filled: Notify,
+    share: AtomicU64,
 }
 
 impl Heads {
+    /// Bytes reserved for each head whose messages are never written.
+    pub(super) fn share(&self) -> u64 {
+        self.share.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_share(&self, bytes: u64) {
+        self.share.store(bytes, Ordering::Relaxed);
+    }
+
     /// Puts a message into a queue's head and wakes its readers.
     pub(super) fn insert(&self, queue: &Arc<Queue>, position: Position, offer: Offer) {
         let mut head = queue.head();

@@ -19,7 +19,7 @@ pub(super) mod reservations;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
-use self::pending::{Round, Way};
+use self::pending::{RESERVE, Round, Way};
 use super::line::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Shared, Store, StoreError, Stream, answer};
 use crate::mqqb::wire::MessageId;
@@ -83,6 +83,13 @@ impl Store {
         {
             request.fail(StoreError::Closed);
         }
+    }
+
+    /// Reserves an equal share of memory for each of this many queues that use [`Writing::Never`].
+    pub(crate) fn reserve_memory(&self, queues: usize) {
+        self.writer.shared.heads.set_share(RESERVE.div_ceil(queues.max(1) as u64));
+        // A parked message may fit now.
+        self.writer.shared.line.nudge();
     }
 
     /// Writes the rows of all messages in a queue's head. After an error they are still there.

@@ -17,6 +17,7 @@ pub(in crate::store) struct Parked {
     lanes: BTreeMap<Lane, VecDeque<(u64, Request)>>,
     parked: u64,
     bytes: u64,
+    bytes_by_queue: BTreeMap<QueueId, u64>,
 }
 
 impl Request {
@@ -80,7 +81,8 @@ impl Parked {
     }
 
     pub(in crate::store) fn push(&mut self, lane: Lane, request: Request) {
-        self.bytes += request.bytes() as u64 + EACH;
+        self.bytes += memory(&request);
+        *self.bytes_by_queue.entry(lane.1).or_default() += memory(&request);
         self.lanes.entry(lane).or_default().push_back((self.parked, request));
         self.parked += 1;
     }
@@ -90,18 +92,47 @@ impl Parked {
     }
 
     pub(in crate::store) fn pop(&mut self, lane: &Lane) -> Option<Request> {
-        let requests = self.lanes.get_mut(lane)?;
-        let (_, request) = requests.pop_front()?;
-        if requests.is_empty() {
+        let (_, request) = self.lanes.get_mut(lane)?.pop_front()?;
+        self.release(lane, &request);
+        Some(request)
+    }
+
+    /// Makes room for `request` by removing the newest request of the queue that holds the most. Returns `None` if there is
+    /// room, or if `queue` would then hold the most itself.
+    pub(in crate::store) fn evict_for(&mut self, queue: QueueId, request: &Request) -> Option<Request> {
+        if !self.is_full() {
+            return None;
+        }
+        let own = self.bytes_by_queue.get(&queue).map_or(0, |bytes| bytes + memory(request));
+        let (largest, _) =
+            self.bytes_by_queue.iter().filter(|(_, bytes)| **bytes > own).max_by_key(|(_, bytes)| **bytes)?;
+        let lanes = self.lanes.iter_mut().filter(|(lane, _)| lane.1 == *largest);
+        let (&lane, requests) = lanes.max_by_key(|(_, requests)| requests.back().map(|(number, _)| *number))?;
+        let (_, evicted) = requests.pop_back()?;
+        self.release(&lane, &evicted);
+        Some(evicted)
+    }
+
+    fn release(&mut self, lane: &Lane, request: &Request) {
+        if self.front(lane).is_none() {
             self.lanes.remove(lane);
         }
-        self.bytes -= request.bytes() as u64 + EACH;
-        Some(request)
+        self.bytes -= memory(request);
+        if let Some(bytes) = self.bytes_by_queue.get_mut(&lane.1) {
+            *bytes -= memory(request);
+            if *bytes == 0 {
+                self.bytes_by_queue.remove(&lane.1);
+            }
+        }
     }
 
     pub(in crate::store) fn take_all(&mut self) -> Vec<Request> {
         std::mem::take(self).lanes.into_values().flatten().map(|(_, request)| request).collect()
     }
+}
+
+fn memory(request: &Request) -> u64 {
+    request.bytes() as u64 + EACH
 }
 
 impl fmt::Debug for Parked {

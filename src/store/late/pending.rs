@@ -17,6 +17,8 @@ use crate::store::{
 
 /// Bytes of all heads together. One head may have half, so that a route that is stuck leaves room for the others.
 pub(super) const MEMORY: u64 = 64 << 20;
+/// Divided among the queues that can't fall back on the disk. Each can use its share even when [`MEMORY`] is exhausted.
+pub(super) const RESERVE: u64 = 32 << 20;
 /// What a message takes in memory besides its frame.
 pub(super) const EACH: u64 = 1024;
 
@@ -156,7 +158,8 @@ impl Books {
             || message.sequence.is_some_and(|part| round.contains(&Order::Sequence(part.key)));
         let head = shared.queues.by_id_or_empty(message.queue).head().depth();
         let memory = |depth: Depth| depth.bytes + depth.messages * EACH;
-        let has_memory = memory(self.pending.depth) < MEMORY && memory(head) < MEMORY / 2;
+        let is_within_share = offer.writing == Writing::Never && memory(head) < shared.heads.share();
+        let has_memory = is_within_share || memory(self.pending.depth) < MEMORY && memory(head) < MEMORY / 2;
         if is_behind_the_disk || !has_memory || self.depends_on_pending(message) {
             otherwise
         } else if offer.writing == Writing::Late && !self.is_within_quotas(message, head) {

@@ -62,6 +62,11 @@ impl Writer<'_> {
                 continue;
             };
             next.note_block(&request, way);
+            while way != Way::Reserve
+                && let Some(evicted) = self.books.parked.evict_for(lane.1, &request)
+            {
+                self.go(Way::Wait, evicted, &mut next);
+            }
             // A reservation takes one commit. Anything else may take as long as a broker is away.
             if way != Way::Reserve && self.books.parked.is_full() {
                 self.go(Way::Wait, request, &mut next);

@@ -1,0 +1,52 @@
+//! The requests of a batch that concern delivery records.
+
+use redb::WriteTransaction;
+
+use super::Batch;
+use crate::store::fault::Fault;
+use crate::store::{DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, StoreError, deliveries, schema};
+
+impl<'r> Batch<'_, 'r> {
+    pub(super) fn store_delivery(
+        &mut self,
+        transaction: &WriteTransaction,
+        message: &'r NewMessage,
+        record: &'r DeliveryRecord,
+        is_retry: bool,
+    ) -> Result<Result<Enqueued, StoreError>, Fault> {
+        if is_retry
+            && let Some((_, (_, position))) = deliveries::find(&transaction.open_table(schema::NOTES)?, record.number)?
+        {
+            return Ok(Ok(Enqueued::Stored(position)));
+        }
+        let outcome = self.store_in_stream(message, false);
+        if let Ok(Enqueued::Stored(position)) = outcome {
+            self.new_deliveries.push((record, (message.queue, position)));
+        }
+        Ok(outcome)
+    }
+
+    pub(super) fn update_deliveries(&mut self, update: &'r DeliveryUpdate) -> Result<(), Fault> {
+        for rows in update.remove_rows.chunk_by(|a, b| a.0 == b.0) {
+            let Some((queue, _)) = rows.first() else { continue };
+            self.remove(*queue, &rows.iter().map(|(_, position)| *position).collect::<Vec<_>>())?;
+        }
+        self.delivery_updates.push(update);
+        Ok(())
+    }
+
+    pub(super) fn write_deliveries(&mut self, transaction: &WriteTransaction) -> Result<(), Fault> {
+        if self.new_deliveries.is_empty() && self.delivery_updates.is_empty() {
+            return Ok(());
+        }
+        let mut notes = transaction.open_table(schema::NOTES)?;
+        for (record, row) in &self.new_deliveries {
+            deliveries::insert(&mut notes, record, *row)?;
+        }
+        for update in &self.delivery_updates {
+            deliveries::apply(&mut notes, update)?;
+        }
+        self.books.notes = redb::ReadableTableMetadata::len(&notes)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,240 @@
+//! Delivery records: which delivery of a broker a message in an outgoing queue came from.
+//!
+//! A record is committed together with its message and outlives it, so that a redelivery is recognised after a crash.
+
+use std::sync::PoisonError;
+
+use bytes::{Buf, BufMut};
+use redb::{ReadableDatabase, ReadableTable, Table};
+
+use super::fault::{Fault, guarded};
+use super::line::Request;
+use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, answer, schema};
+use crate::mqqb::wire::{Guid, MessageId};
+
+/// The stored part of what the bridge knows about a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DeliveryRecord {
+    /// Ascends in the order of arrival.
+    pub(crate) number: u64,
+    /// Digest of the connector, the broker's queue and the destination.
+    pub(crate) source: u64,
+    pub(crate) fingerprint: [u8; 16],
+    pub(crate) flags: u8,
+    /// The original MSMQ id, if the message keeps it, and the machine that gets it (null if unknown).
+    pub(crate) kept_id: Option<(MessageId, Guid)>,
+}
+
+/// Where a message is stored.
+pub(crate) type RowKey = (QueueId, Position);
+
+/// Changes that are committed together. Applying them twice does no harm.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeliveryUpdate {
+    /// Flags to add, by record number. Missing records are ignored.
+    pub(crate) set_flags: Vec<(u64, u8)>,
+    pub(crate) remove_records: Vec<u64>,
+    pub(crate) remove_rows: Vec<RowKey>,
+}
+
+pub(super) type Notes<'t> = Table<'t, &'static [u8], &'static [u8]>;
+
+const SUBJECT: u8 = b'd';
+
+impl DeliveryRecord {
+    /// The delivery has a `message-id`.
+    pub(crate) const HAS_ID: u8 = 0x01;
+    /// The delivery may have been settled while its message was still stored: the broker may have no copy.
+    pub(crate) const OWNED: u8 = 0x02;
+    /// Another message with the same fingerprint was seen.
+    pub(crate) const NOT_UNIQUE: u8 = 0x04;
+
+    pub(crate) const fn has(&self, flag: u8) -> bool {
+        self.flags & flag != 0
+    }
+
+    fn encode(&self, (queue, position): RowKey) -> Vec<u8> {
+        let mut value = Vec::with_capacity(80);
+        value.put_u8(self.flags);
+        value.put_slice(&schema::message_key(queue, position));
+        value.put_u64(self.source);
+        value.put_slice(&self.fingerprint);
+        if let Some((id, machine)) = self.kept_id {
+            value.put_slice(&id.to_wire());
+            value.put_slice(&machine.to_wire());
+        }
+        value.put_u32(crc32fast::hash(&value));
+        value
+    }
+
+    fn decode(key: &[u8], value: &[u8]) -> Option<(Self, RowKey)> {
+        let number = u64::from_be_bytes(*key.last_chunk()?);
+        let (mut rest, checksum) = value.split_last_chunk()?;
+        if crc32fast::hash(rest) != u32::from_be_bytes(*checksum) {
+            return None;
+        }
+        let (flags, queue) = (rest.try_get_u8().ok()?, QueueId(rest.try_get_u32().ok()?));
+        let position = Position { inverse_priority: rest.try_get_u8().ok()?, arrival: rest.try_get_u64().ok()? };
+        let source = rest.try_get_u64().ok()?;
+        let (&fingerprint, rest) = rest.split_first_chunk()?;
+        let kept_id = match rest.split_first_chunk() {
+            Some((id, machine)) => Some((MessageId::from_wire(*id), Guid::from_wire(*machine.first_chunk()?))),
+            None => None,
+        };
+        Some((Self { number, source, fingerprint, flags, kept_id }, (queue, position)))
+    }
+}
+
+impl Store {
+    /// Like [`Store::submit`], and commits `record` with the message. Set `is_retry` after an error, which may have hidden a
+    /// successful commit: the message is then not stored twice. The commit may wait for [`Store::end_burst`].
+    pub(crate) fn submit_delivery(
+        &self,
+        message: NewMessage,
+        record: DeliveryRecord,
+        is_retry: bool,
+        done: impl FnOnce(Result<Position, StoreError>) + Send + 'static,
+    ) {
+        let done = Box::new(|outcome| {
+            done(match outcome {
+                Ok(Enqueued::Stored(position)) => Ok(position),
+                Ok(other) => Err(StoreError::Disk(format!("unexpected outcome for a delivery: {other:?}"))),
+                Err(error) => Err(error),
+            });
+        });
+        let request = Request::StoreDelivery { message, record: Box::new(record), is_retry, done };
+        if let Err(request) = self.writer.shared.line.push_when_there_is_room(request) {
+            request.fail(StoreError::Closed);
+        }
+    }
+
+    /// Starts the commit of submitted deliveries.
+    pub(crate) fn end_burst(&self) {
+        self.writer.shared.line.end_burst();
+    }
+
+    /// Commits an update, even if the future is dropped.
+    pub(crate) fn update_deliveries(
+        &self,
+        update: DeliveryUpdate,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        let (done, outcome) = answer();
+        self.writer.shared.push(Request::UpdateDeliveries { update, done });
+        outcome
+    }
+
+    /// Reads all records in order, each with its row if the message is still there.
+    pub(crate) fn deliveries(&self) -> Result<Vec<(DeliveryRecord, Option<RowKey>)>, StoreError> {
+        let shared = &self.writer.shared;
+        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
+        let records = guarded(|| {
+            let transaction = engine.get()?.begin_read()?;
+            let messages = transaction.open_table(schema::MESSAGES)?;
+            let (mut records, mut damaged) = (Vec::new(), 0_u64);
+            for entry in transaction.open_table(schema::NOTES)?.range::<&[u8]>(&key(0)[..]..=&key(u64::MAX)[..])? {
+                let (key, value) = entry?;
+                match DeliveryRecord::decode(key.value(), value.value()) {
+                    Some((record, row)) => {
+                        records.push((record, messages.get(&schema::message_key(row.0, row.1))?.map(|_| row)));
+                    }
+                    None => damaged += 1,
+                }
+            }
+            if damaged > 0 {
+                tracing::warn!(
+                    event = "delivery_records_damaged",
+                    count = damaged,
+                    "damaged delivery records are ignored; their messages may be sent twice"
+                );
+            }
+            Ok(records)
+        });
+        records.map_err(|fault| {
+            shared.suspect();
+            shared.place.failed(&fault.why)
+        })
+    }
+}
+
+fn key(number: u64) -> [u8; 9] {
+    let mut key = [SUBJECT; 9];
+    key[1..].copy_from_slice(&number.to_be_bytes());
+    key
+}
+
+pub(super) fn find(notes: &Notes<'_>, number: u64) -> Result<Option<(DeliveryRecord, RowKey)>, Fault> {
+    let key = key(number);
+    Ok(notes.get(&key[..])?.and_then(|value| DeliveryRecord::decode(&key, value.value())))
+}
+
+pub(super) fn insert(notes: &mut Notes<'_>, record: &DeliveryRecord, row: RowKey) -> Result<(), Fault> {
+    notes.insert(&key(record.number)[..], record.encode(row).as_slice())?;
+    Ok(())
+}
+
+/// Applies the part of an update that concerns records.
+pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<(), Fault> {
+    for (number, flags) in &update.set_flags {
+        if let Some((record, row)) = find(notes, *number)? {
+            insert(notes, &DeliveryRecord { flags: record.flags | flags, ..record }, row)?;
+        }
+    }
+    for run in update.remove_records.chunk_by(|a, b| a.checked_add(1) == Some(*b)) {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+        notes.retain_in::<&[u8], _>(&key(*first)[..]..=&key(*last)[..], |_, _| false)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::time::Duration;
+
+    use super::*;
+    use crate::store::StoreOptions;
+
+    fn record(number: u64) -> DeliveryRecord {
+        let guid = Guid::from_random([7; 16]);
+        let kept_id = (number == 1).then_some((MessageId { source: guid, ordinal: 9 }, guid));
+        DeliveryRecord { number, source: 3, fingerprint: [number as u8; 16], flags: DeliveryRecord::HAS_ID, kept_id }
+    }
+
+    #[test]
+    fn a_damaged_record_is_not_decoded() {
+        let row = (QueueId(4), Position::new(3, 77));
+        let value = record(1).encode(row);
+        assert_eq!(DeliveryRecord::decode(&key(1), &value), Some((record(1), row)));
+        for at in 0..value.len() {
+            let mut flipped = value.clone();
+            flipped[at] ^= 1;
+            assert_eq!(DeliveryRecord::decode(&key(1), &flipped), None);
+            assert_eq!(DeliveryRecord::decode(&key(1), &value[..at]), None);
+        }
+    }
+
+    #[tokio::test]
+    async fn records_outlive_their_rows_and_a_retry_stores_nothing_twice() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
+        let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
+        let queue = store.queue("q").unwrap();
+        let mut rows = Vec::new();
+        for (number, is_retry) in [(1, false), (2, false), (3, true), (3, true)] {
+            let (done, outcome) = answer();
+            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record(number), is_retry, done);
+            store.end_burst();
+            rows.push((queue, outcome.await.unwrap()));
+        }
+        assert_eq!((rows[2], store.depth(queue).messages), (rows[3], 3));
+        store.remove(queue, vec![rows[0].1]).await.unwrap();
+        let set_flags = vec![(2, DeliveryRecord::OWNED), (4, DeliveryRecord::OWNED)];
+        let update = DeliveryUpdate { set_flags, remove_records: vec![3], remove_rows: vec![rows[2]] };
+        store.update_deliveries(update).await.unwrap();
+        let owned = DeliveryRecord { flags: DeliveryRecord::HAS_ID | DeliveryRecord::OWNED, ..record(2) };
+        assert_eq!(store.deliveries().unwrap(), [(record(1), None), (owned, Some(rows[1]))]);
+        assert_eq!(store.depth(queue).messages, 1);
+    }
+}
