@@ -1,10 +1,11 @@
 //! The names that the command line had before it became [`crate::commands`].
 
-pub use crate::commands::check::{CheckArgs, add_problems, check};
+mod bare_config;
+
+pub use self::bare_config::{check, load, load_to_run, load_without_directory, read};
+pub use crate::commands::check::{CheckArgs, add_problems};
 pub use crate::commands::completions::{CompletionsArgs, run as completions};
-pub use crate::commands::configuration::{
-    ConfigArgs, JsonArgs, control_socket, load, load_to_run, load_without_directory, read, show,
-};
+pub use crate::commands::configuration::{ConfigArgs, JsonArgs, control_socket, show};
 pub use crate::commands::decode::DecodeArgs;
 pub use crate::commands::directory::domain::{FoundInDomain, show_domain, survey_line};
 pub use crate::commands::directory::file::{AddCertArgs, AddMachineArgs, DirectoryFileCommand, directory};

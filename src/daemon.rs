@@ -22,7 +22,7 @@ use crate::admin::http::Endpoint;
 use crate::admin::page::{Page, PageOptions};
 use crate::admin::socket::{ControlDesk, ControlSocket, SocketError};
 use crate::bridge::{Bridge, Parts, StartError};
-use crate::config::{Config, ConnectorConfig, Contents, DirectoryConfig, InForce, Problems};
+use crate::config::{Config, ConnectorConfig, Contents, DirectoryConfig, InForce, Problems, Settings};
 use crate::directory::file::FileDirectory;
 use crate::identity::{IDENTITY_FILE, Identity, IdentityError};
 use crate::net::{Clock, ListenError, Places, StopSwitch};
@@ -150,11 +150,21 @@ impl Process {
         Ok(Self { runtime, hangup })
     }
 
-    /// Runs a bridge until SIGTERM or SIGINT.
+    /// [`Self::run_with`] the default options.
     pub fn run(self, config: Config, log: &LogHandle, make_connector: MakeConnector) -> Result<(), DaemonError> {
+        self.run_with(config.into(), log, make_connector)
+    }
+
+    /// Runs a bridge until SIGTERM or SIGINT.
+    pub fn run_with(
+        self,
+        settings: Settings,
+        log: &LogHandle,
+        make_connector: MakeConnector,
+    ) -> Result<(), DaemonError> {
         let Self { runtime, hangup } = self;
-        let places = places(config.queue_manager.max_sessions);
-        let result = runtime.block_on(serve(config, places, hangup, log, make_connector));
+        let places = places(settings.queue_manager.max_sessions);
+        let result = runtime.block_on(serve(settings, places, hangup, log, make_connector));
         // A name that a name server is still being asked for must not keep the process.
         runtime.shutdown_timeout(Duration::from_secs(2));
         result
@@ -162,7 +172,7 @@ impl Process {
 }
 
 async fn serve(
-    config: Config,
+    Settings { config, options }: Settings,
     places: Places,
     hangup: Signal,
     log: &LogHandle,
@@ -220,7 +230,7 @@ async fn serve(
         clock,
         chance: rand::random::<f64>,
     };
-    let mut bridge = Bridge::start(parts).await?;
+    let mut bridge = Bridge::start_with(parts, &options).await?;
     let reload = Reload {
         in_force,
         directory: known,

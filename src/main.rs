@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use connector_amqp091::{Amqp091Connector, CHATTY_LOG_TARGETS};
 use connector_api::Connector;
-use mqbridge::commands::{self, BuiltIn, Surroundings};
+use mqbridge::commands::{BuiltIn, Invocation, Surroundings};
 use mqbridge::config::{ConnectorConfig, UriSource};
 use mqbridge::daemon;
 
@@ -17,8 +17,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let shielded = daemon::shield_memory();
-    let cli = match commands::parse(std::env::args_os()) {
-        Ok(cli) => cli,
+    let invocation = match Invocation::parse(std::env::args_os()) {
+        Ok(invocation) => invocation,
         Err(exit) => return exit.into(),
     };
     let built_in = BuiltIn { make_connector: connector, chatty_log_targets: &CHATTY_LOG_TARGETS };
@@ -28,7 +28,7 @@ fn main() -> ExitCode {
         environment: &|name| std::env::var(name).ok(),
         now: jiff::Timestamp::now(),
     };
-    commands::execute(cli.command, &built_in, &shielded, &mut surroundings).into()
+    invocation.execute(&built_in, &shielded, &mut surroundings).into()
 }
 
 fn connector(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Connector>, String> {

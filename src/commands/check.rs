@@ -14,7 +14,7 @@ use super::directory::domain::check_domain_online;
 use super::references;
 use super::said::said_as_json;
 use super::surroundings::{Exit, Surroundings, complain};
-use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Severity, Summary};
+use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
 use crate::daemon::{MakeConnector, connectors};
 use crate::identity::inspect_state;
 
@@ -35,18 +35,21 @@ pub struct CheckArgs {
 /// `check`, as far as it goes without a network: shows all problems, or what the configuration comes to.
 ///
 /// Gives the configuration when the bridge can run with it, for the checks that need one, and what `--json` says of it.
-pub fn check(args: &CheckArgs, surroundings: &mut Surroundings<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
+pub(crate) fn check(
+    args: &CheckArgs,
+    surroundings: &mut Surroundings<'_>,
+) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, surroundings.environment);
-    let of_state = config.as_ref().filter(|_| problems.is_fine()).map(inspect_state).unwrap_or_default();
+    let of_state = config.as_deref().filter(|_| problems.is_fine()).map(inspect_state).unwrap_or_default();
     let problems = problems.and(Problems::sorted(of_state, &[]));
     show(&problems, surroundings.err);
-    let found = as_json(&args.config.config, config.as_ref(), &problems);
+    let found = as_json(&args.config.config, config.as_deref(), &problems);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return (Err(Exit::Configuration), found) };
     if args.json {
         return (Ok(config), found);
     }
     // Whoever is gone from the other end of the pipe has seen enough.
-    let _ = write!(surroundings.out, "{}", Summary(&config));
+    let _ = write!(surroundings.out, "{}", config.summary());
     if let Some(snapshot) = &snapshot {
         let _ = write!(surroundings.out, "{}", references::senders(&config, snapshot));
     }

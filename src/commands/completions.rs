@@ -1,9 +1,9 @@
 //! `mqbridge completions`.
 
-use clap::{Args, CommandFactory as _};
+use clap::Args;
 use clap_complete::{Shell, generate};
 
-use super::Cli;
+use super::Invocation;
 use super::surroundings::{Exit, Surroundings};
 
 /// Arguments of `completions`.
@@ -18,7 +18,7 @@ pub struct CompletionsArgs {
 pub fn run(args: &CompletionsArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     // Into memory first: a reader that is gone must not end in a panic.
     let mut script = Vec::new();
-    generate(args.shell, &mut Cli::command(), "mqbridge", &mut script);
+    generate(args.shell, &mut Invocation::definition(), "mqbridge", &mut script);
     let _ = surroundings.out.write_all(&script);
     Exit::Done
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use super::references;
 use super::said::counted;
 use super::surroundings::{Exit, Surroundings};
-use crate::config::{self, Config, DirectoryConfig, LdapConfig, Problem, Problems, Severity};
+use crate::config::{self, Config, DirectoryConfig, LdapConfig, Problem, Problems, Settings, Severity};
 use crate::directory::file::{self, Snapshot};
 use crate::directory::ldap;
 use crate::directory::registration::{has_too_long_a_name, too_long_a_name};
@@ -33,7 +33,7 @@ pub struct JsonArgs {
 }
 
 /// Reads a configuration and looks at the files it names; shows what is wrong.
-pub fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+pub(crate) fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     show(&problems, surroundings.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
@@ -41,8 +41,8 @@ pub fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, 
 
 /// The same without a look at the directory, for commands that ask it nothing: a fault in it must not keep a key from
 /// being replaced.
-pub fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
-    let loaded = config::load(path, surroundings.environment).map(|config| (config.inspect(), config));
+pub(crate) fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
+    let loaded = Settings::load(path, surroundings.environment).map(|config| (config.inspect(), config));
     let (problems, config) = match loaded {
         Ok((problems, config)) => (problems, Some(config)),
         Err(problems) => (problems, None),
@@ -52,7 +52,7 @@ pub fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) 
 }
 
 /// The same for `run`, whose log will show the warnings; only what keeps it from running is shown here.
-pub fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+pub(crate) fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     config.filter(|_| problems.is_fine()).ok_or_else(|| {
         show(&problems, surroundings.err);
@@ -66,8 +66,8 @@ pub fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<C
 /// # Errors
 /// Nobody can say where; what is wrong has been shown.
 pub fn control_socket(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
-    let problems = match config::load(path, surroundings.environment) {
-        Ok(config) => return Ok(config.admin.socket),
+    let problems = match Settings::load(path, surroundings.environment) {
+        Ok(settings) => return Ok(settings.config.admin.socket),
         Err(problems) => problems,
     };
     let socket = config::control_socket(path, surroundings.environment).filter(|socket| socket.exists());
@@ -78,9 +78,12 @@ pub fn control_socket(path: &Path, surroundings: &mut Surroundings<'_>) -> Resul
 }
 
 /// The configuration and the directory, as far as they could be read, and what is wrong with them.
-pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Option<Config>, Option<Snapshot>, Problems) {
-    let mut config = match config::load(path, environment) {
-        Ok(config) => config,
+pub(crate) fn read(
+    path: &Path,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> (Option<Settings>, Option<Snapshot>, Problems) {
+    let Settings { mut config, options } = match Settings::load(path, environment) {
+        Ok(settings) => settings,
         Err(problems) => return (None, None, problems),
     };
     let mut problems = config.inspect();
@@ -89,9 +92,9 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
         Some(DirectoryConfig::Ldap(ldap)) => {
             let of_ldap = of_ldap(&config, ldap, &problems);
             problems = problems.and(of_ldap);
-            return (Some(config), None, problems);
+            return (Some(Settings { config, options }), None, problems);
         }
-        None => return (Some(config), None, problems),
+        None => return (Some(Settings { config, options }), None, problems),
     };
     let (snapshot, of_directory) = match file::read_for(&config, path, environment) {
         Ok((snapshot, warnings)) => {
@@ -102,7 +105,7 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
     };
     // The log of a running bridge shows them with its own.
     config.warnings.extend(of_directory.warnings().cloned());
-    (Some(config), snapshot, problems.and(of_directory))
+    (Some(Settings { config, options }), snapshot, problems.and(of_directory))
 }
 
 /// What is wrong with the files that the login to Active Directory needs, besides what is known.

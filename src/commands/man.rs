@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use clap::{Args, Command, CommandFactory as _};
+use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
-use super::Cli;
+use super::Invocation;
 use super::surroundings::{Exit, Surroundings, complain};
 use super::version::VERSION;
 
@@ -38,7 +38,7 @@ pub fn run(args: &ManualArgs, surroundings: &mut Surroundings<'_>) -> Exit {
 
 fn write_pages(folder: &Path) -> Result<Vec<PathBuf>, (PathBuf, io::Error)> {
     fs::create_dir_all(folder).map_err(|error| (folder.to_owned(), error))?;
-    let mut root = Cli::command().disable_help_subcommand(true);
+    let mut root = Invocation::definition().disable_help_subcommand(true);
     root.build();
     let mut files = Vec::new();
     for (ancestors, command) in all(&root) {

@@ -8,6 +8,7 @@ pub(crate) mod directory;
 mod files;
 pub(crate) mod id;
 pub(crate) mod init;
+mod invocation;
 pub(crate) mod key;
 pub(crate) mod man;
 pub(crate) mod queue;
@@ -24,7 +25,7 @@ pub(crate) mod version;
 use std::ffi::OsString;
 use std::io;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use self::check::CheckArgs;
 use self::completions::CompletionsArgs;
@@ -44,6 +45,7 @@ use self::surroundings::complain;
 use self::version::{VERSION, VersionArgs};
 use crate::daemon::MakeConnector;
 
+pub use self::invocation::Invocation;
 pub use self::surroundings::{Exit, Surroundings};
 
 /// An MSMQ queue manager for Linux that bridges to RabbitMQ.
@@ -179,13 +181,9 @@ pub enum Command {
     Version(VersionArgs),
 }
 
-/// Reads the command line. Help, version and complaints are printed here, and the command ends with what is given.
+/// [`Invocation::parse`] for the commands and flags that [`Cli`] can carry. Any other is a usage error.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, Exit> {
-    Cli::try_parse_from(arguments).map_err(|error| {
-        // A reader that is gone needs no help.
-        let _ = error.print();
-        if error.use_stderr() { Exit::Usage } else { Exit::Done }
-    })
+    Invocation::parse_with(Cli::command(), arguments).map(|invocation| Cli { command: invocation.command })
 }
 
 /// The foreign systems that the program has.
@@ -197,31 +195,38 @@ pub struct BuiltIn {
     pub chatty_log_targets: &'static [&'static str],
 }
 
-/// Does what was typed. `shielded` says whether the memory is kept from others.
+/// [`Invocation::execute`] for a bare command.
 pub fn execute(
     command: Command,
     built_in: &BuiltIn,
     shielded: &io::Result<()>,
     surroundings: &mut Surroundings<'_>,
 ) -> Exit {
-    match command {
-        Command::Run(args) => run::run(&args, built_in, shielded, surroundings),
-        Command::Check(args) => {
-            wait_for(async |world| check::run(&args, built_in.make_connector, world).await, surroundings)
+    Invocation::from(command).execute(built_in, shielded, surroundings)
+}
+
+impl Invocation {
+    /// Runs the command. `shielded` is the result of [`crate::daemon::shield_memory`].
+    pub fn execute(self, built_in: &BuiltIn, shielded: &io::Result<()>, surroundings: &mut Surroundings<'_>) -> Exit {
+        match self.command {
+            Command::Run(args) => run::run(&args, built_in, shielded, surroundings),
+            Command::Check(args) => {
+                wait_for(async |world| check::run(&args, built_in.make_connector, world).await, surroundings)
+            }
+            Command::Init(args) => init::run(&args, surroundings),
+            Command::Id(args) => id::run(&args, surroundings),
+            Command::Send(args) => wait_for(async |world| send::run(*args, world).await, surroundings),
+            Command::Status(args) => wait_for(async |world| status::run(&args, world).await, surroundings),
+            Command::Reload(args) => wait_for(async |world| reload::run(&args, world).await, surroundings),
+            Command::Queue(args) => wait_for(async |world| queue::run(args, world).await, surroundings),
+            Command::Route(args) => wait_for(async |world| route::run(args, world).await, surroundings),
+            Command::Directory(args) => wait_for(async |world| directory::run(&args, world).await, surroundings),
+            Command::Key(args) => key::run(&args, surroundings),
+            Command::Decode(args) => decode::run(&args, surroundings),
+            Command::Completions(args) => completions::run(&args, surroundings),
+            Command::Man(args) => man::run(&args, surroundings),
+            Command::Version(args) => version::run(&args, surroundings),
         }
-        Command::Init(args) => init::run(&args, surroundings),
-        Command::Id(args) => id::run(&args, surroundings),
-        Command::Send(args) => wait_for(async |world| send::run(*args, world).await, surroundings),
-        Command::Status(args) => wait_for(async |world| status::run(&args, world).await, surroundings),
-        Command::Reload(args) => wait_for(async |world| reload::run(&args, world).await, surroundings),
-        Command::Queue(args) => wait_for(async |world| queue::run(args, world).await, surroundings),
-        Command::Route(args) => wait_for(async |world| route::run(args, world).await, surroundings),
-        Command::Directory(args) => wait_for(async |world| directory::run(&args, world).await, surroundings),
-        Command::Key(args) => key::run(&args, surroundings),
-        Command::Decode(args) => decode::run(&args, surroundings),
-        Command::Completions(args) => completions::run(&args, surroundings),
-        Command::Man(args) => man::run(&args, surroundings),
-        Command::Version(args) => version::run(&args, surroundings),
     }
 }
 

@@ -36,7 +36,7 @@ pub async fn run(args: &ReloadArgs, surroundings: &mut Surroundings<'_>) -> Exit
     let path = &args.config.config;
     // The running bridge says what is wrong with the rest of it.
     let Some(socket) = config::control_socket(path, surroundings.environment) else {
-        let problems = config::load(path, surroundings.environment).err().unwrap_or_default();
+        let problems = config::Settings::load(path, surroundings.environment).err().unwrap_or_default();
         show(&problems, surroundings.err);
         let _ = writeln!(
             surroundings.err,

@@ -20,7 +20,7 @@ use crate::bridge::{
     Element, Example, ExampleDelivery, Explainer, FIRST_PRIVATE_ID, Line, Origin, Outcome, QueueStatus, StatusReport,
     Terms, Verdict,
 };
-use crate::config::{Config, DirectoryConfig};
+use crate::config::{Config, DirectoryConfig, Settings};
 use crate::daemon::STORE_FILE;
 use crate::directory::Directory;
 use crate::directory::file::{FileDirectory, Snapshot};
@@ -160,7 +160,7 @@ fn is_refused(element: &Element) -> bool {
 }
 
 async fn explain(
-    config: Config,
+    config: Settings,
     snapshot: Option<Snapshot>,
     args: &ExplainArgs,
 ) -> Result<(Vec<Element>, Vec<String>), String> {
@@ -172,7 +172,8 @@ async fn explain(
         (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
         (Some(DirectoryConfig::File(_)) | None, _) => None,
     };
-    let explainer = Explainer::new(config, own, &numbers, directory, clock).await.map_err(|why| why.to_string())?;
+    let explainer =
+        Explainer::with_settings(config, own, &numbers, directory, clock).await.map_err(|why| why.to_string())?;
     let example = Example {
         label: args.label.clone(),
         app_specific: args.app_specific,

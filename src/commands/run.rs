@@ -51,7 +51,7 @@ pub(super) fn run(
         );
     }
     let state = if args.require_state { daemon::require_state(&config) } else { Ok(()) };
-    let outcome = state.and_then(|()| process.run(config, &log, built_in.make_connector));
+    let outcome = state.and_then(|()| process.run_with(config, &log, built_in.make_connector));
     if let Err(error) = &outcome {
         tracing::error!(event = "failed", reason = %error, "mqbridge can't run");
     }

@@ -1,6 +1,6 @@
 //! What the operator asked for: files read whole, checked whole, and turned into the types that the bridge runs.
 //!
-//! [`load`] either gives a [`Config`] in which everything holds, or all [`Problems`] at once, each with file, line,
+//! [`Settings::load`] either gives [`Settings`] in which everything holds, or all [`Problems`] at once, each with file, line,
 //! key, what is wrong, and the nearest valid name. What a file says and what the bridge runs are different types:
 //! nothing of [`Config`] has to be checked again, and nothing of it holds a default that was meant as "not given".
 //!
@@ -23,6 +23,7 @@ mod return_route;
 mod route;
 mod routing_key;
 mod senders;
+mod settings;
 mod strength;
 mod summary;
 mod values;
@@ -55,6 +56,8 @@ pub use route::{
 };
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
 pub use senders::Senders;
+pub use settings::{Options, Settings};
+pub(crate) use settings::{ReturnOptions, RouteOptions};
 pub use strength::{CipherChoice, Hash, Signature};
 pub use summary::Summary;
 pub use values::{NotAQuantity, parse_size, parse_time};
@@ -102,6 +105,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// The file of a route; the main file if there is no such route.
+    pub(crate) fn route_file(&self, route: &str) -> PathBuf {
+        let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
+        self.source_files.iter().skip(1).find(is_it).or(self.source_files.first()).cloned().unwrap_or_default()
+    }
+
     /// The file of the directory, where that is one.
     pub const fn directory_file(&self) -> Option<&PathBuf> {
         match &self.directory {
@@ -135,16 +144,17 @@ impl Config {
     }
 }
 
-/// Reads the main file and the route files beside it.
-///
-/// Relative paths in them are relative to the directory of the main file. `environment` gives the values for
-/// `${NAME}`.
+/// [`Settings::load`] for programs that use no [`Options`].
 ///
 /// # Errors
-/// All that is wrong, warnings among it.
+/// All that is wrong, warnings among it. A value that [`Config`] can't carry is an error.
 pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result<Config, Problems> {
+    Settings::load(path, environment)?.into_config()
+}
+
+fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Problems> {
     let directory = path.parent().unwrap_or_else(|| Path::new("")).to_owned();
-    let context = Context::new(directory, &environment);
+    let context = Context::new(directory, environment);
     let mut source_files = vec![path.to_owned()];
     let text = match files::read(path) {
         Ok(text) => text,
@@ -161,7 +171,7 @@ pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result
         }
     };
     let main = read_main(path, &text, &context);
-    let (routes, return_routes) = read_routes(path, main.as_ref(), &context, &mut source_files);
+    let (routes, return_routes, options) = read_routes(path, main.as_ref(), &context, &mut source_files);
     if main.as_ref().is_some_and(|main| main.process.directory.is_none()) {
         warn_without_directory(&routes, path, &context);
     }
@@ -169,26 +179,25 @@ pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result
         warn_of_room(main.process.store, &routes, path, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
-    match main {
-        Some(Main { process, mut connectors }) if problems.is_fine() => Ok(Config {
-            queue_manager: process.queue_manager,
-            store: process.store,
-            keys: process.keys,
-            key_cache: process.key_cache,
-            directory: process.directory,
-            connectors: connectors.take_amqp091(),
-            other_connectors: connectors.configs,
-            routes,
-            return_routes,
-            admin: process.admin,
-            http: process.http,
-            log: process.log,
-            source_files,
-            named_files: context.named_files.take(),
-            warnings: problems.warnings().cloned().collect(),
-        }),
-        _ => Err(problems),
-    }
+    let Some(Main { process, mut connectors }) = main.filter(|_| problems.is_fine()) else { return Err(problems) };
+    let config = Config {
+        queue_manager: process.queue_manager,
+        store: process.store,
+        keys: process.keys,
+        key_cache: process.key_cache,
+        directory: process.directory,
+        connectors: connectors.take_amqp091(),
+        other_connectors: connectors.configs,
+        routes,
+        return_routes,
+        admin: process.admin,
+        http: process.http,
+        log: process.log,
+        source_files,
+        named_files: context.named_files.take(),
+        warnings: problems.warnings().cloned().collect(),
+    };
+    Ok(Settings { config, options })
 }
 
 /// Where the control socket of a bridge with this main file is, as far as the file can be read, whatever else is wrong with it.
@@ -243,7 +252,7 @@ fn read_routes(
     main: Option<&Main>,
     context: &Context<'_>,
     source_files: &mut Vec<PathBuf>,
-) -> (Vec<Route>, Vec<ReturnRoute>) {
+) -> (Vec<Route>, Vec<ReturnRoute>, Options) {
     let given = main.and_then(|main| main.process.routes_dir.as_ref());
     let directory = given.map_or_else(|| context.directory.join("routes"), |directory| directory.value.clone());
     let files = match files::route_files(&directory) {
@@ -255,7 +264,7 @@ fn read_routes(
             let text = format!("{} {}", directory.display(), files::why(&error));
             let line = given.map(|directory| directory.line);
             context.report(severity, path, line, Some("routes_dir".to_owned()), text);
-            return (Vec::new(), Vec::new());
+            return Default::default();
         }
     };
     let files::RouteFiles { routes: files, misnamed, strays } = files;
@@ -283,14 +292,20 @@ fn read_routes(
     let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
     route::check_all(context, &drafts, surroundings);
     source_files.extend(files);
-    let (mut routes, mut return_routes) = (Vec::new(), Vec::new());
+    let (mut routes, mut return_routes, mut options) = (Vec::new(), Vec::new(), Options::default());
     for route in drafts.into_iter().filter_map(RouteDraft::into_route) {
         match route {
-            AnyRoute::ToAmqp(route) => routes.push(*route),
-            AnyRoute::ToMsmq(route) => return_routes.push(*route),
+            AnyRoute::ToAmqp(route, own) => {
+                options.routes.insert(route.name.clone(), own);
+                routes.push(*route);
+            }
+            AnyRoute::ToMsmq(route, own) => {
+                options.return_routes.insert(route.name.clone(), own);
+                return_routes.push(*route);
+            }
         }
     }
-    (routes, return_routes)
+    (routes, return_routes, options)
 }
 
 /// A copy that an editor has left: it looks like a route and is none.

@@ -4,6 +4,7 @@ use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
 use super::problem::{Quoted, Visible, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
+use super::raw::{At, Section};
 
 /// Reads the name of a queue that this machine is to receive for. While it isn't known which machine this is, any
 /// will do.
@@ -13,15 +14,38 @@ use super::process::QueueManagerConfig;
 pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, String> {
     parse_exactly(text, machine).map_err(|why| match stray_characters(text) {
         Some(hint) if parse_exactly(&tidied(text), machine).is_ok() => hint,
-        _ => why,
+        _ => local_misspelling(text, machine).unwrap_or(why),
     })
 }
 
 /// Why a valid name may not be the one that was meant.
-pub(super) fn doubt(text: &str) -> Option<String> {
-    let Some(meant) = endpoint_meant(text) else { return stray_characters(text) };
+pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
+    let Some(meant) = endpoint_meant(text) else {
+        return local_misspelling(text, machine).or_else(|| stray_characters(text));
+    };
     let (text, meant) = (Quoted(text), Visible(&meant));
     Some(format!("{text} is taken as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
+}
+
+fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
+    // A machine may be called "private", and a public queue "orders@shop".
+    let is_intended = machine.is_some_and(|machine| machine.is_called("private")) || endpoint_meant(text).is_some();
+    check_spelling(text).err().filter(|_| !is_intended)
+}
+
+/// Parses a name. A spelling `hint` is a warning if the name is valid, and replaces the error otherwise.
+pub(crate) fn parse_with_hint<T>(
+    section: &Section<'_>,
+    key: &'static str,
+    text: &At<String>,
+    hint: Option<String>,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Option<At<T>> {
+    let name = section.parsed(key, text, |text| parse(text).map_err(|why| hint.clone().unwrap_or(why)))?;
+    if let Some(hint) = hint {
+        section.warning(key, text.line, hint);
+    }
+    Some(name)
 }
 
 /// Points out a doubled backslash, or a space around a part of the name.
@@ -47,10 +71,6 @@ fn is_space(character: char) -> bool {
 }
 
 fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, String> {
-    // A machine may be called "private", and a public queue "orders@shop".
-    if !machine.is_some_and(|machine| machine.is_called("private")) && endpoint_meant(text).is_none() {
-        check_spelling(text)?;
-    }
     let (address, queue) = split(text)?;
     if let (Some(address), Some(machine)) = (address, machine)
         && !machine.is_called(&address)

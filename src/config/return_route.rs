@@ -6,9 +6,10 @@ use super::body::{self, BodyConversion};
 use super::connector::Connectors;
 use super::framework::Framework;
 use super::process::QueueManagerConfig;
-use super::queue_name::check_spelling;
+use super::queue_name::{check_name, check_spelling, parse_with_hint};
 use super::raw::Section;
-use super::route::{SecurityMode, Surroundings, check_connector};
+use super::route::{Acknowledge, SecurityMode, Surroundings, check_connector};
+use super::settings::ReturnOptions;
 use crate::security::{Cipher, SignatureForm};
 
 /// A way from a queue of a foreign system to queues of other MSMQ machines.
@@ -128,6 +129,11 @@ impl AckWanted {
 /// What MSMQ calls `LONG_LIVED`, the time that messages have to reach their queue when nobody says otherwise.
 const LONG_LIVED: Duration = Duration::from_hours(4 * 24);
 
+/// The default of `from.prefetch`.
+const PREFETCH: u16 = 256;
+/// Transactional deliveries stay open until the order acknowledgment, which Windows delays by 500 ms.
+const TRANSACTIONAL_PREFETCH: u16 = 2048;
+
 /// The word that stands for the message's own destination.
 const REPLY_TO: &str = "{reply_to}";
 
@@ -142,11 +148,28 @@ pub(super) fn read(
     mode: SecurityMode,
     surroundings: Surroundings<'_>,
     required: bool,
-) -> Option<ReturnRoute> {
-    let from = read_from_amqp(&root.section("from"), surroundings.connectors);
-    let to = read_to_msmq(&root.section("to"), surroundings.machine, mode);
+) -> Option<(ReturnRoute, ReturnOptions)> {
+    let (from, to) = (root.section("from"), root.section("to"));
+    let acknowledge = from.choice("acknowledge", &[("safe", Acknowledge::Safe), ("confirmed", Acknowledge::Confirmed)]);
+    let acknowledge = acknowledge.map_or(Acknowledge::Safe, |choice| choice.value);
+    let is_confirmed = acknowledge == Acknowledge::Confirmed;
+    // Bridges share no history of used ids. A transparent route passes messages on unchanged.
+    let keep_message_id = to
+        .choice("message_id", &[("keep", true), ("new", false)])
+        .map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
+    let target = read_to_msmq(&to, surroundings.machine, mode);
+    let is_transactional = target.as_ref().is_some_and(|target| target.delivery == Some(Delivery::Transactional));
+    let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
+    let source = read_from_amqp(&from, surroundings.connectors, prefetch);
+    if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
+        let text = "\"confirmed\" consumes only while the destination is reachable, and \"{reply_to}\" has many \
+                    destinations; name one in to.queue, or write \"safe\"";
+        from.fault("acknowledge", text.to_owned());
+    }
     let protection = read_protection(security, mode, surroundings);
-    Some(ReturnRoute { name, from: from?, to: to?, protection, required })
+    let route = ReturnRoute { name, from: source?, to: target?, protection, required };
+    let keep_expired = route.to.dead_letter || !to.has("dead_letter");
+    Some((route, ReturnOptions { acknowledge, keep_message_id, keep_expired }))
 }
 
 fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Surroundings<'_>) -> Protection {
@@ -176,7 +199,7 @@ fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Sur
     }
 }
 
-fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>) -> Option<AmqpSource> {
+fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_prefetch: u16) -> Option<AmqpSource> {
     let connector = from.text("connector");
     match &connector {
         Some(connector) => check_connector(from, connector, connectors),
@@ -202,7 +225,7 @@ fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>) -> Option
     Some(AmqpSource {
         connector: connector?.value,
         queue: queue?.value,
-        prefetch: prefetch.and_then(|number| u16::try_from(number.value).ok()).unwrap_or(256),
+        prefetch: prefetch.and_then(|number| u16::try_from(number.value).ok()).unwrap_or(default_prefetch),
         settle_after: settle_after.map_or(Duration::from_mins(1), |time| time.value),
     })
 }
@@ -215,7 +238,9 @@ fn read_to_msmq(to: &Section<'_>, machine: Option<&QueueManagerConfig>, mode: Se
             "write a format name, such as queue = 'DIRECT=OS:win01\\private$\\replies', or \"{reply_to}\"",
         );
     }
-    let queue = queue.and_then(|text| to.parsed("queue", &text, |text| destination(text, machine)));
+    let queue = queue.and_then(|text| {
+        parse_with_hint(to, "queue", &text, check_spelling(&text.value).err(), |text| destination(text, machine))
+    });
     let delivery = to.choice(
         "delivery",
         &[
@@ -229,7 +254,8 @@ fn read_to_msmq(to: &Section<'_>, machine: Option<&QueueManagerConfig>, mode: Se
     let body_type = to.text("body_type").and_then(|text| to.parsed("body_type", &text, body_type));
     let body = body::read(to, &body::TO_MSMQ, mode);
     let journal = to.flag("journal").is_some_and(|flag| flag.value);
-    let dead_letter = to.flag("dead_letter").is_some_and(|flag| flag.value);
+    let is_transactional = delivery.as_ref().is_some_and(|delivery| delivery.value == Delivery::Transactional);
+    let dead_letter = to.flag("dead_letter").map_or(is_transactional, |flag| flag.value);
     let carry_headers = to.flag("carry_headers").is_some_and(|flag| flag.value);
     let pack = to.choice("pack", &Framework::WORDS);
     if let Some(pack) = pack.as_ref().filter(|_| carry_headers) {
@@ -274,8 +300,14 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
     if text.eq_ignore_ascii_case(REPLY_TO) {
         return Ok(Destination::ReplyTo);
     }
-    check_spelling(text)?;
     let name: FormatName = text.parse().map_err(|error: crate::mqqb::wire::FormatNameError| error.to_string())?;
+    // No queue can have such a name, so a warning would only lose messages.
+    if let FormatName::Direct(direct) = &name
+        && let QueuePath::Public { name: queue, .. } | QueuePath::Private { name: queue, .. } = &direct.queue
+        && check_name(queue).is_err()
+    {
+        check_spelling(text)?;
+    }
     check_sendable(&name)?;
     if let (FormatName::Direct(direct), Some(machine)) = (&name, machine)
         && machine.is_called(&direct.address)

@@ -15,6 +15,7 @@ use super::raw::{At, Context, Document, Section};
 use super::return_route::{self, ReturnRoute};
 use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
+use super::settings::{ReturnOptions, RouteOptions};
 use super::strength::{CipherChoice, Hash, Signature};
 
 /// A way from a queue of this machine to a foreign system.
@@ -280,8 +281,8 @@ pub enum Unroutable {
 /// A route of either direction.
 #[derive(Clone, Debug)]
 pub(super) enum AnyRoute {
-    ToAmqp(Box<Route>),
-    ToMsmq(Box<ReturnRoute>),
+    ToAmqp(Box<Route>, RouteOptions),
+    ToMsmq(Box<ReturnRoute>, ReturnOptions),
 }
 
 /// A route as its file has it, with what the checks across files need.
@@ -346,15 +347,17 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
     // Whoever forgets where messages come from has said where they go.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
         let route = return_route::read(name, root, &security, mode, surroundings, required);
-        draft.route = route.map(|route| AnyRoute::ToMsmq(Box::new(route)));
+        draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), options));
     } else {
         draft.queue = read_queue(&from, machine);
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let from = read_from_msmq(&from, &draft, surroundings);
+        let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let to = read_to_amqp(&to, connectors, mode);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
-        let (refused, unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed);
+        let (refused, unroutable, drop_unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed);
+        let options = RouteOptions { drop_unroutable, transactional_order };
         let reseal = read_reseal(&security, mode, surroundings);
         let route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });
@@ -367,7 +370,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
                 text.to_owned(),
             );
         }
-        draft.route = route.map(|route| AnyRoute::ToAmqp(Box::new(route)));
+        draft.route = route.map(|route| AnyRoute::ToAmqp(Box::new(route), options));
     }
     security.finish();
     root.finish();
@@ -382,7 +385,7 @@ fn read_queue(from: &Section<'_>, machine: Option<&QueueManagerConfig>) -> Optio
         return None;
     };
     let queue = from.parsed("queue", &text, |text| queue_name::parse_local(text, machine))?;
-    if let Some(hint) = queue_name::doubt(&text.value) {
+    if let Some(hint) = queue_name::doubt(&text.value, machine) {
         from.warning("queue", text.line, hint);
     }
     Some(queue)
@@ -616,14 +619,16 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroun
     Some(Reseal { machine: machine.value, form: form.map_or(ResealForm::Msmq, |form| form.value) })
 }
 
-fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unroutable) {
+/// The flag is set for `unroutable = "drop"`.
+fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
     let unroutable = section.text("unroutable");
-    let unroutable = unroutable.and_then(|text| {
+    let drops = unroutable.as_ref().is_some_and(|text| text.value == "drop");
+    let unroutable = unroutable.filter(|_| !drops).and_then(|text| {
         section.parsed("unroutable", &text, |text| match text {
             "retry" => Ok(Unroutable::Retry),
-            other => aside(other, "\"retry\", ").map(Unroutable::SetAside),
+            other => aside(other, "\"retry\", \"drop\", ").map(Unroutable::SetAside),
         })
     });
     if is_confirmed {
@@ -636,13 +641,14 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unrouta
             section.fault("refused", REMEDY.to_owned());
         }
         if unroutable.as_ref().is_some_and(|it| !matches!(it.value, Unroutable::SetAside(Aside::Exchange(_)))) {
-            section.fault("unroutable", format!("{REMEDY}, or remove the key to use the exchange of refused"));
+            section
+                .fault("unroutable", format!("{REMEDY} or \"drop\", or remove the key to use the exchange of refused"));
         }
     }
     section.finish();
     let refused = refused.map_or_else(|| Aside::SubQueue(Aside::FAILED.to_owned()), |refused| refused.value);
     let default = if is_confirmed { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
-    (refused, unroutable.map_or(default, |unroutable| unroutable.value))
+    (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)
 }
 
 /// Reads `"dead-letter"`, `"exchange:NAME"` or the name of a sub-queue with its semicolon. `others` are words that would do, too.

@@ -36,10 +36,8 @@ pub(super) fn read(from: &Section<'_>, senders: Vec<At<String>>, has_directory: 
             from.error("senders", sender.line, error.to_string());
         }
     }
-    let (broken, senders): (Vec<_>, Vec<_>) =
-        senders.into_iter().partition(|sender| sender.value.chars().any(breaks_lines));
-    for sender in broken {
-        from.error("senders", sender.line, why_not_a_name(&sender.value));
+    for sender in senders.iter().filter(|sender| sender.value.chars().any(breaks_lines)) {
+        from.warning("senders", sender.line, why_not_a_name(&sender.value));
     }
     for sender in senders.iter().filter(|sender| sender.value.contains('\\') && !has_directory) {
         let text = format!("{} is a user's name; write the SID, or a group that the user is in", Quoted(&sender.value));

@@ -3,6 +3,7 @@ use std::fmt;
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 use super::files::meant_as;
+use super::problem::Visible;
 use super::process::{HttpConfig, KeysConfig, QueueManagerConfig};
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
@@ -12,13 +13,26 @@ use super::route::{
 use super::senders::Senders;
 use super::strength::Signature;
 use super::values::{Size, Time};
-use super::{AnyConnector, Config, DirectoryConfig, Unpack, UriSource};
+use super::{AnyConnector, Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
 
 /// What a [`Config`] comes to, for people: canonical names, defaults filled in, no secrets.
 pub struct Summary<'a>(pub &'a Config);
 
 impl fmt::Display for Summary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &Options::default())
+    }
+}
+
+impl Settings {
+    /// The [`Summary`], including the options.
+    pub fn summary(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| Summary(&self.config).write(f, &self.options))
+    }
+}
+
+impl Summary<'_> {
+    fn write(&self, f: &mut fmt::Formatter<'_>, options: &Options) -> fmt::Result {
         let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, warnings, .. } = self.0;
         write!(f, "queue manager {}", queue_manager.name)?;
         if !queue_manager.accept_as.is_empty() {
@@ -58,10 +72,10 @@ impl fmt::Display for Summary<'_> {
             writeln!(f, ", heartbeat {}", Time(amqp.heartbeat))?;
         }
         for route in routes {
-            write_route(f, route, queue_manager)?;
+            write_route(f, route, options.route(&route.name), queue_manager)?;
         }
         for route in return_routes {
-            write_return_route(f, route)?;
+            write_return_route(f, route, options.return_route(&route.name))?;
         }
         // At the end, where it is seen: the warning stands above all this.
         for warning in warnings {
@@ -103,8 +117,13 @@ fn write_keys(f: &mut fmt::Formatter<'_>, keys: &KeysConfig) -> fmt::Result {
     Ok(())
 }
 
-fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, machine: &QueueManagerConfig) -> fmt::Result {
-    let Route { name, from, to, mode, reseal, refused, unroutable, required } = route;
+fn write_route(
+    f: &mut fmt::Formatter<'_>,
+    route: &Route,
+    options: RouteOptions,
+    machine: &QueueManagerConfig,
+) -> fmt::Result {
+    let Route { name, from, to, mode, reseal, .. } = route;
     let direct = DirectName { protocol: Protocol::Os, address: machine.name.clone(), queue: from.queue.clone() };
     writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
     write!(f, "  to {}, ", to.connector)?;
@@ -123,7 +142,7 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, machine: &QueueManager
     };
     let senders = match &from.senders {
         Senders::Everyone => "everyone".to_owned(),
-        Senders::Listed(senders) => senders.join(", "),
+        Senders::Listed(senders) => Visible(&senders.join(", ")).to_string(),
     };
     let authenticate = match from.authenticate {
         Authenticate::Optional => "signed or not",
@@ -155,6 +174,11 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, machine: &QueueManager
         };
         writeln!(f, "  bodies are encrypted again for {machine}, {form}")?;
     }
+    write_forwarding(f, route, options)
+}
+
+fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions) -> fmt::Result {
+    let Route { from, to, refused, unroutable, required, .. } = route;
     let full = match from.on_quota {
         OnQuota::Hold => "then sessions are closed",
         OnQuota::Refuse => "then messages are refused",
@@ -162,7 +186,11 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, machine: &QueueManager
     let in_flight = if to.strict_order { 1 } else { to.max_in_flight };
     writeln!(f, "  holds at most {}, {full}; {in_flight} in flight", Size(from.quota))?;
     writeln!(f, "  acknowledges a message {}", from.acknowledge.when())?;
+    if !options.transactional_order && !to.strict_order && from.accepts != Accepts::NonTransactional {
+        writeln!(f, "  transactional messages may be overtaken after a negative confirm")?;
+    }
     let unroutable = match unroutable {
+        _ if options.drop_unroutable => "dropped".to_owned(),
         Unroutable::Retry => "tried again".to_owned(),
         Unroutable::SetAside(aside) => place(aside),
     };
@@ -207,7 +235,7 @@ fn place(aside: &Aside) -> String {
     }
 }
 
-fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute) -> fmt::Result {
+fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: ReturnOptions) -> fmt::Result {
     let ReturnRoute { name, from, to, protection, required } = route;
     write!(f, "route {name}: queue \"{}\" of {} to ", from.queue, from.connector)?;
     match &to.queue {
@@ -226,7 +254,14 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute) -> fmt::R
             write!(f, ", with {} to {aim}", Time(limit))?;
         }
     }
-    writeln!(f, "; what can't be delivered {}", if to.dead_letter { "becomes a dead letter" } else { "is dropped" })?;
+    f.write_str(match (to.dead_letter, options.keep_expired) {
+        (true, _) => "; what can't be delivered becomes a dead letter\n",
+        (false, true) => "; what expires on the bridge becomes a dead letter\n",
+        (false, false) => "; what can't be delivered is dropped\n",
+    })?;
+    if !options.keep_message_id {
+        writeln!(f, "  gives each message a new id")?;
+    }
     if to.journal {
         writeln!(f, "  keeps a copy of what was delivered")?;
     }
@@ -240,11 +275,16 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute) -> fmt::R
             }
         }
     }
-    let (prefetch, settled) = (from.prefetch, Time(from.settle_after));
+    let settled = if options.acknowledge == Acknowledge::Confirmed {
+        "only when the destination has acknowledged them".to_owned()
+    } else {
+        format!("after {} at the latest", Time(from.settle_after))
+    };
     writeln!(
         f,
-        "  holds at most {} for a destination; {prefetch} deliveries open, settled after {settled} at the latest",
-        Size(to.quota)
+        "  holds at most {} for a destination; {} deliveries open, settled {settled}",
+        Size(to.quota),
+        from.prefetch
     )?;
     if let Some(body) = to.body {
         writeln!(f, "  {}", body.describe())?;

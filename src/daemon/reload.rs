@@ -15,7 +15,7 @@ use super::{MakeConnector, environment};
 use crate::admin::reload::{Asked, ReloadReport, Requests};
 use crate::bridge::{Credentials, KeySlots, Plan, Refit, Renewal, Stopping};
 use crate::commands::configuration;
-use crate::config::{Config, Contents, InForce, LdapConfig, Problem, Problems, Severity};
+use crate::config::{Config, Contents, InForce, LdapConfig, Options, Problem, Problems, Settings, Severity};
 use crate::directory::Directory;
 use crate::directory::cached::CachedDirectory;
 use crate::directory::file::FileDirectory;
@@ -70,6 +70,7 @@ impl KnownFrom {
 /// What was read, and is right as far as files can say.
 struct Reading {
     next: InForce,
+    options: Options,
     /// The directory's file, when it is the one that runs.
     directory: Option<FileDirectory>,
     connectors: BTreeMap<String, Arc<dyn Connector>>,
@@ -208,7 +209,7 @@ impl Reload {
             directory,
         };
         let sorted = |found| Problems::sorted(found, &config.source_files);
-        let plan = self.refit.plan(renewal).await.map_err(sorted)?;
+        let plan = self.refit.plan_with(renewal, &reading.options).await.map_err(sorted)?;
         // Last, for a certificate may be made with it.
         let (keys, files) = (self.keys.with_routes_of(config), config.keys.clone());
         let source = keys.clone();
@@ -226,8 +227,8 @@ impl Reading {
         running: Option<FileDirectory>,
         make_connector: MakeConnector,
     ) -> Result<Self, Problems> {
-        let (config, snapshot, problems) = configuration::read(file, &environment);
-        let Some(config) = config else { return Err(problems) };
+        let (settings, snapshot, problems) = configuration::read(file, &environment);
+        let Some(Settings { config, options }) = settings else { return Err(problems) };
         let contents = Contents::read(&config);
         let next = InForce { config, contents };
         let mut connectors = BTreeMap::new();
@@ -274,7 +275,7 @@ impl Reading {
                 .filter(|file| *file == running.path())
                 .map(|file| FileDirectory::of(file, snapshot))
         });
-        Ok(Self { next, directory, connectors, warnings: problems })
+        Ok(Self { next, options, directory, connectors, warnings: problems })
     }
 }
 

@@ -1,7 +1,6 @@
 //! Every command of the bridge that a document shows can be typed.
 
-use clap::{CommandFactory, Parser};
-use mqbridge::cli::Cli;
+use mqbridge::commands::Invocation;
 
 use crate::{pages, shell};
 
@@ -21,7 +20,7 @@ fn every_command_in_a_block_is_one_that_the_bridge_understands() {
             }
             for words in shell::commands(&(typed.join("\n") + "\n")).into_iter().filter_map(of_the_bridge) {
                 parsed += 1;
-                if let Err(error) = Cli::try_parse_from(&words)
+                if let Err(error) = Invocation::definition().try_get_matches_from(&words)
                     && error.use_stderr()
                 {
                     wrong.push(format!("{}:{}: {}\n{error}", page.name(), block.line, words.join(" ")));
@@ -85,7 +84,7 @@ fn is_usage(line: &str) -> bool {
 
 /// Whether there are these subcommands, with these options. Arguments may be anything.
 fn exists(arguments: &str) -> Result<(), String> {
-    let mut command = Cli::command();
+    let mut command = Invocation::definition();
     command.build();
     let mut command = &command;
     for word in arguments.split_whitespace() {

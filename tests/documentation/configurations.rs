@@ -127,7 +127,7 @@ fn is_read(text: &str) -> Result<(), String> {
 }
 
 fn load(directory: &Path, kind: Kind) -> Result<(), String> {
-    let loaded = config::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
+    let loaded = config::Settings::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
     loaded.map_err(|problems| problems.to_string())?;
     if kind == Kind::Directory {
         // Its certificates and keys are files that are not there; what is wrong with them is not the block's fault.

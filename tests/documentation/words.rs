@@ -11,7 +11,8 @@ use crate::pages::{self, Page};
 use crate::sources;
 
 /// Names of other systems that the documents mention.
-const FOREIGN: [&str; 8] = [
+const FOREIGN: [&str; 9] = [
+    "consumer_max_per_channel",
     "consumer_timeout",
     "max_connections",
     "x-delivery-limit",

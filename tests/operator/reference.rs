@@ -5,14 +5,15 @@ use std::fmt::Write as _;
 use std::fs;
 use std::process::Command as Process;
 
-use clap::{ArgAction, Command, CommandFactory, Parser};
-use mqbridge::cli::{self, Cli, CompletionsArgs, Exit, ManualArgs, Surroundings};
+use clap::{ArgAction, Command};
+use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
+use mqbridge::commands::Invocation;
 
 use crate::shell;
 
 /// All commands with their full names, those that only hold others among them.
 fn commands() -> Vec<(String, Command)> {
-    let mut root = Cli::command().disable_help_subcommand(true);
+    let mut root = Invocation::definition().disable_help_subcommand(true);
     root.build();
     let mut found = vec![("mqbridge".to_owned(), root)];
     let mut next = 0;
@@ -42,7 +43,7 @@ fn every_command_has_an_example_and_every_example_can_be_typed() {
                 .collect();
             assert!(!typed.is_empty(), "{name}: {example}");
             for words in typed {
-                if let Err(error) = Cli::try_parse_from(&words) {
+                if let Err(error) = Invocation::definition().try_get_matches_from(&words) {
                     panic!("{name}: {example}\n{words:?}\n{error}");
                 }
             }

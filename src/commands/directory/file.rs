@@ -215,12 +215,12 @@ fn read(config: &Path, surroundings: &mut Surroundings<'_>) -> Result<(Snapshot,
 
 /// Where the directory file is.
 fn file_of(config_file: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
-    let config = config::load(config_file, surroundings.environment).map_err(|problems| {
+    let config = config::Settings::load(config_file, surroundings.environment).map_err(|problems| {
         show(&problems, surroundings.err);
         Exit::Configuration
     })?;
-    let why = match config.directory {
-        Some(DirectoryConfig::File(path)) => return Ok(path),
+    let why = match &config.directory {
+        Some(DirectoryConfig::File(path)) => return Ok(path.clone()),
         Some(DirectoryConfig::Ldap(_)) => {
             "has [directory] kind = \"ldap\", and this is for kind = \"file\": what Active Directory has is changed there"
         }

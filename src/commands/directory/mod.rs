@@ -64,7 +64,7 @@ pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut Su
         _ => return directory(command, surroundings),
     };
     // What is wrong with a configuration says whoever reads it next.
-    let Ok(config) = config::load(&args.config.config, surroundings.environment) else {
+    let Ok(config) = config::Settings::load(&args.config.config, surroundings.environment) else {
         return directory(command, surroundings);
     };
     match (&config.directory, shows, args.json) {

@@ -14,7 +14,7 @@ use super::names::{WhoseName, whose_name};
 use super::{Snapshot, material};
 use crate::config::files;
 use crate::config::problem::{Quoted, breaks_lines, with_backslash};
-use crate::config::queue_name::check_spelling;
+use crate::config::queue_name::{check_spelling, parse_with_hint};
 use crate::config::raw::{At, Context, Document, Section};
 use crate::config::{Config, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
 use crate::mqqb::wire::{Guid, Sid};
@@ -251,14 +251,14 @@ fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
     let (mut paths, mut guids, mut ids) = (Unique::default(), Unique::default(), Unique::default());
     let mut queues = Vec::new();
     for section in root.tables("queue") {
-        let named = |text: &str| {
-            // A path begins with a machine, which may be called so.
-            if !text.to_lowercase().starts_with(r"private\") {
-                check_spelling(text)?;
-            }
-            text.parse().map_err(|error| format!("{} is no path name: {error}", Quoted(text)))
-        };
-        let path = section.text("path").and_then(|text| section.parsed::<PathName, String>("path", &text, named));
+        let path = section.text("path").and_then(|text| {
+            // A path begins with a machine, which may be called "private".
+            let hint =
+                check_spelling(&text.value).err().filter(|_| !text.value.to_lowercase().starts_with(r"private\"));
+            parse_with_hint(&section, "path", &text, hint, |text| {
+                text.parse::<PathName>().map_err(|error| format!("{} is no path name: {error}", Quoted(text)))
+            })
+        });
         if path.is_none() && !section.has("path") {
             section.missing("path", r"write machine and queue, such as path = 'bridge01\orders'");
         }

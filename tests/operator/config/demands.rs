@@ -61,13 +61,15 @@ fn who_nobody_can_look_up_is_a_warning_and_a_user_s_name_an_error() {
             "senders = ['CORP\\anna']",
             "routes/orders.toml:3: from.senders: \"CORP\\anna\" is a user's name; write the SID, or a group that the user is in",
         ),
-        (
-            "senders = [\"CORP\\bob\"]",
-            "routes/orders.toml:3: from.senders: in double quotes \\b is a backspace; write the name in single quotes: 'CORP\\bob'",
-        ),
     ] {
         assert_eq!(wrong_in_route(&route_from(keys)), [expected], "{keys}");
     }
+}
+
+#[test]
+fn an_escape_in_the_name_of_a_sender_is_a_warning() {
+    let lines = wrong_in_route(&route_from(r#"senders = ["CORP\bob"]"#)).concat();
+    assert!(lines.contains(r"warning: from.senders: in double quotes \b is a backspace"), "{lines}");
 }
 
 /// Other letters behind a backslash are no escapes, and the parser's own sentence does not say what to do.

@@ -4,6 +4,7 @@ mod bodies;
 mod demands;
 mod faults;
 mod files;
+mod options;
 #[path = "../../support/pki.rs"]
 mod pki;
 mod queues;

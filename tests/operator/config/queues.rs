@@ -43,10 +43,6 @@ fn queues_that_this_machine_can_not_have_are_refused() {
         ),
         (r"MULTICAST=234.1.1.1:8001", "does not name one queue"),
         (
-            "net.msmq://bridge01/private/orders",
-            r"is how WCF writes the name of a queue; write 'DIRECT=OS:bridge01\private$\orders'",
-        ),
-        (
             r"FormatName:DIRECT=OS:bridge01\private$\orders",
             r"is how System.Messaging or WCF writes the name of a queue; write 'DIRECT=OS:bridge01\private$\orders'",
         ),
@@ -69,9 +65,6 @@ fn queues_that_this_machine_can_not_have_are_refused() {
 fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     for (queue, meant) in [
         (r"private\orders", r"private$\orders"),
-        (r"private/orders", r"private$\orders"),
-        (r"Private$/Orders", r"private$\Orders"),
-        (r"private$orders", r"private$\orders"),
         (r"bridge01\private\orders", r"bridge01\private$\orders"),
         (r"DIRECT=OS:bridge01\private\orders", r"DIRECT=OS:bridge01\private$\orders"),
     ] {
@@ -85,7 +78,7 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     assert_eq!(
         elsewhere(r"'DIRECT=OS:win01\private/replies'"),
         [
-            r#"routes/orders.toml:5: to.queue: "DIRECT=OS:win01\private/replies" is no private queue; did you mean 'DIRECT=OS:win01\private$\replies'?"#
+            r#"routes/orders.toml:5: warning: to.queue: "DIRECT=OS:win01\private/replies" is no private queue; did you mean 'DIRECT=OS:win01\private$\replies'?"#
         ]
     );
     assert_eq!(elsewhere(r#""DIRECT=OS:win01\\private$\\test""#), NOTHING);
@@ -98,6 +91,16 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     // There are machines with such a name.
     let main = MAIN.replace("bridge01.corp.example", "private");
     assert_eq!(Files::new(&main).with("routes/orders.toml", &ROUTE.replace("private$", "private")).problems(), NOTHING);
+}
+
+#[test]
+fn spellings_that_the_first_release_accepted_stay_public_queues_with_a_warning() {
+    for queue in ["private/orders", "Private$/orders", "private$orders", "net.msmq://bridge01/private/orders"] {
+        let files = Files::new(MAIN).with("routes/orders.toml", &ROUTE.replace(r"private$\orders", queue));
+        assert_eq!(files.load().unwrap().routes[0].from.queue.to_string(), queue);
+        let lines = files.problems();
+        assert!(matches!(&lines[..], [line] if line.contains(r"private$\orders'")), "{lines:?}");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn every_shipped_configuration_is_right() {
     assert!(files.len() >= 4, "{files:?}");
     for file in files {
         let passwords = |name: &str| name.ends_with("_PASSWORD").then(|| "s3cret".to_owned());
-        match config::load(&file, passwords) {
+        match config::Settings::load(&file, passwords) {
             Ok(config) => {
                 assert_eq!(config.warnings, [], "{}", file.display());
                 assert!(!config.routes.is_empty(), "{}", file.display());

@@ -1,0 +1,53 @@
+//! Entry points that return a bare [`Config`]. They fail on a value that only [`Settings`] can carry.
+
+use std::path::Path;
+
+use serde_json::{Map, Value};
+
+use super::{CheckArgs, Exit, Surroundings, add_problems, show};
+use crate::commands::{self, configuration};
+use crate::config::{Config, Problems, Settings};
+use crate::directory::file::Snapshot;
+
+/// Reads a configuration, inspects the files that it names, and prints the problems.
+pub fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+    configuration::load(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
+}
+
+/// Like [`load`], but does not read the directory.
+pub fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+    configuration::load_without_directory(path, surroundings)?
+        .into_config()
+        .map_err(|problems| fail(&problems, surroundings))
+}
+
+/// Like [`load`], but prints nothing if there are only warnings.
+pub fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+    configuration::load_to_run(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
+}
+
+/// Returns the configuration and the directory, as far as they could be read, and their problems.
+pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Option<Config>, Option<Snapshot>, Problems) {
+    let (settings, snapshot, problems) = configuration::read(path, environment);
+    match settings.map(Settings::into_config).transpose() {
+        Ok(config) => (config, snapshot, problems),
+        Err(unsupported) => (None, snapshot, problems.and(unsupported)),
+    }
+}
+
+/// The offline part of `mqbridge check`. Returns the configuration if it is valid, and the output for `--json`.
+pub fn check(args: &CheckArgs, surroundings: &mut Surroundings<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
+    let (settings, mut found) = commands::check::check(args, surroundings);
+    let config = settings.and_then(|settings| {
+        settings.into_config().map_err(|problems| {
+            add_problems(&mut found, &problems);
+            fail(&problems, surroundings)
+        })
+    });
+    (config, found)
+}
+
+fn fail(problems: &Problems, surroundings: &mut Surroundings<'_>) -> Exit {
+    show(problems, surroundings.err);
+    Exit::Configuration
+}

@@ -1,0 +1,138 @@
+//! The complete configuration. The fields of [`Config`] are public and therefore fixed; new keys go into [`Options`].
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::path::Path;
+
+use super::{Acknowledge, Config, Problem, Problems, Severity};
+
+/// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub(crate) config: Config,
+    pub(crate) options: Options,
+}
+
+/// The settings that [`Config`] has no field for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    pub(super) routes: BTreeMap<String, RouteOptions>,
+    pub(super) return_routes: BTreeMap<String, ReturnOptions>,
+}
+
+/// Options of a route from MSMQ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RouteOptions {
+    /// `on_failure.unroutable = "drop"`. Takes precedence over `Route::unroutable`.
+    pub(crate) drop_unroutable: bool,
+    /// `to.transactional_order`: transactional messages keep their order after a negative confirm.
+    pub(crate) transactional_order: bool,
+}
+
+/// Options of a route to MSMQ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReturnOptions {
+    /// `from.acknowledge`: `Safe` or `Confirmed`.
+    pub(crate) acknowledge: Acknowledge,
+    /// `to.message_id = "keep"`.
+    pub(crate) keep_message_id: bool,
+    /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
+    pub(crate) keep_expired: bool,
+}
+
+impl Settings {
+    /// Reads the main file and the route files beside it.
+    ///
+    /// Relative paths in them start at the directory of the main file. `environment` gives the values for `${NAME}`.
+    ///
+    /// # Errors
+    /// All errors and warnings.
+    pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result<Self, Problems> {
+        super::read_files(path, &environment)
+    }
+
+    /// Splits the settings for [`crate::bridge::Bridge::start_with`] and [`crate::bridge::Refit::plan_with`].
+    pub fn split(self) -> (Config, Options) {
+        (self.config, self.options)
+    }
+
+    /// For entry points that return a bare [`Config`]. Fails if a key of the files would lose its effect.
+    pub(crate) fn into_config(self) -> Result<Config, Problems> {
+        let Self { config, options } = self;
+        let from_msmq = options.routes.iter().map(|(route, options)| (route, options.changed_keys()));
+        let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
+        let mut lost = Vec::new();
+        for (route, keys) in from_msmq.chain(to_msmq) {
+            lost.extend(keys.into_iter().map(|key| Problem {
+                severity: Severity::Error,
+                file: config.route_file(route),
+                line: None,
+                key: Some(key.to_owned()),
+                text:
+                    "this program can't apply the value; it must read its files with config::Settings::load".to_owned(),
+            }));
+        }
+        if lost.is_empty() {
+            return Ok(config);
+        }
+        Err(Problems::sorted(lost, &config.source_files))
+    }
+}
+
+impl From<Config> for Settings {
+    fn from(config: Config) -> Self {
+        Self { config, options: Options::default() }
+    }
+}
+
+impl Deref for Settings {
+    type Target = Config;
+
+    fn deref(&self) -> &Config {
+        &self.config
+    }
+}
+
+impl Options {
+    pub(crate) fn route(&self, name: &str) -> RouteOptions {
+        self.routes.get(name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn return_route(&self, name: &str) -> ReturnOptions {
+        self.return_routes.get(name).copied().unwrap_or_default()
+    }
+}
+
+impl Default for RouteOptions {
+    fn default() -> Self {
+        Self { drop_unroutable: false, transactional_order: true }
+    }
+}
+
+impl RouteOptions {
+    /// The keys that differ from the default.
+    fn changed_keys(self) -> Vec<&'static str> {
+        let Self { drop_unroutable, transactional_order } = self;
+        selected(&[("on_failure.unroutable", drop_unroutable), ("to.transactional_order", !transactional_order)])
+    }
+}
+
+impl Default for ReturnOptions {
+    fn default() -> Self {
+        Self { acknowledge: Acknowledge::Safe, keep_message_id: true, keep_expired: false }
+    }
+}
+
+impl ReturnOptions {
+    /// The keys that differ from the default.
+    fn changed_keys(self) -> Vec<&'static str> {
+        // `keep_expired` follows from an absent key, and such files have always loaded.
+        let Self { acknowledge, keep_message_id, keep_expired: _ } = self;
+        let is_safe = acknowledge == Acknowledge::Safe;
+        selected(&[("from.acknowledge", !is_safe), ("to.message_id", is_safe && !keep_message_id)])
+    }
+}
+
+fn selected(keys: &[(&'static str, bool)]) -> Vec<&'static str> {
+    keys.iter().filter_map(|(key, is_selected)| is_selected.then_some(*key)).collect()
+}

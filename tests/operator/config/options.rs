@@ -1,0 +1,73 @@
+//! Keys that `Settings` carries beside `Config`.
+
+use mqbridge::config::Settings;
+
+use super::{Files, MAIN, ROUTE};
+
+const CONFIRMED: &str = "acknowledge = 'confirmed'";
+const TRANSACTIONAL: &str = "delivery = 'transactional'";
+
+fn to_msmq(from: &str, to: &str) -> String {
+    format!("[from]\nconnector = 'rabbit'\nqueue = 'q'\n{from}\n[to]\nqueue = 'DIRECT=OS:win01\\q'\n{to}\n")
+}
+
+fn from_msmq(from: &str, rest: &str) -> String {
+    ROUTE.replace("[to]", &format!("{from}\n[to]")) + rest
+}
+
+/// The summary, or the problems.
+fn checked(route: &str) -> String {
+    let files = Files::new(MAIN).with("routes/r.toml", route);
+    let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+    loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string())
+}
+
+#[test]
+fn options_and_their_defaults_are_checked_and_shown() {
+    for (route, expected) in [
+        (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "unroutable ones: dropped"),
+        (from_msmq(CONFIRMED, "[on_failure]\nrefused = 'exchange:x'\nunroutable = 'drop'"), "unroutable ones: dropped"),
+        (from_msmq("transactional = true", "transactional_order = false"), "may be overtaken"),
+        (to_msmq("", ""), "256 deliveries open, settled after 1m"),
+        (to_msmq("", TRANSACTIONAL), "2048 deliveries open"),
+        (to_msmq("prefetch = 7", TRANSACTIONAL), "; 7 deliveries open"),
+        (to_msmq("", ""), "what expires on the bridge becomes a dead letter"),
+        (to_msmq("", TRANSACTIONAL), "what can't be delivered becomes a dead letter"),
+        (to_msmq("", "dead_letter = false"), "is dropped"),
+        (to_msmq("", &format!("{TRANSACTIONAL}\ndead_letter = false")), "is dropped"),
+        (to_msmq(CONFIRMED, ""), "settled only when the destination"),
+        (to_msmq("acknowledge = 'stored'", ""), "is not \"safe\" or \"confirmed\""),
+        (to_msmq(CONFIRMED, "").replace("DIRECT=OS:win01\\q", "{reply_to}"), "has many destinations"),
+    ] {
+        let shown = checked(&route);
+        assert!(shown.contains(expected), "{route}\n{shown}");
+    }
+}
+
+#[test]
+fn the_default_message_id_depends_on_acknowledge_and_mode() {
+    for (from, to, is_new) in [
+        ("", "", false),
+        ("", "message_id = 'new'", true),
+        (CONFIRMED, "", true),
+        (CONFIRMED, "message_id = 'keep'", false),
+        (CONFIRMED, "[security]\nmode = 'transparent'", false),
+    ] {
+        let shown = checked(&to_msmq(from, to));
+        assert!(shown.contains("deliveries open") && shown.contains("a new id") == is_new, "{from} {to}\n{shown}");
+    }
+}
+
+#[test]
+fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
+    for (route, key) in [
+        (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "on_failure.unroutable"),
+        (from_msmq("", "transactional_order = false"), "to.transactional_order"),
+        (to_msmq(CONFIRMED, ""), "from.acknowledge"),
+        (to_msmq("", "message_id = 'new'"), "to.message_id"),
+    ] {
+        let problems = Files::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
+        assert!(["r.toml", key, "Settings::load"].iter().all(|part| problems.contains(part)), "{problems}");
+    }
+    Files::new(MAIN).with("routes/r.toml", &to_msmq("", "")).with_nothing_wrong();
+}
