@@ -21,14 +21,14 @@ pub struct Metric {
 macro_rules! counters {
     (
         $(#[$about:meta])*
-        $Counters:ident[$Counter:ident] -> $Reading:ident $({ $(#[$also_about:meta])* $also:ident: $Also:ty })?
+        $Counters:ident[$Counter:ident] -> $Reading:ident $({ $($(#[$also_about:meta])* $vis:vis $also:ident: $Also:ty,)* })?
         $($help:literal $metric:literal $(($label:literal, $value:literal))? $Name:ident $field:ident $(+$count:ident)?;)*
     ) => {
         $(#[$about])*
         #[derive(Debug, Default)]
         pub struct $Counters {
             counts: [AtomicU64; [$($Counter::$Name),*].len()],
-            $($(#[$also_about])* pub $also: $Also,)?
+            $($($(#[$also_about])* $vis $also: $Also,)*)?
         }
 
         #[doc = concat!("Which of the [`", stringify!($Counters), "`].")]
@@ -85,7 +85,9 @@ counters! {
     /// What one route has done since the bridge started.
     RouteCounters[RouteCounter] -> RouteReading {
         /// How long messages took through the bridge.
-        latency: Latency
+        pub latency: Latency,
+        /// Not a row below, because the public enum and reading can't grow.
+        dropped: AtomicU64,
     }
     "Messages that a route has stored: from machines, or from a foreign queue."
         "mqbridge_received_messages_total" ("kind", "express") Express express;
@@ -133,6 +135,15 @@ counters! {
 }
 
 impl RouteCounters {
+    /// Counts an unroutable message that was dropped.
+    pub(crate) fn dropped(&self) {
+        self.dropped.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn read_dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+
     /// A message of `size` bytes is on disk.
     pub fn received(&self, kind: Kind, size: usize) {
         let counter = match kind {

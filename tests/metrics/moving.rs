@@ -449,3 +449,14 @@ async fn bodies_that_can_not_be_converted_are_counted_both_ways() {
     let counted = [r#"mqbridge_unread_bodies_total{route="in"}"#, r#"mqbridge_unread_bodies_total{route="back"}"#];
     Served::of(&bridge).await.wait_for(&counted.map(|series| (series, 1.0))).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_messages_are_counted() {
+    let site = Site::new("", &[("in", inward("orders", "x", "") + "[on_failure]\nunroutable = \"drop\"")]);
+    let bridge = site.start().await;
+    let served = Served::of(&bridge).await;
+    site.system.treat(to("x"), Treatment::Unroutable);
+    send(bridge.address, &[message("orders", 1), message("orders", 2)]).await;
+    let metrics = served.wait_for(&[(r#"mqbridge_dropped_messages_total{route="in"}"#, 2.0)]).await;
+    assert_eq!(metrics.of(r#"mqbridge_confirmed_messages_total{route="in"}"#), 0.0);
+}

@@ -335,3 +335,23 @@ async fn an_empty_queue_without_a_route_is_gone_with_the_next_start() {
     assert_eq!(names(&running), [r"private$\other"]);
     running.bridge.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_dropped_message_is_kept_nowhere_and_its_sender_is_told() {
+    for from in ["journal = true", "acknowledge = \"confirmed\""] {
+        let mut machine = Machine::new("admin");
+        machine.switch_on().await;
+        let site = Site::new(
+            "insecure_nacks = true",
+            &[orders(from, "[on_failure]\nrefused = \"exchange:refused\"\nunroutable = \"drop\"")],
+        );
+        site.know(&[&machine]);
+        treat(&site, Treatment::Unroutable);
+        let running = site.start().await;
+        send(&running, [asking(&machine, 1)]).await;
+        until("the sender is told", || classes(&machine).contains(&MessageClass::NACK_BAD_DST_Q)).await;
+        until("nothing is kept", || running.report().queues.iter().all(|queue| queue.messages == 0)).await;
+        assert_eq!((arrived(&site), running.failing()), (vec![], None));
+        running.bridge.stop().await.unwrap();
+    }
+}

@@ -15,6 +15,7 @@ mod aside;
 mod bridge;
 mod commands;
 mod conserving;
+mod expiry;
 mod explaining;
 #[path = "../support/hand.rs"]
 mod hand;

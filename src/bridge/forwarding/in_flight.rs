@@ -16,7 +16,6 @@ use crate::store::Position;
 pub(super) struct InFlight {
     settlements: FuturesOrdered<Tagged>,
     refusals: RefusalExchanges,
-    bytes: usize,
 }
 
 /// Messages that are not in flight any more.
@@ -51,7 +50,15 @@ pub(crate) struct Ticket {
 impl Ticket {
     /// It did not go through, and its sender would be told this.
     pub(crate) fn misfit(self, class: MessageClass, reason: String) -> Misfit {
-        Misfit { position: self.position, id: Some(self.id), packet: self.packet, message: self.asks, class, reason }
+        Misfit {
+            position: self.position,
+            id: Some(self.id),
+            packet: self.packet,
+            message: self.asks,
+            class,
+            reason,
+            is_repeat: false,
+        }
     }
 }
 
@@ -76,30 +83,19 @@ impl Future for Tagged {
 
 impl InFlight {
     pub(crate) fn new(refusals: RefusalExchanges) -> Self {
-        Self { settlements: FuturesOrdered::new(), refusals, bytes: 0 }
+        Self { settlements: FuturesOrdered::new(), refusals }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.settlements.len() + self.refusals.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Bytes of the packets on their way.
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     pub(crate) fn push(&mut self, ticket: Ticket, settlement: Settlement) {
-        self.bytes += ticket.size;
         self.settlements.push_back(Tagged { ticket: Some(ticket), settlement });
     }
 
     /// Sends a message to a refusal exchange. It keeps its place in the window.
     pub(crate) fn divert(&mut self, misfit: Misfit, exchange: &str) {
-        self.bytes += misfit.packet.len();
         self.refusals.push(misfit, exchange);
     }
 
@@ -109,11 +105,9 @@ impl InFlight {
         std::future::poll_fn(|context| {
             let mut settled = Vec::new();
             while let Poll::Ready(Some(delivered)) = Pin::new(&mut self.settlements).poll_next(context) {
-                self.bytes -= delivered.ticket.size;
                 settled.push(delivered);
             }
             let diverted = self.refusals.poll_settled(context);
-            self.bytes -= diverted.iter().map(|diverted| diverted.misfit.packet.len()).sum::<usize>();
             if settled.is_empty() && diverted.is_empty() {
                 Poll::Pending
             } else {

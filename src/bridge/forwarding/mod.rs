@@ -2,9 +2,11 @@
 
 pub(super) mod forwarder;
 pub(super) mod in_flight;
+pub(super) mod machine;
 pub(super) mod overdue;
 pub(super) mod pace;
 mod preparation;
+mod reading;
 mod refusal_exchange;
 pub(super) mod removals;
 pub(super) mod set_aside;

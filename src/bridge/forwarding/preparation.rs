@@ -1,15 +1,15 @@
-//! Turns a stored message into one that can be published: decodes, opens, converts, reseals and translates it.
+//! Turns a stored message into one that can be published: opens, converts, reseals and translates it.
 
 use std::time::Duration;
 
 use connector_api::{Message, Value};
 
 use super::in_flight::Ticket;
+use super::reading::Decoded;
 use super::set_aside::Misfit;
 use crate::bridge::bodies::opener::Asker;
 use crate::bridge::bodies::processors::Processors;
 use crate::bridge::bodies::resealer::{NotResealed, ResealKey, Resealer};
-use crate::bridge::stored::read_packet;
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::bridge::translate::{Contents, Conversion, Found, Stay, Untranslatable, forwarded};
 use crate::bridge::{Handling, Marks, RouteEntry};
@@ -55,16 +55,15 @@ impl<'a> Preparation<'a> {
     /// `repeated`: it may have been published before.
     pub(super) async fn prepare(
         &self,
-        stored: StoredMessage,
+        Decoded { stored, message }: Decoded,
         repeated: bool,
     ) -> Result<(Message, Ticket), Unprepared<'a>> {
         let (position, config) = (stored.position, &self.route.config);
-        let misfit = |message: Option<UserMessage>, class, reason, place| {
-            let (id, packet) = (message.as_ref().map(UserMessage::id), stored.frame.clone());
-            Unprepared::Misfit(Misfit { position, id, packet, message: message.map(Box::new), class, reason }, place)
+        let misfit = |message: Option<Box<UserMessage>>, class, reason, place| {
+            let (id, packet) = (message.as_deref().map(UserMessage::id), stored.frame.clone());
+            Unprepared::Misfit(Misfit { position, id, packet, message, class, reason, is_repeat: false }, place)
         };
-        let message = read_packet(&stored.frame)
-            .map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
+        let message = message.map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
         let contents = match self.open(&message).await {
             Ok(contents) => contents,
             // It opened when it came: the key has been taken away since.
@@ -81,7 +80,7 @@ impl<'a> Preparation<'a> {
             (contents, _) => contents,
         };
         let found = Found { contents, marks: Marks::from_bits(stored.marks) };
-        let stay = self.stay(&stored, &message);
+        let stay = stay(self.route, self.clock, self.now, &stored, &message);
         let translated = match forwarded(&message, self.route, stay, repeated, found, &conversion) {
             Ok(translated) => translated,
             Err(why) => {
@@ -108,7 +107,7 @@ impl<'a> Preparation<'a> {
         if !repeated {
             self.mention_unparsed(&translated, id);
         }
-        let asks = wants_answers(&message).then(|| Box::new(message));
+        let asks = wants_answers(&message).then_some(message);
         let StoredMessage { frame: packet, received_at, .. } = stored;
         let size = packet.len().max(translated.body.bytes().len());
         Ok((translated, Ticket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
@@ -143,15 +142,6 @@ impl<'a> Preparation<'a> {
         }
     }
 
-    /// How long a message has been here. It matters only where there is a limit.
-    fn stay(&self, stored: &StoredMessage, message: &UserMessage) -> Stay {
-        let has_limit = message.user.time_to_be_received != BaseHeader::INFINITE;
-        let latency = &self.route.counters.latency;
-        let steady = has_limit.then(|| latency.at_least(stored.position.arrival(), self.clock.now())).flatten();
-        let by_wall = Duration::from_secs(self.now.saturating_sub(stored.received_at));
-        Stay { since: stored.received_at, waited: waited(by_wall, steady) }
-    }
-
     /// What the route may see of a body.
     async fn open(&self, message: &UserMessage) -> Result<Contents, Unopened> {
         let Handling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
@@ -164,6 +154,33 @@ impl<'a> Preparation<'a> {
         }
         Ok(Contents::Clear(body))
     }
+}
+
+/// How long a message has been here. It matters only where there is a limit.
+pub(super) fn stay(
+    route: &RouteEntry,
+    clock: Clock,
+    unix_now: u64,
+    stored: &StoredMessage,
+    message: &UserMessage,
+) -> Stay {
+    let has_limit = message.user.time_to_be_received != BaseHeader::INFINITE;
+    let steady = has_limit.then(|| route.counters.latency.at_least(stored.position.arrival(), clock.now())).flatten();
+    let by_wall = Duration::from_secs(unix_now.saturating_sub(stored.received_at));
+    Stay { since: stored.received_at, waited: waited(by_wall, steady) }
+}
+
+/// Describes a message that expired before its turn.
+pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Misfit {
+    let reason = message.as_ref().map_or_else(String::clone, |message| {
+        let limit = message.user.time_to_be_received;
+        // The sender's clock may be ahead of ours.
+        let age = unix_now.saturating_sub(message.user.sent_time.into()).max(u64::from(limit) + 1);
+        Untranslatable::Expired { age, limit }.to_string()
+    });
+    let message = message.ok();
+    let (id, class) = (message.as_deref().map(UserMessage::id), MessageClass::NACK_RECEIVE_TIMEOUT);
+    Misfit { position: stored.position, id, packet: stored.frame, message, class, reason, is_repeat: false }
 }
 
 /// Whether its sender may be told what becomes of it.

@@ -8,9 +8,8 @@ use tracing::field::DisplayValue;
 use crate::bridge::RouteEntry;
 use crate::bridge::acknowledging::AcknowledgerCell;
 use crate::bridge::running::ground::Ground;
-use crate::config::Aside;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
-use crate::store::{NewMessage, Position, QueueId, SetAside, StoreError};
+use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// Puts messages of one route aside that can't be forwarded.
 pub(crate) struct Siding {
@@ -30,6 +29,8 @@ pub(crate) struct Misfit {
     /// What its sender would be told.
     pub(crate) class: MessageClass,
     pub(crate) reason: String,
+    /// Whether the broker may have a copy from an earlier attempt.
+    pub(crate) is_repeat: bool,
 }
 
 impl Siding {
@@ -41,16 +42,32 @@ impl Siding {
         acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
     }
 
-    /// Makes a message a dead letter, and tells its sender.
-    ///
-    /// # Errors
-    /// A sentence that says why it stays where it is.
-    pub(crate) async fn bury(&self, misfit: Misfit) -> Result<(), String> {
-        let (queue, name) = self.ground.dead_letters.of(misfit.message.as_deref());
-        let answers = self.answers(misfit.message.as_deref(), misfit.class);
-        self.shift(&misfit, Ok(queue), name, answers).await?;
-        self.note_dead_letter(&misfit, name);
-        Ok(())
+    /// Moves each message to its sub-queue, or to the dead letters if it has none. An error says why the message stays.
+    pub(crate) async fn move_all(&self, misfits: Vec<(Misfit, Option<&str>)>) -> Vec<(Position, Result<(), String>)> {
+        // All are submitted before any is awaited, so that they keep their order and share a sync.
+        let mut moves = Vec::with_capacity(misfits.len());
+        for (misfit, sub_queue) in misfits {
+            let (to, name, answers) = if let Some(sub_queue) = sub_queue {
+                // A sub-queue is part of its queue, so the sender is told nothing.
+                let name = self.route.sub_queue(sub_queue);
+                (self.ground.store.queue_when_made(&name).await, name, Vec::new())
+            } else {
+                let (queue, name) = self.ground.dead_letters.of(misfit.message.as_deref());
+                (Ok(queue), name.to_owned(), self.answers(misfit.message.as_deref(), misfit.class))
+            };
+            moves.push((to.map(|to| self.submit(&misfit, to, answers)), misfit, name, sub_queue.is_some()));
+        }
+        let mut results = Vec::with_capacity(moves.len());
+        for (submitted, misfit, name, is_sub_queue) in moves {
+            let result = async { submitted?.await }.await.map_err(|error| self.note_failure(&misfit, &name, &error));
+            match result {
+                Ok(()) if is_sub_queue => self.note_set_aside(&misfit, &name),
+                Ok(()) => self.note_dead_letter(&misfit, &name),
+                Err(_) => {}
+            }
+            results.push((misfit.position, result));
+        }
+        results
     }
 
     /// Counts and logs that a message is in this queue or exchange.
@@ -66,61 +83,49 @@ impl Siding {
         );
     }
 
-    /// Keeps a message on this disk that its refusal exchange does not take either.
-    pub(crate) async fn keep_untaken(
-        &self,
-        mut misfit: Misfit,
-        exchange: String,
-        why: DeliveryError,
-    ) -> Result<(), String> {
+    /// Logs that the refusal exchange does not take a message either, and adds that to its reason.
+    pub(crate) fn note_untaken(&self, misfit: &mut Misfit, exchange: &str, why: &DeliveryError) {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %why,
             "the exchange for refused messages does not take a message; it is kept on this disk only"
         );
         misfit.reason = format!("{}; exchange {exchange:?} did not take it: {why}", misfit.reason);
-        self.keep(misfit, Aside::FAILED).await
     }
 
-    /// Into a sub-queue. The message has not left its queue with that: its sender is told nothing.
-    pub(crate) async fn keep(&self, misfit: Misfit, sub_queue: &str) -> Result<(), String> {
-        let name = self.route.sub_queue(sub_queue);
-        self.shift(&misfit, self.ground.store.queue_when_made(&name).await, &name, Vec::new()).await?;
+    fn note_set_aside(&self, misfit: &Misfit, name: &str) {
         self.route.counters.set_aside();
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
             "a message can't be forwarded and was set aside"
         );
-        Ok(())
     }
 
-    async fn shift(
+    fn submit(
         &self,
         misfit: &Misfit,
-        to: Result<QueueId, StoreError>,
-        name: &str,
+        to: QueueId,
         answers: Vec<NewMessage>,
-    ) -> Result<(), String> {
+    ) -> impl Future<Output = Result<(), StoreError>> + use<> {
         let why = SetAside {
             origin: self.route.config.from.queue.to_string(),
             class: misfit.class.0,
             reason: misfit.reason.clone(),
             at: self.ground.clock.unix_now(),
         };
-        let moved = match to {
-            Ok(to) => self.ground.store.set_aside_with(self.route.queue, misfit.position, to, why, answers).await,
-            Err(error) => Err(error),
-        };
-        moved.map_err(|error| {
-            // It stays where it is, and is tried again after a pause.
-            tracing::warn!(
-                event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
-                source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %error,
-                "a message that can't be forwarded could not be set aside either; it stays where it is and holds its route"
-            );
-            format!("a message can't be forwarded ({}), and {name} does not take it: {error}", misfit.reason)
-        })
+        let item = TransferItem { position: misfit.position, is_repeat: misfit.is_repeat, companions: answers };
+        self.ground.store.move_one(self.route.queue, to, item, Reason::Set(why))
+    }
+
+    /// Logs a failed move, and returns the reason for the route's state.
+    fn note_failure(&self, misfit: &Misfit, name: &str, error: &StoreError) -> String {
+        tracing::warn!(
+            event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
+            source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %error,
+            "a message that can't be forwarded could not be set aside either; it stays where it is and holds its route"
+        );
+        format!("a message can't be forwarded ({}), and {name} does not take it: {error}", misfit.reason)
     }
 }
 

@@ -4,12 +4,12 @@ use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
 /// All metrics.
-pub(super) fn write(figures: &Figures) -> String {
+pub(super) fn write(figures: &Figures, dropped: &[(String, u64)]) -> String {
     let mut text = Text::default();
     process(&mut text, figures);
     routes(&mut text, figures);
     messages_in(&mut text, figures);
-    messages_on(&mut text, &figures.routes);
+    messages_on(&mut text, &figures.routes, dropped);
     queues(&mut text, figures);
     outward(&mut text, figures);
     sessions(&mut text, figures);
@@ -85,9 +85,11 @@ fn messages_in(text: &mut Text, figures: &Figures) {
 }
 
 /// From MSMQ to the foreign system.
-fn messages_on(text: &mut Text, routes: &[RouteFigures]) {
+fn messages_on(text: &mut Text, routes: &[RouteFigures], dropped: &[(String, u64)]) {
     use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
     counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
+    text.family("mqbridge_dropped_messages_total", "Unroutable messages that a route dropped, as configured.")
+        .by("route", dropped.iter().map(|(route, count)| (route, count)));
     text.family("mqbridge_set_aside_messages", "Messages that are in the sub-queues of a route's queue now.")
         .by("route", routes.iter().map(|route| (&route.name, route.set_aside)));
     counted(text, &[InFlight], routes.iter());

@@ -28,7 +28,7 @@ pub(super) fn router(view: Arc<View>) -> Router {
 }
 
 async fn metrics(State(Scrape { view, turn }): State<Scrape>) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
-    if let Ok(text) = turn.read(move || families::write(&view.figures())).await {
+    if let Ok(text) = turn.read(move || families::write(&view.figures(), &view.dropped())).await {
         return (StatusCode::OK, [(CONTENT_TYPE, Text::MEDIA_TYPE)], text);
     }
     let why = "the metrics could not be read; this is a defect, please report it\n".to_owned();

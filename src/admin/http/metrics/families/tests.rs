@@ -174,6 +174,7 @@ mqbridge_returned_messages_total{route="in"} 209
 mqbridge_set_aside_messages_total{route="in"} 212
 mqbridge_dead_lettered_messages_total{route="in"} 211
 mqbridge_unparsed_headers_total{route="in"} 213
+mqbridge_dropped_messages_total{route="in"} 299
 mqbridge_set_aside_messages{route="in"} 240
 mqbridge_inflight_messages{route="in"} 214
 mqbridge_bridge_latency_seconds_bucket{route="in",le="0.005"} 220
@@ -252,7 +253,7 @@ mqbridge_state_volume_reserve_bytes 546"#;
 
 #[test]
 fn every_number_is_under_its_name() {
-    let text = write(&figures());
+    let text = write(&figures(), &[("in".to_owned(), 299)]);
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));
