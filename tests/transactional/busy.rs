@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::acknowledged::{arrived, called, numbers, read};
+use super::acknowledged::{QUEUE, arrived, called, numbers, read};
+use super::sender::Sender;
 use super::until;
 
 const LAST: u32 = 600;
@@ -10,8 +11,8 @@ const LAST: u32 = 600;
 #[tokio::test]
 async fn a_busy_sender_is_told_of_each_message() {
     let (site, bridge, sender) = called("", "transactional = true").await;
-    // So that many are on their way at a time.
-    site.system.confirm_after(Duration::from_millis(20));
+    // So that many wait in the window.
+    site.system.confirm_after(Duration::from_millis(1));
     sender.send_numbers(1..=LAST).await;
     sender.wait_for_order(LAST).await;
     sender.wait_for_finals(&read(1..=LAST)).await;
@@ -25,7 +26,7 @@ async fn a_busy_sender_is_told_of_each_message() {
 #[tokio::test]
 async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
     let (site, bridge, mut sender) = called("", "transactional = true").await;
-    site.system.confirm_after(Duration::from_millis(20));
+    site.system.confirm_after(Duration::from_millis(1));
     // With these the session becomes the one for acknowledgments.
     sender.send_numbers(1..=10).await;
     sender.wait_for_finals(&read(1..=10)).await;
@@ -47,4 +48,16 @@ async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
     until("nothing is owed", || bridge.report().final_acks_owed == 0).await;
     assert_eq!(arrived(&site), numbers(1..=LAST), "each once");
     bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn each_sender_has_one_message_in_flight() {
+    let (site, bridge, first) = called("", "transactional = true").await;
+    let mut second = Sender::new("win02", QUEUE);
+    second.connect(bridge.address).await;
+    site.system.confirm_after(Duration::from_hours(1));
+    first.send_numbers(1..=5).await;
+    second.send_numbers(1..=5).await;
+    until("both have begun", || arrived(&site).len() >= 2).await;
+    assert_eq!(arrived(&site), numbers([1, 1]));
 }

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
+use connector_api::Address;
+use connector_api::memory::Treatment;
 use mqbridge::bridge::{MoveOrder, Renewal};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use mqbridge::store::Store;
@@ -23,7 +26,8 @@ struct Scene {
 
 fn route(acknowledge: &str) -> String {
     let from = format!("transactional = true\nacknowledge = \"{acknowledge}\"");
-    inward("orders", "orders", &from) + "[on_failure]\nrefused = \"exchange:refused\"\n"
+    // The rules are tested with a whole window in flight.
+    inward("orders", "orders", &from) + "transactional_order = false\n[on_failure]\nrefused = \"exchange:refused\"\n"
 }
 
 impl Scene {
@@ -61,11 +65,12 @@ impl Scene {
     async fn reload(&self, route: Option<String>) {
         let file = self.site.path().join("routes/orders.toml");
         std::fs::write(file, route.unwrap_or_else(|| inward("other", "other", ""))).unwrap();
-        let config = mqbridge::config::load(&self.site.path().join("mqbridge.toml"), |_| None).unwrap();
+        let (config, options) =
+            mqbridge::config::Settings::load(&self.site.path().join("mqbridge.toml"), |_| None).unwrap().split();
         let renewal =
             Renewal { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
         let refit = self.running.bridge.refit();
-        refit.carry_out(refit.plan(renewal).await.unwrap()).await.unwrap();
+        refit.carry_out(refit.plan_with(renewal, &options).await.unwrap()).await.unwrap();
     }
 }
 
@@ -145,18 +150,52 @@ async fn rule_9_an_operator_gets_no_message_whose_publish_is_open() {
 }
 
 #[tokio::test]
-async fn rule_13_answers_are_delivered_before_the_order_acknowledgment() {
+async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
+    let site = Site::new("", &["a", "b", "healthy"].map(|name| (name, route("confirmed").replace("orders", name))));
+    let store = bridge::store(site.path()).await;
+    let running = site.start_on(store.clone()).await;
+    let connect = async |queue: &str, machine: u32| {
+        let mut sender = Sender::new(&format!("{queue}{machine}"), &format!(r"OS:bridge01\private$\{queue}"));
+        sender.connect(running.address).await;
+        sender
+    };
+    let mut stuck = Vec::new();
+    for queue in ["a", "b"] {
+        site.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, Treatment::Nack);
+        // A session holds at most 8 MiB.
+        for machine in 0..6 {
+            let sender = connect(queue, machine).await;
+            for number in 1..=2 {
+                let mut message = sender.message(number - 1, number);
+                message.properties.set_body(Bytes::from(vec![0; 3 << 20]), 0);
+                sender.throw(&message).await;
+            }
+            stuck.push(sender);
+        }
+    }
+    until("the memory is full", || store.heads().iter().map(|head| head.messages).sum::<usize>() == 22).await;
+    let healthy = connect("healthy", 0).await;
+    tokio::time::timeout(super::PATIENCE, healthy.send_numbers(1..=200)).await.expect("the healthy route flows");
+    assert_eq!(arrived(&site), numbers(1..=200));
+}
+
+#[tokio::test]
+async fn rule_13_a_sender_waits_a_few_seconds_for_its_answers_and_then_they_stay_on_disk() {
     let mut admin = Machine::new("admin01");
     let scene = Scene::new("confirmed", &[&admin]).await;
     let mut asking = scene.sender.message(0, 1);
     asking.properties.ack_request = AckRequest(0x0F);
     asking.user.admin = QueueField::naming(&admin.queue("acks").parse::<FormatName>().unwrap(), Guid::NULL).unwrap();
+    let clock = mqbridge::net::Clock::start();
+    let start = clock.instant(clock.now());
     scene.sender.throw(&asking).await;
     scene.sender.throw(&scene.sender.message(1, 2)).await;
     scene.sender.wait_for_finals(&read(1..=2)).await;
-    scene.assert_no_order_ack().await;
-    admin.switch_on().await;
+    pass(Duration::from_secs(3)).await;
     scene.sender.wait_for_order(2).await;
+    assert!(start.elapsed() >= Duration::from_secs(5));
+    admin.switch_on().await;
+    until("the answers arrive", || admin.inbox.messages().len() == 2).await;
     let classes: Vec<_> = admin.inbox.messages().iter().map(|answer| answer.properties.class).collect();
     assert_eq!(classes, [MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]);
     assert_eq!(scene.sender.machine.inbox.messages().last().unwrap().kind(), UserKind::OrderAck);

@@ -1,18 +1,17 @@
 //! With `acknowledge = "confirmed"` the bridge's disk may vanish. So a sender keeps its message until the acknowledgment messages
-//! that it asked for have left the bridge.
+//! that it asked for have left the bridge, or [`DeliveryWait`] gives up.
 //!
 //! Final acknowledgments need nothing of this: they are before the order acknowledgment in one outgoing queue.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::net::{Clock, SessionEnd, Verdict};
-use crate::store::{QueueId, Store};
-
-/// How often an outgoing queue is looked at. Its machine takes half a second to acknowledge a single message.
-const LOOK: Duration = Duration::from_millis(20);
+use super::delivery_wait::DeliveryWait;
+use crate::net::{SessionEnd, Verdict};
+use crate::store::QueueId;
 
 /// Tells a sender that it may forget a message.
 pub(crate) type Release = Box<dyn FnOnce() + Send>;
@@ -33,10 +32,10 @@ pub(crate) struct Hold(Option<oneshot::Sender<Release>>);
 
 impl AnswersFirst {
     /// Begins to hold messages of the session that this verdict is of.
-    pub(crate) fn begin(&self, store: &Store, clock: Clock, verdict: &Verdict) {
+    pub(crate) fn begin(&self, delivery: &Arc<DeliveryWait>, verdict: &Verdict) {
         self.0.get_or_init(|| {
             let (sender, held) = mpsc::unbounded_channel();
-            tokio::spawn(release_in_order(held, store.clone(), clock, verdict.session_end()));
+            tokio::spawn(release_in_order(held, Arc::clone(delivery), verdict.session_end()));
             sender
         });
     }
@@ -63,34 +62,36 @@ impl Hold {
     }
 }
 
-async fn release_in_order(mut line: mpsc::UnboundedReceiver<Held>, store: Store, clock: Clock, session: SessionEnd) {
+async fn release_in_order(mut line: mpsc::UnboundedReceiver<Held>, delivery: Arc<DeliveryWait>, session: SessionEnd) {
     let releasing = async {
-        while let Some(Held { answers_in, release }) = line.recv().await {
+        let mut next = line.recv().await;
+        while let Some(first) = next.take() {
             // A message that could not be taken has closed the session.
-            let Ok(release) = release.await else { return };
-            if let Some(queue) = answers_in {
-                delivered(&store, queue, clock).await;
+            let Ok(release) = first.release.await else { return };
+            let (mut releases, mut queues) = (vec![release], BTreeSet::from_iter(first.answers_in));
+            // Messages that are already safe wait together, so that timeouts do not add up.
+            while let Ok(mut held) = line.try_recv() {
+                match held.release.try_recv() {
+                    Ok(release) => releases.push(release),
+                    Err(oneshot::error::TryRecvError::Empty) => {
+                        next = Some(held);
+                        break;
+                    }
+                    Err(oneshot::error::TryRecvError::Closed) => return,
+                }
+                queues.extend(held.answers_in);
             }
-            release();
+            join_all(queues.into_iter().map(|queue| delivery.wait(queue))).await;
+            for release in releases {
+                release();
+            }
+            if next.is_none() {
+                next = line.recv().await;
+            }
         }
     };
     tokio::select! {
         () = releasing => {}
         () = session.over() => {}
-    }
-}
-
-/// Resolves when all that is in a queue now has left it. A store that can't be read says so itself, and is asked again.
-async fn delivered(store: &Store, queue: QueueId, clock: Clock) {
-    let mut snapshot = None;
-    loop {
-        snapshot = snapshot.or_else(|| store.snapshot(queue).ok());
-        if let Some(reader) = &mut snapshot {
-            reader.rewind();
-            if reader.next(1, 1).is_ok_and(|left| left.is_empty()) {
-                return;
-            }
-        }
-        clock.sleep(LOOK).await;
     }
 }

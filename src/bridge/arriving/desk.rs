@@ -10,6 +10,7 @@ use super::session::SessionDesk;
 use super::unreadable::Sightings;
 use crate::bridge::acknowledging::AcknowledgerCell;
 use crate::bridge::acknowledging::answers_first::{AnswersFirst, Hold};
+use crate::bridge::acknowledging::delivery_wait::DeliveryWait;
 use crate::bridge::acknowledging::ordered::{DestinationKeys, in_sequence};
 use crate::bridge::acknowledging::trace_report::report_queue;
 use crate::bridge::running::SESSION_WINDOW;
@@ -28,6 +29,7 @@ pub struct Desk {
     pub(crate) acknowledger: AcknowledgerCell,
     pub(crate) examiner: Examiner,
     pub(crate) unreadable: Sightings,
+    delivery_wait: Arc<DeliveryWait>,
     /// Each session has its own.
     answers_first: AnswersFirst,
     /// Messages that the session has offered to the store.
@@ -44,6 +46,7 @@ impl Desk {
     ) -> Self {
         let unreadable = Sightings::default();
         Self {
+            delivery_wait: Arc::new(DeliveryWait::new(ground.store.clone(), ground.clock)),
             ground,
             admission,
             acknowledger,
@@ -193,7 +196,7 @@ impl Desk {
         let acknowledger = self.acknowledger.get().filter(|_| is_confirmed);
         let answers_in = acknowledger.and_then(|acknowledger| acknowledger.answers_queue(message, peer.local.ip()));
         if answers_in.is_some() {
-            self.answers_first.begin(&self.ground.store, self.ground.clock, &verdict);
+            self.answers_first.begin(&self.delivery_wait, &verdict);
         }
         let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { Hold::default() };
         Reply { verdict, sequence, order_acks: self.ground.order_acks.clone(), hold, is_confirmed }

@@ -19,6 +19,8 @@ impl Marks {
     const VERSION_SHIFT: u32 = 2;
     /// Nobody is authenticated without a signature: this says something else.
     const SIGNATURE_UNREAD: u8 = Self::AUTHENTICATED;
+    /// In an outgoing queue: keep the message as a dead letter if it expires. Unambiguous, as it names no signature version.
+    pub(crate) const KEEP_EXPIRED: u8 = Self::CERTIFICATE_VERIFIED;
 
     /// Of what was proven.
     pub(crate) fn of(authenticity: &Authenticity, owner: &Owner) -> Self {
@@ -54,6 +56,9 @@ impl Marks {
 
     /// What the store has kept.
     pub(crate) fn from_bits(bits: u8) -> Self {
+        if bits == Self::KEEP_EXPIRED {
+            return Self::default();
+        }
         if bits == Self::SIGNATURE_UNREAD {
             return Self { signature_unread: true, ..Self::default() };
         }
@@ -78,7 +83,8 @@ mod tests {
 
     #[test]
     fn four_bits_are_enough_and_come_back() {
-        for bits in 0..16 {
+        assert_eq!(Marks::from_bits(Marks::KEEP_EXPIRED), Marks::default());
+        for bits in (0..16).filter(|bits| *bits != Marks::KEEP_EXPIRED) {
             let marks = Marks::from_bits(bits);
             assert_eq!(marks.to_bits(), bits);
         }
