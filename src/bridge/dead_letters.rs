@@ -27,10 +27,11 @@ impl DeadLetters {
 
     /// The one for a message; what can't be read is not known to be transactional.
     pub(crate) fn of(self, message: Option<&UserMessage>) -> (QueueId, &'static str) {
-        match message.and_then(UserMessage::transaction) {
-            Some(_) => (self.transactional, TRANSACTIONAL_DEAD_LETTERS),
-            None => (self.plain, DEAD_LETTERS),
-        }
+        self.of_kind(message.and_then(UserMessage::transaction).is_some())
+    }
+
+    pub(crate) const fn of_kind(self, is_transactional: bool) -> (QueueId, &'static str) {
+        if is_transactional { (self.transactional, TRANSACTIONAL_DEAD_LETTERS) } else { (self.plain, DEAD_LETTERS) }
     }
 
     /// What becomes of a message that is refused when it comes, when its sender wants dead letters and it is of no transaction

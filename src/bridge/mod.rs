@@ -8,6 +8,7 @@ mod acknowledging;
 mod arriving;
 mod bodies;
 mod dead_letters;
+mod deliveries;
 mod explaining;
 mod forwarding;
 mod internal;
@@ -16,6 +17,8 @@ mod queue_names;
 mod returning;
 mod routes;
 mod running;
+#[cfg(test)]
+mod simulation;
 mod stored;
 pub mod translate;
 mod watching;

@@ -75,7 +75,8 @@ impl Site {
         assert!(text.contains(from), "{text}");
         std::fs::write(&file, text.replace(from, to)).unwrap();
         self.directory.reload();
-        let config = mqbridge::config::load(&self.path().join("mqbridge.toml"), |_| None).unwrap();
+        let (config, options) =
+            mqbridge::config::Settings::load(&self.path().join("mqbridge.toml"), |_| None).unwrap().split();
         let renewal = Renewal {
             config: &config,
             connectors: BTreeMap::new(),
@@ -83,7 +84,7 @@ impl Site {
             directory: Some(&self.directory),
         };
         let refit = self.running.bridge.refit();
-        let plan = refit.plan(renewal).await.unwrap();
+        let plan = refit.plan_with(renewal, &options).await.unwrap();
         refit.carry_out(plan).await.unwrap();
     }
 

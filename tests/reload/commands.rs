@@ -46,13 +46,45 @@ pub(crate) fn count(bridge: &Bridge, event: &str) -> usize {
 #[test]
 fn what_a_connector_refuses_is_a_fault_of_the_configuration() {
     let site = site("");
-    replace(&site, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
+    replace(&site, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
     for command in ["check", "run"] {
         let output = mqbridge(&[command, "--config", site.config().to_str().unwrap()]).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(78), "{command}: {said}");
         assert!(said.contains("frame_max"), "{command}: {said}");
     }
+}
+
+#[test]
+fn the_daemon_and_the_commands_use_route_options() {
+    let site = site("");
+    let config = site.config();
+    let write = |unroutable: &str| {
+        let route = "[from]\nqueue = 'events'\n[to]\nconnector = 'rabbit'\nexchange = 'events'\n[on_failure]";
+        fs::write(config.with_file_name("routes/events.toml"), format!("{route}\nunroutable = '{unroutable}'"))
+            .unwrap();
+    };
+    let run = |command: &[&str]| {
+        let output = mqbridge(command).arg("--config").arg(&config).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    write("drop");
+    assert!(run(&["check"]).contains("unroutable ones: dropped"));
+    let _bridge = site.start();
+    assert!(run(&["route", "explain", "events"]).contains("dropped and counted"));
+    let restarts = || run(&["reload", "--json"]).replace([' ', '\n'], "").contains(r#""changed":["events"]"#);
+    assert!(!restarts());
+    write("retry");
+    assert!(restarts());
+}
+
+#[test]
+fn the_smallest_frame_size_starts_with_a_warning() {
+    let site = site("");
+    replace(&site, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
+    let bridge = site.start();
+    assert!(bridge.log().iter().any(|line| line["reason"].to_string().contains("frame_max is raised to 8192")));
 }
 
 /// While somebody puts another one in its place, or its disk is away.

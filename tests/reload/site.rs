@@ -66,7 +66,7 @@ impl Site {
     }
 
     fn read(&self) -> InForce {
-        let config = mqbridge::config::load(&self.path().join("mqbridge.toml"), |_| None).unwrap();
+        let (config, _) = bridge::settings(self.path());
         let contents = Contents::read(&config);
         InForce { config, contents }
     }
@@ -107,7 +107,8 @@ impl Running {
         let connectors: BTreeMap<_, _> = others.into_iter().map(|name| site.connector(name)).collect();
         let routes: BTreeSet<_> = self.in_force.other_routes(&next).into_iter().map(str::to_owned).collect();
         let refit = self.bridge.refit();
-        let plan = refit.plan(Renewal { config: &next.config, connectors, routes, directory: None }).await?;
+        let renewal = Renewal { config: &next.config, connectors, routes, directory: None };
+        let plan = refit.plan_with(renewal, &bridge::settings(site.path()).1).await?;
         let changes = refit.carry_out(plan).await.unwrap();
         self.in_force.take_over(next);
         Ok(changes)

@@ -249,3 +249,19 @@ async fn an_operator_moves_messages_while_the_route_changes() {
     assert_eq!(running.route("orders").unwrap().set_aside_messages, moved);
     running.bridge.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_changed_option_restarts_its_route() {
+    let site = Site::new("");
+    let back = |key: &str| {
+        let route = "[from]\nconnector = 'memory'\nqueue = 'back'\n[to]\nqueue = '{reply_to}'";
+        std::fs::write(site.path().join("routes/back.toml"), format!("{route}\n{key}")).unwrap();
+    };
+    site.route("orders", "orders", "", "transactional_order = false");
+    back("message_id = 'new'");
+    let mut running = site.start().await;
+    assert_eq!(running.reload(&site).await.unwrap().routes.unchanged, ["back", "orders"]);
+    site.route("orders", "orders", "", "");
+    back("");
+    assert_eq!(running.reload(&site).await.unwrap().routes.changed, ["back", "orders"]);
+}

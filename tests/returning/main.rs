@@ -13,6 +13,7 @@ mod acknowledgments;
 #[path = "../support/bridge.rs"]
 mod bridge;
 mod clock;
+mod confirmed;
 mod faults;
 mod forms;
 mod found;
@@ -22,10 +23,12 @@ mod idle;
 mod log;
 #[path = "../support/machine.rs"]
 mod machine;
+mod no_loss;
 mod outage;
 mod pair;
 #[path = "../support/patience.rs"]
 mod patience;
+mod redelivery;
 #[path = "../support/relay.rs"]
 mod relay;
 mod sending;

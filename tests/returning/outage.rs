@@ -6,7 +6,7 @@ use connector_api::Incoming;
 
 use super::machine::Machine;
 use super::site::{Site, incoming, route};
-use super::{body, eventually, leading_away, pass, until};
+use super::{body, eventually, leading_away, log, pass, until};
 
 /// RabbitMQ drops a message of a quorum queue that has come back twenty times. So what there is no room for goes back once, and
 /// nothing is taken until there is room.
@@ -38,12 +38,17 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Its message is on our disk: it need not come again, and it could not be known when it has no identifier.
 #[tokio::test]
-async fn an_orderly_stop_settles_what_is_on_disk() {
-    let (_machine, site, bridge) = leading_away("later", "settle_after = \"20m\"", "").await;
-    site.system.put("out", incoming("once"));
-    until("it is on disk", || bridge.report().outgoing.iter().any(|queue| queue.queue_messages == 1)).await;
+async fn a_blocked_route_does_not_hold_a_whole_prefetch_of_large_messages() {
+    log::install();
+    let (_machine, site, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
+    let large = incoming(&"x".repeat(2_000_000));
+    for _ in 0..40 {
+        site.system.put("out", large.clone());
+    }
+    until("the prefetch is lowered", || !log::take_lines("prefetch_changed").is_empty()).await;
+    until("the route consumes again", || site.system.unsettled("out") >= 8).await;
+    pass(Duration::from_secs(1)).await;
+    assert_eq!((site.system.unsettled("out"), site.system.waiting("out")), (8, 32));
     bridge.bridge.stop().await.unwrap();
-    assert_eq!((site.system.unsettled("out"), site.system.waiting("out")), (0, 0));
 }

@@ -22,8 +22,11 @@ const NEGATIVE: MessageClass = MessageClass::NACK_ACCESS_DENIED;
 pub(crate) async fn site(name: &str, process: &str, to: &str) -> (Machine, Site) {
     let mut machine = Machine::new(name);
     machine.switch_on().await;
-    let to = format!("delivery = \"transactional\"\n{to}");
-    let site = Site::new(process, &[("back", route(&machine.queue("q"), "settle_after = \"20m\"", &to))]);
+    let dead_letter = if to.contains("dead_letter") { "" } else { "dead_letter = false" };
+    let to = format!("delivery = \"transactional\"\n{dead_letter}\n{to}");
+    // A stop would wait for the order acknowledgments.
+    let process = format!("shutdown_timeout = \"1s\"\n{process}");
+    let site = Site::new(&process, &[("back", route(&machine.queue("q"), "settle_after = \"20m\"", &to))]);
     site.know(&[&machine]);
     (machine, site)
 }
@@ -77,7 +80,7 @@ pub(crate) fn final_ack(machine: Guid, site: &Site, about: &UserMessage, class: 
     ordering(machine, 2, site.guid, class, body.encode())
 }
 
-fn depth(bridge: &Running, name: &str) -> u64 {
+pub(crate) fn depth(bridge: &Running, name: &str) -> u64 {
     let queues = bridge.report().queues;
     queues.iter().filter(|queue| queue.name.starts_with(name)).map(|queue| queue.messages).sum()
 }
@@ -185,7 +188,7 @@ async fn a_receiver_that_says_nothing_gets_everything_again_when_the_time_has_co
         let bodies: Vec<_> = messages[3 * round..].iter().map(body).collect();
         assert_eq!(bodies, ["0", "1", "2"]);
     }
-    assert_eq!(site.system.unsettled("out"), 0, "deliveries do not wait for that");
+    assert_eq!(site.system.unsettled("out"), 3, "deliveries wait for the order acknowledgment");
     until("they are counted", || bridge.bridge.view().figures().outward.resent == 4 * 3).await;
     let last = machine.inbox.messages().pop().unwrap();
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &last)]).await;

@@ -12,6 +12,7 @@ use connector_api::memory::MemorySystem;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
 use mqbridge::bridge::{Bridge, Parts};
+use mqbridge::config::{Config, Options, Settings};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
 use mqbridge::net::{Clock, DialError, Places, dial};
@@ -51,11 +52,16 @@ pub(crate) fn configure(home: &Path, name: &str, port: u16, process: &str, route
     }
 }
 
+/// Loads the configuration in this directory.
+pub(crate) fn settings(home: &Path) -> (Config, Options) {
+    Settings::load(&home.join("mqbridge.toml"), |_| None).unwrap().split()
+}
+
 /// A bridge as the files in this directory say, with the connector `memory`, and without keys and a directory.
 pub(crate) fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
     let connector: Arc<dyn Connector> = Arc::new(system.connector("memory"));
     Parts {
-        config: mqbridge::config::load(&home.join("mqbridge.toml"), |_| None).unwrap(),
+        config: settings(home).0,
         guid: Guid::from_random([1; 16]),
         store,
         places: Places::new(1024),
@@ -68,9 +74,11 @@ pub(crate) fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
     }
 }
 
+/// Starts a bridge with the options in the files that `parts.config` was read from.
 pub(crate) async fn start(parts: Parts) -> Running {
+    let (_, options) = settings(parts.config.source_files[0].parent().unwrap());
     // Without its type: else those of the tests are too deep for the compiler.
-    let starting: BoxFuture<'_, _> = Box::pin(Bridge::start(parts));
+    let starting: BoxFuture<'_, _> = Box::pin(Bridge::start_with(parts, &options));
     let bridge = starting.await.unwrap();
     let address = bridge.view().report().queue_manager.listen[0].parse().unwrap();
     Running { bridge, address }

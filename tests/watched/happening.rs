@@ -52,6 +52,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("own_names_changed", "tests/reload/events.rs"),
     ("signature_unread", "tests/guarded/unread.rs"),
     ("jwe_key_short", "tests/sealing/resealing.rs"),
+    ("prefetch_changed", "tests/returning/outage.rs"),
+    ("copies_discarded", "tests/returning/redelivery.rs"),
     ("machine_moved", "tests/returning/found.rs"),
     ("route_added", "tests/reload/events.rs"),
     ("route_changed", "tests/reload/events.rs"),
@@ -98,6 +100,11 @@ const NOT_SEEN: &[(&str, &str)] = &[
     ("outlet_failed", "connectors/amqp091/tests has the case without its log"),
     ("outlet_retry", "as outlet_failed"),
     ("inlet_retry", "as outlet_failed"),
+    ("acknowledgments_overdue", "tests/transactional has the case without its log"),
+    ("delivery_records_damaged", "needs a damaged disk: src/store/deliveries.rs tests the checksum"),
+    ("delivery_records_not_written", "needs a disk that fails for this commit alone"),
+    ("settlements_unconfirmed", "needs a quorum queue that stalls while its channel still answers"),
+    ("expiry_check_failed", "needs a disk that fails while it is read"),
     ("queue_unreadable", "needs a disk that fails while it is read"),
     ("store_spare_not_filled", "needs a file system that takes one file and not another"),
     ("store_stalled", "a disk that hangs for longer than a test may take: src/daemon/service.rs has what decides it"),
@@ -115,7 +122,7 @@ async fn everything() {
 }
 
 async fn coming_in() {
-    let [first, second] = ["", "[on_failure]\nrefused = \"dead-letter\"\n"];
+    let [first, second] = ["[on_failure]\nunroutable = \"drop\"\n", "[on_failure]\nrefused = \"dead-letter\"\n"];
     let journaled = "journal = true\njournal_quota = \"1 MiB\"";
     let site = Site::new(
         "[store]\ndead_letter_quota = \"1 MiB\"",
@@ -131,6 +138,9 @@ async fn coming_in() {
     large.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
     send(&running, [large]).await;
     capture::wait_for("no copy", |line| line["event"] == "journal_full").await;
+    treat(&site, Treatment::Unroutable);
+    send(&running, [message(8)]).await;
+    capture::wait_for("it is dropped", |line| line["event"] == "unroutable_dropped").await;
     treat(&site, Treatment::Refuse);
     send(&running, [message(4), message(5)]).await;
     running.wait_for_depth(FAILED, 2).await;
@@ -172,12 +182,9 @@ async fn in_sequence() {
     capture::wait_for("a later one", |line| line["event"] == "sequence_resumed").await;
     let gap = vec![transactional(6), transactional(9)];
     for (messages, event) in [(gap, "sequence_gap"), (vec![older(transactional(2))], "sequence_stale")] {
-        // What is not taken is not acknowledged as stored, so that its sender waits.
-        tokio::select! {
-            biased;
-            _ = capture::wait_for(event, |line| line["event"] == event) => {}
-            () = send(&running, messages) => panic!("{event}: it was acknowledged"),
-        }
+        // The session acknowledges these too. Their sender keeps them until the order acknowledgment.
+        send(&running, messages).await;
+        capture::wait_for(event, |line| line["event"] == event).await;
     }
     running.bridge.stop().await.unwrap();
 }

@@ -24,7 +24,7 @@ use super::running::{admission, foundation, opener};
 use super::translate::{Contents, Found, to_amqp};
 use super::{Admission, Live, Marks, Rejection, RouteEntry, RouteTable, RouteTableError, Sealer};
 use crate::bridge::queue_names::PREFIX;
-use crate::config::{Accepts, BodyConversion, BodyPolicy, Config, Destination, ReturnRoute, check_sendable};
+use crate::config::{Accepts, BodyConversion, BodyPolicy, Config, Destination, ReturnRoute, Settings, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
     BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
@@ -269,7 +269,18 @@ impl Explainer {
     /// # Errors
     /// When a bridge could not start with it either.
     pub async fn new(
-        mut config: Config,
+        config: Config,
+        own: Guid,
+        numbers: &BTreeMap<String, u32>,
+        directory: Option<Arc<dyn Directory>>,
+        clock: Clock,
+    ) -> Result<Self, Cannot> {
+        Self::with_settings(config.into(), own, numbers, directory, clock).await
+    }
+
+    /// [`Self::new`] with the options of the routes.
+    pub(crate) async fn with_settings(
+        Settings { mut config, options }: Settings,
         own: Guid,
         numbers: &BTreeMap<String, u32>,
         directory: Option<Arc<dyn Directory>>,
@@ -308,7 +319,8 @@ impl Explainer {
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let sealer = Sealer::new(own, None, locator.clone(), keys, opener.processors(), clock);
         let foundation = foundation(&config, own, &store, (&opener, &sealer), &locator).await;
-        let routes = RouteTable::build(config.routes, &foundation, &listed, &RouteTable::default(), |_| false)?;
+        let routes =
+            RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
         match &directory {
             Some(directory) if directory.is_kept_elsewhere() => {
                 for route in routes.entries() {
@@ -381,7 +393,7 @@ impl Explainer {
             admits: words::admits(route, self.admission.max_message()),
             example: Some(self.outcome(message, called).await),
             replies: words::replies(&self.return_routes),
-            failures: words::failures(config),
+            failures: words::failures(route),
             way: None,
             notes,
         }

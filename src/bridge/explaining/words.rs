@@ -154,7 +154,8 @@ pub(super) fn replies(routes: &[ReturnRoute]) -> Vec<Line> {
 }
 
 /// What happens to what can't be forwarded.
-pub(super) fn failures(route: &Route) -> Vec<Line> {
+pub(super) fn failures(entry: &RouteEntry) -> Vec<Line> {
+    let route = &entry.config;
     let place = |aside: &Aside| match aside {
         Aside::DeadLetter => {
             "it becomes a dead letter, its sender is told when it asked, and the next one proceeds".to_owned()
@@ -168,6 +169,7 @@ pub(super) fn failures(route: &Route) -> Vec<Line> {
         ),
     };
     let unroutable = match &route.unroutable {
+        _ if entry.options.drop_unroutable => "it is dropped and counted, and the next one proceeds".to_owned(),
         Unroutable::Retry => "the route waits and tries again; nothing overtakes it".to_owned(),
         Unroutable::SetAside(aside) => place(aside),
     };

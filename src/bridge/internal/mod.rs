@@ -23,8 +23,8 @@ use bytes::Bytes;
 use super::Admission;
 use super::acknowledging::AcknowledgerCell;
 use super::bodies::processors::Processors;
+use super::deliveries::Deliveries;
 use super::outgoing::Outgoing;
-use super::returning::open_deliveries::Awaited;
 use super::routes::floor::Taken;
 use super::watching::status::PeekRow;
 use crate::bridge::stored::read_packet;
@@ -50,7 +50,7 @@ pub struct InternalQueues {
     pub(super) admission: Arc<Admission>,
     pub(super) outgoing: Outgoing,
     pub(super) acknowledger: AcknowledgerCell,
-    pub(super) awaited: Awaited,
+    pub(super) deliveries: Deliveries,
     pub(super) dead_letter_quota: u64,
     pub(super) clock: Clock,
     pub(super) processors: Processors,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::naming::{Kind, Named};
 use super::{Condition, InternalQueues, Messages, QueueError, STEP, Tally, decode, decode_beginning};
+use crate::bridge::deliveries::ledger::Outcome;
 use crate::bridge::routes::floor::Taken;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
@@ -180,7 +181,7 @@ impl Move {
                 floor.published.remove(position);
             }
         }
-        self.queues.awaited.gone(self.from.id, &done.moved);
+        self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Done);
         self.tally.messages += done.moved.len() as u64;
         let moved = |position| done.moved.binary_search(position).is_ok();
         self.tally.bytes += sizes.iter().filter(|(position, _)| moved(position)).map(|(_, size)| size).sum::<u64>();

@@ -1,5 +1,6 @@
 use super::naming::{Kind, Named};
 use super::{InternalQueues, Messages, QueueError, STEP, Tally, decode};
+use crate::bridge::deliveries::ledger::Outcome;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge that is under way. Dropped, it ends, and what was removed stays removed.
@@ -59,7 +60,7 @@ impl Purge {
                 floor.published.remove(position);
             }
         }
-        self.queues.awaited.gone(self.queue.id, &positions);
+        self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Done);
         self.tally.messages += count;
         self.tally.bytes += bytes;
         Ok(true)

@@ -5,7 +5,6 @@ use crate::bridge::dead_letters::DeadLetters;
 use crate::bridge::queue_names::SYSTEM_JOURNAL;
 use crate::bridge::stored::until_written;
 use crate::mqqb::Moment;
-use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::store::{Keep, NewMessage, Position, QueueId, SetAside, Store, StoreError};
 
@@ -51,11 +50,11 @@ impl Keepsakes {
         &self,
         from: QueueId,
         position: Position,
-        message: Option<&UserMessage>,
+        is_transactional: bool,
         why: SetAside,
         companions: Vec<NewMessage>,
     ) -> Result<(), StoreError> {
-        let (queue, name) = self.dead_letters.of(message);
+        let (queue, name) = self.dead_letters.of_kind(is_transactional);
         let moved = self.store.set_aside_with(from, position, queue, why, companions).await;
         if let Err(StoreError::QueueFull { .. }) = &moved {
             self.complain(name, "messages that come to nothing stay where they are");

@@ -2,13 +2,17 @@
 //! what is in it.
 
 mod acknowledged;
+mod addressing;
 mod askers;
 mod courier;
 mod expiry;
 pub(super) mod kept;
 mod locator;
+mod reachability;
+pub(super) mod settlement;
 mod state;
 mod telling;
+pub(super) mod transmitter;
 mod unsent;
 mod way;
 mod whereabouts;
@@ -26,7 +30,7 @@ use tokio::task::JoinSet;
 use self::kept::Keepsakes;
 use super::Admission;
 use super::acknowledging::AcknowledgerCell;
-use super::returning::open_deliveries::Awaited;
+use super::deliveries::Deliveries;
 use super::routes::floor::{Floor, Taken};
 use super::watching::status::OutgoingStatus;
 use crate::bridge::queue_names::{FINAL_PREFIX, PREFIX};
@@ -59,7 +63,7 @@ struct Shared {
     keepsakes: Keepsakes,
     /// The lives of the store.
     lives: Lives,
-    awaited: Awaited,
+    deliveries: Deliveries,
     /// Acknowledgments are sent through outgoing queues themselves.
     acknowledger: AcknowledgerCell,
     counters: Arc<Counters>,
@@ -89,7 +93,7 @@ pub(super) struct OutgoingParts {
     pub(super) keepsakes: Keepsakes,
     /// The lives of the store.
     pub(super) lives: Lives,
-    pub(super) awaited: Awaited,
+    pub(super) deliveries: Deliveries,
     /// Tells senders of ours what expires.
     pub(super) acknowledger: AcknowledgerCell,
     pub(super) counters: Arc<Counters>,
@@ -112,6 +116,7 @@ pub(super) struct OutgoingQueue {
     recipient: Mutex<Option<Peer>>,
     /// The session it is sent on.
     open_lane: Mutex<OpenLane>,
+    inbox: Mutex<settlement::Inbox>,
     /// An acknowledgment has changed what the courier may do.
     progress: Notify,
     /// Where messages are kept until their final acknowledgment, once any was to be.
@@ -181,7 +186,7 @@ impl Outgoing {
             clock,
             keepsakes,
             lives,
-            awaited,
+            deliveries,
             acknowledger,
             counters,
             drain,
@@ -195,7 +200,7 @@ impl Outgoing {
             clock,
             keepsakes,
             lives,
-            awaited,
+            deliveries,
             acknowledger,
             counters,
             queues: Mutex::default(),
@@ -315,6 +320,7 @@ impl Outgoing {
                 sequence: Mutex::new(OutgoingSequence::new(Numbering::new(self.0.lives.clone(), id.number()))),
                 recipient: Mutex::default(),
                 open_lane: Mutex::default(),
+                inbox: Mutex::default(),
                 progress: Notify::new(),
                 sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
                 floor: Floor::new(),
@@ -489,6 +495,13 @@ impl Outgoing {
 
     fn locked(&self) -> MutexGuard<'_, Queues> {
         self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Shared {
+    fn count_sent(&self, queue: &OutgoingQueue, count: usize) {
+        queue.sent.fetch_add(count as u64, Ordering::Relaxed);
+        self.counters.outward.sent(count as u64);
     }
 }
 

@@ -66,6 +66,14 @@ impl State {
         }
     }
 
+    /// Messages were sent on an open session.
+    pub(super) fn sends(&self) {
+        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        if *state == OutgoingState::Idle {
+            *state = OutgoingState::Connected;
+        }
+    }
+
     pub(super) fn idles(&self) {
         self.set(OutgoingState::Idle);
     }

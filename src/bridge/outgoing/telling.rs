@@ -7,7 +7,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -43,6 +42,11 @@ impl OpenLane {
     /// Whether the machine has sent something from elsewhere since.
     pub(super) fn is_in_doubt(&self, last: Option<IpAddr>) -> bool {
         self.chosen_at != last
+    }
+
+    /// The queue manager of the last session, open or not.
+    pub(super) fn machine(&self) -> Option<Guid> {
+        self.lane.as_ref().map(|lane| lane.peer().queue_manager)
     }
 
     /// Whether it is with this queue manager.
@@ -144,8 +148,7 @@ impl Outgoing {
     }
 
     fn was_heard(&self, way: &Way, acknowledgment: &NewMessage, began: Moment) {
-        way.queue.sent.fetch_add(1, Ordering::Relaxed);
-        self.0.counters.outward.sent(1);
+        self.0.count_sent(&way.queue, 1);
         if tracing::enabled!(tracing::Level::DEBUG)
             && let Ok(message) = read_packet(&acknowledgment.frame)
         {

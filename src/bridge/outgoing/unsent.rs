@@ -1,27 +1,17 @@
+//! Takes expired and invalid messages out of an outgoing queue.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::NO_CALLED_ADDRESS;
-use super::courier::{Courier, MOST_IN_FLIGHT, READ_BYTES};
+use super::courier::{Courier, READ_BYTES};
 use super::expiry::deadline;
+use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
+use crate::bridge::deliveries::ledger::{Clearance, Outcome};
 use crate::bridge::queue_names::PREFIX;
 use crate::bridge::stored::read_packet;
-use crate::mqqb::wire::{MessageClass, UserHeader, UserMessage};
-use crate::store::{Position, SetAside, StoreError};
-
-/// A message that will not be sent, and why.
-pub(super) struct Unsent {
-    pub(super) class: MessageClass,
-    pub(super) reason: String,
-    pub(super) message: Option<Box<UserMessage>>,
-}
-
-impl Unsent {
-    pub(super) fn expired(message: Box<UserMessage>) -> Self {
-        let reason = "it expired before it reached its queue".to_owned();
-        Self { class: MessageClass::NACK_REACH_QUEUE_TIMEOUT, reason, message: Some(message) }
-    }
-}
+use crate::mqqb::wire::MessageClass;
+use crate::store::{SetAside, StoreError};
 
 impl Courier {
     /// Looks at what has come since the last look, and at everything when something has expired.
@@ -34,7 +24,7 @@ impl Courier {
             self.sweeps.begin();
         }
         loop {
-            let messages = match self.watcher.next(MOST_IN_FLIGHT, READ_BYTES) {
+            let messages = match self.watcher.read(MAX_IN_FLIGHT, READ_BYTES).await {
                 Ok(messages) if messages.is_empty() => break,
                 Ok(messages) => messages,
                 Err(StoreError::Unreadable { position, .. }) => {
@@ -46,39 +36,31 @@ impl Courier {
             };
             let now = shared.clock.unix_now();
             for stored in messages {
-                let Ok(message) = read_packet(&stored.frame).map(Box::new) else { continue };
-                match deadline(&message) {
-                    Some(deadline) if now > deadline => self.set_aside(stored.position, Unsent::expired(message)).await,
-                    deadline => self.sweeps.saw(deadline),
+                let Ok(message) = read_packet(&stored.frame) else { continue };
+                let row = (self.queue.id, stored.position);
+                let is_sendable =
+                    || shared.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == Clearance::Send);
+                match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
+                    Some(expired) => self.give_up(expired).await,
+                    None => self.sweeps.saw(deadline(&message)),
                 }
             }
-            // Others want to run, too.
-            tokio::task::yield_now().await;
         }
         if at_everything {
             self.sweeps.ended(began, shared.clock.now());
         }
     }
 
-    /// The message at the head will not be sent.
-    pub(super) async fn give_up(&mut self, unsent: Unsent) {
-        if let Some(stored) = self.pending.pop_front() {
-            self.set_aside(stored.position, unsent).await;
-        }
-    }
-
-    /// Keeps a message as a dead letter when its sender wants that, else drops it; and tells its sender when it asked.
-    async fn set_aside(&mut self, position: Position, unsent: Unsent) {
+    /// Keeps a message as a dead letter or drops it, and tells its sender if that was requested.
+    pub(super) async fn give_up(&mut self, undeliverable: Undeliverable) {
         let shared = Arc::clone(&self.outgoing.0);
-        let Unsent { class, reason, message } = unsent;
+        let Undeliverable { position, class, reason, message, keep } = undeliverable;
         let acknowledger = shared.acknowledger.get();
         let companion = message
             .as_ref()
             .zip(acknowledger)
             .and_then(|(message, acknowledger)| acknowledger.companion(message, class, NO_CALLED_ADDRESS));
         let companions: Vec<_> = companion.into_iter().collect();
-        // What can't even be read is kept, too.
-        let keep = message.as_ref().is_none_or(|message| message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL));
         let id = message.as_ref().map(|message| message.id().to_string()).unwrap_or_default();
         let origin = self.queue.name.to_string();
         let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
@@ -89,13 +71,17 @@ impl Courier {
                 reason: reason.clone(),
                 at: shared.clock.unix_now(),
             };
-            shared.keepsakes.bury(self.queue.id, position, message.as_deref(), why, companions).await
+            shared.keepsakes.bury(self.queue.id, position, is_transactional, why, companions).await
         } else {
             shared.store.remove_with(self.queue.id, vec![position], companions).await
         };
         match result {
             Ok(()) => {
-                self.gone(&[position]);
+                shared.deliveries.removed(
+                    self.queue.id,
+                    &[position],
+                    if keep { Outcome::DeadLetter } else { Outcome::Done },
+                );
                 if is_transactional {
                     self.queue.sequence().finish(position.arrival(), shared.clock.now());
                 }
@@ -108,8 +94,10 @@ impl Courier {
                     outcome = if keep { "dead-letter" } else { "dropped" }, "a message was given up"
                 );
             }
-            // Whoever keeps dead letters says that there is no room for them.
-            Err(StoreError::QueueFull { .. }) => {}
+            // `bury` has logged it.
+            Err(StoreError::QueueFull { .. }) => {
+                shared.deliveries.with(|ledger, _| ledger.on_dead_in_place((self.queue.id, position)));
+            }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,
                 "a message that was given up could not be taken out of its queue and stays there"

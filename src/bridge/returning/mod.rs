@@ -1,4 +1,4 @@
-//! A delivery comes from the foreign system, and is stored for the machine that it goes to.
+//! Consumes deliveries from a broker and stores them for their destinations. `consumer` decides, `intake` does the I/O.
 
+pub(super) mod consumer;
 pub(super) mod intake;
-pub(super) mod open_deliveries;

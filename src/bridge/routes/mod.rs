@@ -15,7 +15,7 @@ use self::registered::{Records, Source};
 use super::forwarding::pace::Pace;
 use super::{Live, Opener, QueueObject, ReplyAddresses, Resealer, Sealer, SendersList};
 use crate::bridge::queue_names::JOURNAL;
-use crate::config::{self, CipherChoice, Hash, SecurityMode, Senders, Signature};
+use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Senders, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{FormatName, Guid, QueuePath, QueueSuffix};
 use crate::security::{
@@ -30,6 +30,8 @@ use crate::telemetry::RouteCounters;
 pub struct RouteEntry {
     /// What the operator asked for.
     pub config: config::Route,
+    /// The settings that `config` has no field for.
+    pub(crate) options: RouteOptions,
     /// Its queue in the store.
     pub queue: QueueId,
     /// The number in `PRIVATE=guid\number` that the route or the store gives it; senders may use that of the directory, too.
@@ -67,6 +69,7 @@ impl RouteEntry {
     /// Makes a route ready. What is known of its queue and counted under its name goes on.
     fn begin(
         config: config::Route,
+        options: RouteOptions,
         on: &Foundation,
         listed: &BTreeMap<String, Listed>,
         before: &RouteTable,
@@ -111,6 +114,7 @@ impl RouteEntry {
             records: records.clone(),
             queue,
             config,
+            options,
         })
     }
 
@@ -266,6 +270,18 @@ impl RouteTable {
         before: &Self,
         renewed: impl Fn(&config::Route) -> bool,
     ) -> Result<Self, Vec<RouteTableError>> {
+        Self::build_with(routes, &Options::default(), on, listed, before, renewed)
+    }
+
+    /// [`Self::build`] with the options of the routes.
+    pub(crate) fn build_with(
+        routes: Vec<config::Route>,
+        options: &Options,
+        on: &Foundation,
+        listed: &BTreeMap<String, Listed>,
+        before: &Self,
+        renewed: impl Fn(&config::Route) -> bool,
+    ) -> Result<Self, Vec<RouteTableError>> {
         let records = if before.records.are_loaded() { Ok(before.records.clone()) } else { Records::load(&on.store) };
         let records = records.map_err(|error| vec![error.into()])?;
         let (floors, source) = (before.floors.clone(), before.source.clone());
@@ -273,10 +289,13 @@ impl RouteTable {
         let mut errors = Vec::new();
         request_queues(&routes, &on.store);
         for config in routes {
-            let same = before.by_name(&config.name).filter(|entry| entry.config == config && !renewed(&config));
+            let options = options.route(&config.name);
+            let same = before
+                .by_name(&config.name)
+                .filter(|entry| entry.config == config && entry.options == options && !renewed(&config));
             let entry = match same {
                 Some(entry) => Ok(Arc::clone(entry)),
-                None => RouteEntry::begin(config, on, listed, before, &table.records).map(Arc::new),
+                None => RouteEntry::begin(config, options, on, listed, before, &table.records).map(Arc::new),
             };
             match entry.and_then(|entry| table.add(entry)) {
                 Ok(()) => {}

@@ -4,10 +4,10 @@ use crate::bridge::acknowledging::ordered::OrderAcks;
 use crate::bridge::acknowledging::{Acknowledger, AcknowledgerCell};
 use crate::bridge::bodies::processors::Processors;
 use crate::bridge::dead_letters::DeadLetters;
+use crate::bridge::deliveries::Deliveries;
 use crate::bridge::internal::InternalQueues;
 use crate::bridge::outgoing::Outgoing;
 use crate::bridge::outgoing::ReturnAddresses;
-use crate::bridge::returning::open_deliveries::Awaited;
 use crate::bridge::watching::reconnects::Reconnects;
 use crate::bridge::{Admission, Ordinals, Sealer, StateBoard};
 use crate::config::StoreConfig;
@@ -54,7 +54,7 @@ impl Ground {
         admission: &Arc<Admission>,
         outgoing: &Outgoing,
         acknowledger: &AcknowledgerCell,
-        awaited: &Awaited,
+        deliveries: &Deliveries,
         store: StoreConfig,
         stop: &Stop,
     ) -> InternalQueues {
@@ -63,7 +63,7 @@ impl Ground {
             admission: Arc::clone(admission),
             outgoing: outgoing.clone(),
             acknowledger: Arc::clone(acknowledger),
-            awaited: awaited.clone(),
+            deliveries: deliveries.clone(),
             dead_letter_quota: store.dead_letter_quota,
             clock: self.clock,
             processors: self.processors.clone(),

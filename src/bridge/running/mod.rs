@@ -26,11 +26,11 @@ use super::acknowledging::ordered::OrderAcks;
 use super::arriving::admission::ACKS;
 use super::arriving::examination::Examiner;
 use super::bodies::processors::Processors;
+use super::deliveries::Deliveries;
 use super::forwarding::overdue::write_overdue;
 use super::outgoing::ReturnAddresses;
 use super::outgoing::kept::Keepsakes;
 use super::outgoing::{Locator, Outgoing, OutgoingParts};
-use super::returning::open_deliveries::Awaited;
 use super::routes::listed_access;
 use super::routes::registered::OwnObjects;
 use super::watching::reconnects::Reconnects;
@@ -42,7 +42,7 @@ use super::{
 };
 use crate::bridge::dead_letters::DeadLetters;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::config::{Config, QueueManagerConfig, StoreConfig};
+use crate::config::{Config, Options, QueueManagerConfig, StoreConfig};
 use crate::directory::{Directory, Unavailable};
 use crate::mqqb::sequence::Lives;
 use crate::mqqb::session::SessionSettings;
@@ -153,8 +153,13 @@ impl StartError {
 }
 
 impl Bridge {
-    /// Opens the ports and sets everything going.
+    /// [`Self::start_with`] the default options.
     pub async fn start(parts: Parts) -> Result<Self, StartError> {
+        Self::start_with(parts, &Options::default()).await
+    }
+
+    /// Opens the ports and starts the routes. `parts.config` and `options` come from [`crate::config::Settings::split`].
+    pub async fn start_with(parts: Parts, options: &Options) -> Result<Self, StartError> {
         let Parts { config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } = parts;
         let manager = &config.queue_manager;
         look_for_connectors(&config, &connectors)?;
@@ -167,7 +172,8 @@ impl Bridge {
         let sealer = sealer(&config, guid, credentials, &locator, &opener, clock)?;
         let foundation = foundation(&config, guid, &store, (&opener, &sealer), &locator).await;
         let own_queues = Live::new(OwnQueues::new(&manager.name, &config.routes));
-        let routes = RouteTable::build(config.routes, &foundation, &listed, &RouteTable::default(), |_| false);
+        let routes =
+            RouteTable::build_with(config.routes, options, &foundation, &listed, &RouteTable::default(), |_| false);
         let routes = Live::new(routes.map_err(StartError::first)?);
         let Books { ordinals, dead_letters, keepsakes, lives } =
             Books::open(&store, guid, &config.store, clock).await?;
@@ -193,7 +199,7 @@ impl Bridge {
         let acknowledger = AcknowledgerCell::default();
         let reception: Arc<dyn Reception> =
             Arc::new(Desk::new(Arc::clone(&ground), Arc::clone(&admission), Arc::clone(&acknowledger), examiner));
-        let awaited = Awaited::default();
+        let (deliveries, ledger_task) = Deliveries::load(&ground.store, clock, switches.drain.1.clone()).await?;
         let outgoing = Outgoing::open(OutgoingParts {
             admission: Arc::clone(&admission),
             store: ground.store.clone(),
@@ -202,7 +208,7 @@ impl Bridge {
             clock,
             keepsakes,
             lives,
-            awaited: awaited.clone(),
+            deliveries: deliveries.clone(),
             acknowledger: Arc::clone(&acknowledger),
             counters: Arc::clone(&ground.counters),
             drain: switches.drain.1.clone(),
@@ -212,7 +218,7 @@ impl Bridge {
         outgoing.start();
 
         let stop = &switches.close.1;
-        let internal = ground.internal(&admission, &outgoing, &acknowledger, &awaited, config.store, stop);
+        let internal = ground.internal(&admission, &outgoing, &acknowledger, &deliveries, config.store, stop);
         let roster = Live::<Roster>::default();
         let view = Arc::new(View::new(ViewParts {
             name: manager.name.clone(),
@@ -228,7 +234,7 @@ impl Bridge {
         internal.drop_forsaken().await;
         internal.warn_of_forsaken(|_| true);
         let objects = OwnObjects::of(directory, &routes, &manager.name, guid, clock);
-        let background = background(&ground, &acknowledger, objects, &routes, &view, &awaited, &switches);
+        let background = background(&ground, &acknowledger, objects, &routes, &view, ledger_task, &switches.drain.1);
         let works = Works {
             ground,
             opener: keys.opener.clone(),
@@ -236,14 +242,15 @@ impl Bridge {
             acknowledger,
             outgoing: outgoing.clone(),
             ordinals,
-            awaited,
+            deliveries,
             acks: acks_queue(&manager.name),
             own_queues,
             drain: switches.drain.1.clone(),
             patience: manager.shutdown_timeout,
         };
         let (operations, losses) = Operations::new(works, roster.clone());
-        let return_routes = config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, &[])));
+        let return_routes =
+            config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
         operations.run(Roster::new(routes.now(), return_routes.collect(), connectors))?;
         let net =
             ports.serve(Service { clock, settings: link_settings(manager, guid), reception, sessions }, roster, stop);
@@ -285,8 +292,9 @@ impl Bridge {
     /// shutdown time-out each; a disk that does not write holds up the rest.
     pub async fn stop(mut self) -> Result<(), StoreError> {
         tracing::info!(event = "stopping", "no more messages are taken; waiting for what is on its way");
-        self.close.stop();
+        // Before the ports close: order acknowledgments may arrive through them.
         self.operations.stop_intakes().await;
+        self.close.stop();
         while self.net.join_next().await.is_some() {}
         let clean = self.operations.finish(&self.drain).await;
         self.outgoing.finished().await;
@@ -424,10 +432,9 @@ fn background(
     objects: Option<OwnObjects>,
     routes: &Live<RouteTable>,
     view: &Arc<View>,
-    awaited: &Awaited,
-    Switches { close, drain, .. }: &Switches,
+    ledger_task: impl Future<Output = ()> + Send + 'static,
+    drain: &Stop,
 ) -> JoinSet<()> {
-    let drain = &drain.1;
     let mut background = JoinSet::new();
     background.spawn(Arc::clone(view).keep(drain.clone()));
     background.spawn(ground.order_acks.clone().run(ground.store.clone(), Arc::clone(acknowledger), drain.clone()));
@@ -436,7 +443,7 @@ fn background(
     if let Some(objects) = objects {
         background.spawn(objects.run(drain.clone()));
     }
-    background.spawn(settle_deliveries(awaited.clone(), ground.clock, close.1.clone()));
+    background.spawn(ledger_task);
     background
 }
 
@@ -470,16 +477,6 @@ fn sealer(
 fn acks_queue(name: &str) -> FormatName {
     let queue = QueuePath::Private { name: ACKS.to_owned(), suffix: None };
     FormatName::Direct(DirectName { protocol: Protocol::Os, address: name.to_owned(), queue })
-}
-
-/// Settles deliveries whose time is up.
-async fn settle_deliveries(awaited: Awaited, clock: Clock, mut stop: Stop) {
-    while !stop.is_requested() {
-        tokio::select! {
-            () = clock.sleep(Duration::from_secs(1)) => awaited.settle_due(clock.now()),
-            () = stop.requested() => {}
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,19 +4,20 @@ use std::time::Duration;
 
 use connector_api::Connector;
 use futures_util::future::{BoxFuture, join_all};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::ground::Ground;
 use super::roster::Roster;
 use crate::bridge::acknowledging::AcknowledgerCell;
+use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::forwarding::forwarder::{Ending, Forwarder};
 use crate::bridge::forwarding::set_aside::Siding;
 use crate::bridge::outgoing::Outgoing;
 use crate::bridge::returning::intake::RouteIntake;
-use crate::bridge::returning::open_deliveries::Awaited;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::{InternalQueues, Live, Opener, Ordinals, OwnQueues, RouteEntry};
+use crate::config::Acknowledge;
 use crate::mqqb::wire::FormatName;
 use crate::net::{Stop, StopSwitch};
 use crate::telemetry::Counters;
@@ -40,7 +41,7 @@ pub(crate) struct Works {
     pub(crate) acknowledger: AcknowledgerCell,
     pub(crate) outgoing: Outgoing,
     pub(crate) ordinals: Ordinals,
-    pub(crate) awaited: Awaited,
+    pub(crate) deliveries: Deliveries,
     /// Where acknowledgments for what is sent from here come.
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Live<OwnQueues>,
@@ -116,6 +117,9 @@ impl Operations {
         let wanted = next.routes();
         let State { running, ending, tasks, .. } = &mut *state;
         let Works { ground, drain, .. } = &self.0.works;
+        let confirmed =
+            next.routes.entries().iter().filter(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
+        ground.store.reserve_memory(confirmed.count());
         ground.reconnects.follow(next.statuses(), tasks, drain);
         ending.retain(|operation| operation.ended.borrow().is_none());
         let mut new: HashSet<_> = wanted.iter().map(Route::identity).collect();
@@ -192,7 +196,7 @@ impl Operations {
     }
 
     fn intake(&self, entry: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> RouteIntake {
-        let Works { ground, opener, outgoing, ordinals, awaited, acks, own_queues, .. } = &self.0.works;
+        let Works { ground, opener, outgoing, ordinals, deliveries, acks, own_queues, .. } = &self.0.works;
         RouteIntake {
             route: Arc::clone(entry),
             connector,
@@ -200,23 +204,25 @@ impl Operations {
             outgoing: outgoing.clone(),
             opener: opener.clone(),
             ordinals: ordinals.clone(),
-            awaited: awaited.clone(),
+            deliveries: deliveries.clone(),
             acks: acks.clone(),
             own_queues: own_queues.clone(),
+            fingerprinter: Fingerprinter::new(&entry.config),
+            shutdown_timeout: self.0.works.patience,
+            first_machine: OnceCell::new(),
         }
     }
 
-    /// Does what is left once these have ended: settles what they have taken, and says which queues nobody sends on. Closes
+    /// Does what is left once these have ended: says which queues nobody sends on. Closes
     /// the connectors that nobody will use any more, once all their `users` have ended.
     async fn clear_away(self, stopped: Vec<(Route, Ended)>, retired: Vec<Arc<dyn Connector>>, users: Vec<Ended>) {
-        let Works { ground, internal, awaited, patience, .. } = &self.0.works;
+        let Works { ground, internal, patience, .. } = &self.0.works;
         let mut queues = Vec::new();
         let (routes, ends): (Vec<_>, Vec<_>) = stopped.into_iter().unzip();
         all(ends).await;
         for route in &routes {
-            match route {
-                Route::In(entry) => awaited.settle_of(entry),
-                Route::Out(entry) => queues.push(entry.path()),
+            if let Route::Out(entry) = route {
+                queues.push(entry.path());
             }
         }
         let current = self.0.roster.now().routes();

@@ -1,6 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use connector_api::Connector;
@@ -14,7 +13,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::{
     Admission, Foundation, Listed, Live, OwnNames, OwnQueues, ReplyAddresses, RouteTable, RouteTableError,
 };
-use crate::config::{Config, Problem, Protection, ReturnRoute, Route, Severity};
+use crate::config::{Config, Options, Problem, Protection, ReturnRoute, Route, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -91,11 +90,19 @@ impl Refit {
         self.0.operations.counters()
     }
 
-    /// Makes everything ready. Nothing has changed after it, but for queues that the store may have made.
+    /// [`Self::plan_with`] the default options.
     ///
     /// # Errors
     /// All that is wrong.
     pub async fn plan(&self, renewal: Renewal<'_>) -> Result<Plan, Vec<Problem>> {
+        self.plan_with(renewal, &Options::default()).await
+    }
+
+    /// Makes everything ready. Nothing has changed after it, but for queues that the store may have made.
+    ///
+    /// # Errors
+    /// All that is wrong.
+    pub async fn plan_with(&self, renewal: Renewal<'_>, options: &Options) -> Result<Plan, Vec<Problem>> {
         let Inner { name, foundation, locator, operations, .. } = &*self.0;
         let Renewal { config, connectors: others, routes: renewed, directory } = renewal;
         let before = operations.roster();
@@ -108,7 +115,15 @@ impl Refit {
         let is_other = |connector: &str| others.contains_key(connector);
         let anew = config.routes.iter().filter(|route| renewed.contains(&route.name) || is_other(&route.to.connector));
         let anew: BTreeSet<_> = anew.map(|route| route.name.clone()).collect();
-        let table = build(config.routes.clone(), foundation.clone(), listed.clone(), Arc::clone(&before), anew).await;
+        let table = build(
+            config.routes.clone(),
+            options.clone(),
+            foundation.clone(),
+            listed.clone(),
+            Arc::clone(&before),
+            anew,
+        )
+        .await;
         let table = table.unwrap_or_else(|errors| {
             faults.extend(errors.into_iter().map(|error| match &error {
                 RouteTableError::PrivateId { second, .. } => {
@@ -123,8 +138,9 @@ impl Refit {
         let mut return_routes = Vec::new();
         for route in &config.return_routes {
             let same = returns.get(&route.name).copied().filter(|entry| entry.config == *route);
+            let same = same.filter(|entry| entry.options == options.return_route(&route.name));
             let same = same.filter(|_| !(renewed.contains(&route.name) || is_other(&route.from.connector)));
-            let new = || Arc::new(ReturnEntry::new(route.clone(), &before.return_routes));
+            let new = || Arc::new(ReturnEntry::new(route.clone(), options, &before.return_routes));
             return_routes.push(same.map_or_else(new, Arc::clone));
         }
         let mut connectors = BTreeMap::new();
@@ -192,13 +208,17 @@ impl Refit {
 /// machine.
 async fn build(
     routes: Vec<Route>,
+    options: Options,
     foundation: Foundation,
     listed: BTreeMap<String, Listed>,
     before: Arc<Roster>,
     anew: BTreeSet<String>,
 ) -> Result<RouteTable, Vec<RouteTableError>> {
-    let build =
-        move || RouteTable::build(routes, &foundation, &listed, &before.routes, |route| anew.contains(&route.name));
+    let build = move || {
+        RouteTable::build_with(routes, &options, &foundation, &listed, &before.routes, |route| {
+            anew.contains(&route.name)
+        })
+    };
     let built = tokio::task::spawn_blocking(build).await;
     built.unwrap_or_else(|error| Err(vec![RouteTableError::Lost(error.to_string())]))
 }
@@ -262,9 +282,7 @@ fn needs_directory(route: &Route) -> Option<&'static str> {
 
 /// A fault of a route, in its file; in the main one when it has no name.
 fn of_route(config: &Config, route: &str, key: Option<&str>, text: String) -> Problem {
-    let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
-    let main = config.source_files.first();
-    let file = config.source_files.iter().skip(1).find(is_it).or(main).cloned().unwrap_or_default();
+    let file = config.route_file(route);
     Problem { severity: Severity::Error, file, line: None, key: key.map(str::to_owned), text }
 }
 

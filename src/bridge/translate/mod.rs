@@ -10,5 +10,5 @@ mod to_msmq;
 
 pub(super) use conversion::{Conversion, for_windows};
 pub use to_amqp::{Contents, Found, Resealed, Untranslatable, to_amqp};
-pub(super) use to_amqp::{Stay, forwarded};
+pub(super) use to_amqp::{Stay, forwarded, time_left};
 pub use to_msmq::{Circumstances, LeadsTo, Translated, Unsendable, encode, to_msmq};

@@ -217,6 +217,15 @@ fn expiration(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Result<O
     }
 }
 
+/// Time after which a message has certainly expired: zero if it has, `None` if it never does.
+pub(in crate::bridge) fn time_left(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Option<Duration> {
+    match expiration(message, route, stay) {
+        // It is valid throughout its last second.
+        Ok(millis) => millis.map(|millis| Duration::from_millis(millis) + Duration::from_secs(1)),
+        Err(_) => Some(Duration::ZERO),
+    }
+}
+
 /// Milliseconds that are left of a limit in seconds, the last of which is the message's own as when it came; `None` when it is
 /// over. Never 0, with which RabbitMQ drops what no consumer takes at once.
 fn left(limit: u32, used: Duration) -> Option<u64> {

@@ -230,6 +230,12 @@ impl View {
         }
     }
 
+    /// Unroutable messages dropped, by route. Separate from [`Figures`], whose public fields are fixed.
+    pub(crate) fn dropped(&self) -> Vec<(String, u64)> {
+        let roster = self.roster.now();
+        roster.routes.entries().iter().map(|route| (route.config.name.clone(), route.counters.read_dropped())).collect()
+    }
+
     fn routes(&self, roster: &Roster, stored: &[QueueStatus]) -> Vec<RouteFigures> {
         let figures = roster.routes.entries().iter().map(|route| {
             let (config, path) = (&route.config, route.path());

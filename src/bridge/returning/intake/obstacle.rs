@@ -1,56 +1,38 @@
-//! What keeps a route from taking anything, so that it is known when it has gone without taking a delivery to try it with.
+//! Finds out when a blocked route can go on, without taking a delivery to try it with.
 
-use connector_api::Incoming;
-
-use super::waiting::Waiting;
-use super::{Parcel, RouteIntake, trouble};
+use super::RouteIntake;
+use super::preparation::Packet;
 use crate::bridge::bodies::sealer::Unsealed;
+use crate::bridge::returning::consumer::Obstacle;
+use crate::bridge::running::backoff::Backoff;
 use crate::store::{QueueId, StoreCondition, StoreError, VolumeSpace};
 
-/// What is in the way.
-pub(super) enum Obstacle {
-    /// Nobody can say yet what becomes of this message.
-    Undecided(Box<Incoming>),
-    /// There is no room for so many bytes, or the disk fails.
-    Room { queue: QueueId, bytes: u64 },
-}
-
-impl Obstacle {
-    /// That of deliveries that wait.
-    pub(super) fn of<'a>(mut held: impl Iterator<Item = &'a Parcel>, undecided: Option<&Waiting>) -> Option<Self> {
-        let Some(first) = held.next() else {
-            return undecided.map(|waiting| Self::Undecided(Box::new(waiting.message().clone())));
-        };
-        let size = |parcel: &Parcel| parcel.packet.len() as u64;
-        Some(Self::Room { queue: first.queue, bytes: size(first) + held.map(size).sum::<u64>() })
-    }
-}
-
 impl RouteIntake {
-    /// An obstacle with the reason why it is there still, if it is.
-    pub(super) async fn standing(&self, obstacle: Option<Obstacle>) -> Option<(Obstacle, String)> {
-        let obstacle = obstacle?;
-        let reason = self.stands(&obstacle).await?;
-        Some((obstacle, reason))
+    pub(super) async fn wait_until_cleared(&self, obstacle: &Obstacle<Packet>) {
+        let mut backoff = Backoff::new();
+        while let Some(reason) = self.check(obstacle).await {
+            self.fail(reason);
+            self.ground.clock.sleep(backoff.step((self.ground.chance)())).await;
+        }
     }
 
-    /// Why an obstacle is there still; `None` when it has gone.
-    pub(super) async fn stands(&self, obstacle: &Obstacle) -> Option<String> {
+    /// Why the route is still blocked; `None` if it is not.
+    async fn check(&self, obstacle: &Obstacle<Packet>) -> Option<String> {
         let config = &self.route.config;
         match obstacle {
-            Obstacle::Undecided(message) => {
+            Obstacle::Deferred(job) => {
                 if let Err(lack) = self.ground.sealer.check(&config.to.queue, config.protection).await {
                     return Some(lack.into_reason());
                 }
-                let outcome = self.prepare(message).await;
+                let outcome = self.translate(job).await;
                 outcome.err().filter(|why| why.is_waited_for(&config.to.queue)).map(Unsealed::into_reason)
             }
-            Obstacle::Room { queue, bytes } => {
-                if let Err(error) = self.has_room(*queue, *bytes) {
-                    return Some(trouble(&error));
+            Obstacle::NoSpace(packet, bytes) => {
+                if let Err(error) = self.has_room(packet.queue, *bytes) {
+                    return Some(describe(&error));
                 }
-                // Whether the disk writes only a write can tell.
-                self.ground.store.take_ordinals(1).await.err().map(|error| trouble(&error))
+                // Only a write shows whether the disk works.
+                self.ground.store.take_ordinals(1).await.err().map(|error| describe(&error))
             }
         }
     }
@@ -73,5 +55,19 @@ impl RouteIntake {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Describes an error without numbers that change with every attempt: each change would be logged.
+pub(super) fn describe(error: &StoreError) -> String {
+    match error {
+        StoreError::QueueFull { quota, .. } => {
+            format!("the outgoing queue is full: as many bytes wait for the destination as to.quota allows ({quota})")
+        }
+        StoreError::Full { quota, .. } => format!("the store is full: [store] quota allows {quota} bytes"),
+        StoreError::VolumeFull { reserve, .. } => {
+            format!("the volume of the store is nearly full: the last {reserve} bytes are kept for removals")
+        }
+        other => other.to_string(),
     }
 }

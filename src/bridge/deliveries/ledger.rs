@@ -1,0 +1,426 @@
+//! Tracks each delivery from the broker until it can no longer come again. A state machine without I/O.
+//!
+//! The broker owns a message until the destination has it. The rules:
+//!
+//! 1. A message is sent only after its record is committed.
+//! 2. A delivery is settled only after the disk shows that it may be: its row is gone, or its record is `OWNED`. So after a
+//!    crash, the broker certainly still has the message of every other row.
+//! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries.
+//! 4. After a restart, unsettled rows may have been sent. Each waits for its redelivery, and then goes out under its old id
+//!    and sequence number, so that the destination drops the repeat.
+
+mod matching;
+mod retention;
+mod sending;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
+
+use connector_api::Receipt;
+
+pub(crate) use self::sending::{Clearance, Outcome};
+use crate::mqqb::Moment;
+use crate::mqqb::wire::MessageId;
+use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
+
+/// The number of a [`DeliveryRecord`].
+pub(crate) type Number = u64;
+
+/// One consumer on one queue of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChannelId(u64);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChannelOptions {
+    /// See [`Fingerprinter::source`](super::Fingerprinter::source).
+    pub(crate) source: u64,
+    /// `None` with `acknowledge = "confirmed"`.
+    pub(crate) settle_after: Option<Duration>,
+    pub(crate) prefetch: u16,
+}
+
+#[derive(Debug)]
+pub(crate) enum Action {
+    Accept(Receipt),
+    Reject(Receipt),
+    Requeue(Receipt),
+    /// Commit the update, then call [`Ledger::on_committed`].
+    Commit(DeliveryUpdate),
+    /// Poll the couriers and intakes that wait for the ledger.
+    Wake,
+    /// So many rows of a queue were discarded because their redelivery did not come.
+    ReportNotRedelivered(QueueId, usize),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    entries: BTreeMap<Number, Entry>,
+    by_fingerprint: BTreeSet<([u8; 16], Number)>,
+    /// Entries whose channel ended before they were settled: the broker will deliver them again.
+    returned: BTreeSet<([u8; 16], Number)>,
+    by_kept_id: BTreeSet<([u8; MessageId::SIZE], Number)>,
+    by_row: HashMap<RowKey, Number>,
+    /// Messages on their way to the disk. A courier can read a row before the commit is reported.
+    storing: HashMap<(QueueId, MessageId), Number>,
+    /// Discarded rows that a courier may have read, and whether their removal is committed.
+    discarded: BTreeMap<RowKey, bool>,
+    /// Queues that had no space for the last delivery.
+    full_queues: BTreeSet<QueueId>,
+    /// Recovered rows that were discarded since the last tick.
+    not_redelivered: BTreeMap<QueueId, usize>,
+    channels: BTreeMap<ChannelId, Channel>,
+    sources: BTreeMap<u64, Source>,
+    next_number: Number,
+    next_channel: u64,
+    next_expiry: Moment,
+    has_waiters: bool,
+    update: DeliveryUpdate,
+    actions: VecDeque<Action>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    record: DeliveryRecord,
+    row: Row,
+    /// Open deliveries of the message. More than one if it was repeated while open.
+    receipts: Vec<Receipt>,
+    /// Where it was delivered last; `None` before this process.
+    channel: Option<ChannelId>,
+    /// When it was last delivered, settled or returned.
+    changed_at: Moment,
+    /// A settlement may have been sent. Brokers do not confirm settlements.
+    is_settled: bool,
+    /// The redelivery flag of the delivery that made this entry.
+    came_redelivered: Option<bool>,
+    outcome: Outcome,
+}
+
+/// The state of a delivery's message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Row {
+    Preparing,
+    Storing(QueueId, MessageId),
+    Unsent(RowKey),
+    /// Stored by an earlier process, which may have sent it.
+    Recovered(RowKey),
+    Sent(RowKey),
+    Gone,
+}
+
+#[derive(Debug)]
+struct Channel {
+    options: ChannelOptions,
+    open: BTreeSet<Number>,
+    /// Open entries that are settled when their `OWNED` flag is committed.
+    settling: BTreeSet<Number>,
+    /// Deliveries of discarded messages. They go back together when the channel ends, which keeps their order.
+    to_requeue: Vec<Receipt>,
+    /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
+    replay_from: Option<Number>,
+    is_draining: bool,
+    progress_at: Moment,
+}
+
+/// A route, across its channels.
+#[derive(Debug, Default)]
+struct Source {
+    entries: usize,
+    routes: usize,
+    channels: usize,
+    prefetch: u16,
+    /// When a route or channel last began or ended, or a recovered row was last redelivered.
+    changed_at: Moment,
+}
+
+impl Row {
+    const fn key(self) -> Option<RowKey> {
+        match self {
+            Self::Unsent(key) | Self::Recovered(key) | Self::Sent(key) => Some(key),
+            Self::Preparing | Self::Storing(..) | Self::Gone => None,
+        }
+    }
+}
+
+impl Entry {
+    const fn new(record: DeliveryRecord, row: Row, now: Moment) -> Self {
+        Self {
+            record,
+            row,
+            receipts: Vec::new(),
+            channel: None,
+            changed_at: now,
+            is_settled: false,
+            came_redelivered: None,
+            outcome: Outcome::Done,
+        }
+    }
+
+    const fn is_owned(&self) -> bool {
+        self.record.has(DeliveryRecord::OWNED)
+    }
+}
+
+impl Ledger {
+    /// Starts from the records on disk.
+    pub(crate) fn recover(records: Vec<(DeliveryRecord, Option<RowKey>)>, now: Moment) -> Self {
+        let mut ledger = Self::default();
+        for (record, row) in records {
+            let is_settled = row.is_none() || record.has(DeliveryRecord::OWNED);
+            if !is_settled {
+                ledger.returned.insert((record.fingerprint, record.number));
+            }
+            ledger.by_row.extend(row.map(|row| (row, record.number)));
+            ledger.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
+            ledger.insert(Entry { is_settled, ..Entry::new(record, row.map_or(Row::Gone, Row::Recovered), now) });
+            ledger.touch(record.source, now);
+        }
+        ledger
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Action> {
+        if self.update != DeliveryUpdate::default() {
+            return Some(Action::Commit(std::mem::take(&mut self.update)));
+        }
+        self.actions.pop_front()
+    }
+
+    pub(crate) fn on_route_started(&mut self, source: u64, now: Moment) {
+        self.touch(source, now).routes += 1;
+    }
+
+    pub(crate) fn on_route_stopped(&mut self, source: u64, now: Moment) {
+        let source = self.touch(source, now);
+        source.routes = source.routes.saturating_sub(1);
+    }
+
+    pub(crate) fn open_channel(&mut self, options: ChannelOptions, now: Moment) -> ChannelId {
+        let source = self.touch(options.source, now);
+        source.channels += 1;
+        source.prefetch = source.prefetch.max(options.prefetch);
+        self.next_channel += 1;
+        let id = ChannelId(self.next_channel);
+        let channel = Channel {
+            options,
+            open: BTreeSet::new(),
+            settling: BTreeSet::new(),
+            to_requeue: Vec::new(),
+            replay_from: Some(0),
+            is_draining: false,
+            progress_at: now,
+        };
+        self.channels.insert(id, channel);
+        id
+    }
+
+    /// Stops sending a channel's messages, and discards those that were not sent.
+    pub(crate) fn drain_channel(&mut self, id: ChannelId) {
+        let Some(channel) = self.channels.get_mut(&id) else { return };
+        channel.is_draining = true;
+        for number in channel.open.clone() {
+            if self.entries.get(&number).is_some_and(|entry| matches!(entry.row, Row::Unsent(_)) && !entry.is_owned()) {
+                self.remove(number);
+            }
+        }
+    }
+
+    /// Whether every delivery that was sent is settled. If not, [`Action::Wake`] follows.
+    pub(crate) fn is_drained(&mut self, id: ChannelId) -> bool {
+        let Some(channel) = self.channels.get(&id) else { return true };
+        let is_sent = |number| self.entries.get(number).is_some_and(|entry| matches!(entry.row, Row::Sent(_)));
+        let is_drained = channel.settling.is_empty() && !channel.open.iter().any(is_sent);
+        self.has_waiters |= !is_drained;
+        is_drained
+    }
+
+    /// Returns a draining channel's open deliveries to the broker. None may be on its way to the disk.
+    pub(crate) fn close_channel(&mut self, id: ChannelId, now: Moment) {
+        let Some(mut channel) = self.channels.remove(&id) else { return };
+        for number in channel.open {
+            let Some(entry) = self.entries.get_mut(&number) else { continue };
+            channel.to_requeue.append(&mut entry.receipts);
+            entry.changed_at = now;
+            if entry.row.key().is_some() {
+                self.returned.insert((entry.record.fingerprint, number));
+            } else {
+                self.remove(number);
+            }
+        }
+        self.actions.extend(channel.to_requeue.into_iter().map(Action::Requeue));
+        let source = self.touch(channel.options.source, now);
+        source.channels = source.channels.saturating_sub(1);
+    }
+
+    /// Since when a channel has had open deliveries without settling any.
+    pub(crate) fn waiting_since(&self, id: ChannelId) -> Option<Moment> {
+        self.channels.get(&id).filter(|channel| !channel.open.is_empty()).map(|channel| channel.progress_at)
+    }
+
+    /// Rejects a delivery that can't become an MSMQ message.
+    pub(crate) fn reject(&mut self, number: Number) {
+        if let Some(entry) = self.entries.get_mut(&number) {
+            self.actions.extend(entry.receipts.drain(..).map(Action::Reject));
+        }
+        self.remove(number);
+    }
+
+    /// Notes that a message is handed to the store, and returns the record to commit with it.
+    pub(crate) fn on_storing(&mut self, number: Number, queue: QueueId, id: MessageId) -> Option<DeliveryRecord> {
+        self.end_replay(number);
+        let entry = self.entries.get_mut(&number)?;
+        entry.row = Row::Storing(queue, id);
+        self.storing.insert((queue, id), number);
+        Some(entry.record)
+    }
+
+    pub(crate) fn on_stored(&mut self, number: Number, row: RowKey) {
+        let Some(entry) = self.entries.get_mut(&number) else { return };
+        let before = std::mem::replace(&mut entry.row, Row::Unsent(row));
+        let channel = entry.channel;
+        self.end_storing(number, before);
+        self.by_row.insert(row, number);
+        self.full_queues.remove(&row.0);
+        if !self.is_consuming(channel) {
+            self.remove(number);
+        }
+        self.wake();
+    }
+
+    pub(crate) fn on_store_failed(&mut self, queue: QueueId) {
+        self.full_queues.insert(queue);
+    }
+
+    pub(crate) fn on_committed(&mut self, update: &DeliveryUpdate, now: Moment) {
+        for row in &update.remove_rows {
+            self.discarded.insert(*row, true);
+        }
+        for (number, _) in update.set_flags.iter().filter(|(_, flag)| *flag == DeliveryRecord::OWNED) {
+            if self.channel_of(*number).is_some_and(|channel| channel.settling.contains(number)) {
+                self.settle(*number, now);
+            }
+        }
+    }
+
+    /// Applies `settle_after` and forgets old entries. To be called about once a second.
+    pub(crate) fn on_tick(&mut self, now: Moment) {
+        let mut due = Vec::new();
+        for channel in self.channels.values() {
+            let Some(settle_after) = channel.options.settle_after else { continue };
+            let is_due = |entry: &Entry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
+            due.extend(channel.open.iter().filter(|number| self.entries.get(number).is_some_and(is_due)));
+        }
+        for number in due {
+            self.take_ownership(number);
+        }
+        self.expire(now);
+        for (queue, count) in std::mem::take(&mut self.not_redelivered) {
+            self.actions.push_back(Action::ReportNotRedelivered(queue, count));
+        }
+    }
+
+    /// Settles an open delivery although its message stays in the outgoing queue.
+    fn take_ownership(&mut self, number: Number) {
+        if self.channel_of(number).is_some_and(|it| it.open.contains(&number) && it.settling.insert(number)) {
+            self.set_flag(number, DeliveryRecord::OWNED);
+        }
+    }
+
+    fn set_flag(&mut self, number: Number, flag: u8) {
+        if let Some(entry) = self.entries.get_mut(&number) {
+            entry.record.flags |= flag;
+            self.update.set_flags.push((number, flag));
+        }
+    }
+
+    fn settle(&mut self, number: Number, now: Moment) {
+        let Some(entry) = self.entries.get_mut(&number) else { return };
+        let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) else { return };
+        if !channel.open.remove(&number) {
+            return;
+        }
+        channel.settling.remove(&number);
+        channel.progress_at = now;
+        (entry.is_settled, entry.changed_at) = (true, now);
+        // With "confirmed" the disk may be lost, so a local dead letter is not enough.
+        let rejects = entry.outcome == Outcome::DeadLetter && channel.options.settle_after.is_none();
+        let action = if rejects { Action::Reject } else { Action::Accept };
+        self.actions.extend(std::mem::take(&mut entry.receipts).into_iter().map(action));
+        self.wake();
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        let DeliveryRecord { number, source, fingerprint, .. } = entry.record;
+        self.next_number = number.saturating_add(1);
+        self.by_fingerprint.insert((fingerprint, number));
+        self.sources.entry(source).or_default().entries += 1;
+        self.entries.insert(number, entry);
+    }
+
+    /// Removes an entry whose redelivery is no longer expected, and counts its row if that is discarded.
+    fn remove_overdue(&mut self, number: Number) {
+        if let Some(entry) = self.entries.get(&number).filter(|entry| !entry.is_owned())
+            && let Row::Recovered((queue, _)) = entry.row
+        {
+            *self.not_redelivered.entry(queue).or_default() += 1;
+        }
+        self.remove(number);
+    }
+
+    /// Forgets an entry, and discards its row if the broker still owns the message.
+    fn remove(&mut self, number: Number) {
+        let Some(mut entry) = self.entries.remove(&number) else { return };
+        self.by_fingerprint.remove(&(entry.record.fingerprint, number));
+        self.returned.remove(&(entry.record.fingerprint, number));
+        if let Some((id, _)) = entry.record.kept_id {
+            self.by_kept_id.remove(&(id.to_wire(), number));
+        }
+        if let Some(source) = self.sources.get_mut(&entry.record.source) {
+            source.entries = source.entries.saturating_sub(1);
+        }
+        if let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) {
+            channel.open.remove(&number);
+            channel.to_requeue.append(&mut entry.receipts);
+        }
+        self.end_storing(number, entry.row);
+        if entry.row != Row::Preparing {
+            self.update.remove_records.push(number);
+        }
+        if let Some(row) = entry.row.key() {
+            self.by_row.remove(&row);
+            if !entry.is_owned() {
+                self.discarded.insert(row, false);
+                self.update.remove_rows.push(row);
+            }
+        }
+        self.wake();
+    }
+
+    fn end_storing(&mut self, number: Number, row: Row) {
+        if let Row::Storing(queue, id) = row
+            && self.storing.get(&(queue, id)) == Some(&number)
+        {
+            self.storing.remove(&(queue, id));
+        }
+    }
+
+    fn channel_of(&mut self, number: Number) -> Option<&mut Channel> {
+        self.channels.get_mut(&self.entries.get(&number)?.channel?)
+    }
+
+    fn is_consuming(&self, id: Option<ChannelId>) -> bool {
+        id.and_then(|id| self.channels.get(&id)).is_some_and(|channel| !channel.is_draining)
+    }
+
+    fn touch(&mut self, source: u64, now: Moment) -> &mut Source {
+        let source = self.sources.entry(source).or_default();
+        source.changed_at = now;
+        source
+    }
+
+    fn wake(&mut self) {
+        if std::mem::take(&mut self.has_waiters) {
+            self.actions.push_back(Action::Wake);
+        }
+    }
+}

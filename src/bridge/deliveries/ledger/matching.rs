@@ -1,0 +1,123 @@
+//! Decides whether a delivery is a repeat. A wrong match loses a message, so in doubt the delivery is new.
+
+use std::collections::BTreeSet;
+
+use connector_api::Receipt;
+
+use super::{Channel, ChannelId, Entry, Ledger, Number, Row};
+use crate::bridge::deliveries::Identity;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::{Guid, MessageId};
+use crate::store::DeliveryRecord;
+
+impl Ledger {
+    /// Takes a delivery. Returns the number of a new message, which the caller must store, or `None` for a repeat.
+    pub(crate) fn admit(&mut self, id: ChannelId, identity: Identity, receipt: Receipt, now: Moment) -> Option<Number> {
+        let channel = self.channels.get(&id)?;
+        let Identity { fingerprint, has_id, .. } = identity;
+        let (source, is_draining) = (channel.options.source, channel.is_draining);
+        // Identical messages are interchangeable, so matching returned ones in order, one each, keeps their count.
+        let returned = numbers(&self.returned, fingerprint).next();
+        let latest = numbers(&self.by_fingerprint, fingerprint).next_back().and_then(|it| self.entries.get(&it));
+        let repeated = latest.filter(|entry| is_repeat(identity, entry, id, channel));
+        if let Some(number) = returned.or(repeated.map(|entry| entry.record.number)) {
+            self.returned.remove(&(fingerprint, number));
+            self.on_repeat(number, id, receipt, now);
+            return None;
+        }
+        let mut flags = if has_id { DeliveryRecord::HAS_ID } else { 0 };
+        if let Some(twin) = latest.map(|entry| entry.record) {
+            flags |= DeliveryRecord::NOT_UNIQUE;
+            if !twin.has(DeliveryRecord::NOT_UNIQUE) {
+                self.set_flag(twin.number, DeliveryRecord::NOT_UNIQUE);
+            }
+        }
+        let number = self.next_number;
+        let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
+        self.insert(Entry { came_redelivered: identity.redelivered, ..Entry::new(record, Row::Preparing, now) });
+        self.attach(number, id, receipt, now);
+        if is_draining {
+            self.end_replay(number);
+        }
+        Some(number)
+    }
+
+    /// Reserves a message's original MSMQ id. Fails if `machine` (null if unknown) may get that id for another message or
+    /// queue: it would drop one of the two (MS-MQQB 3.1.5.8.1).
+    pub(crate) fn keep_id(&mut self, number: Number, id: MessageId, machine: Guid) -> bool {
+        let Some(fingerprint) = self.entries.get(&number).map(|entry| entry.record.fingerprint) else { return false };
+        for other in numbers(&self.by_kept_id, id.to_wire()).filter_map(|other| self.entries.get(&other)) {
+            if other.record.fingerprint == fingerprint {
+                // The same message again, and the id is reserved for it.
+                break;
+            }
+            if other.record.kept_id.is_some_and(|(_, other)| other == machine || other.is_null() || machine.is_null()) {
+                return false;
+            }
+        }
+        self.entries.entry(number).and_modify(|entry| entry.record.kept_id = Some((id, machine)));
+        self.by_kept_id.insert((id.to_wire(), number));
+        true
+    }
+
+    /// Redeliveries come in order, so no recorded one follows one that was never recorded.
+    pub(super) fn end_replay(&mut self, number: Number) {
+        let was_unrecorded =
+            |entry: &Entry| entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE);
+        if self.entries.get(&number).is_some_and(was_unrecorded)
+            && let Some(channel) = self.channel_of(number)
+        {
+            channel.replay_from = None;
+        }
+    }
+
+    fn on_repeat(&mut self, number: Number, id: ChannelId, receipt: Receipt, now: Moment) {
+        self.attach(number, id, receipt, now);
+        let (Some(entry), Some(channel)) = (self.entries.get(&number), self.channels.get_mut(&id)) else { return };
+        if !entry.record.has(DeliveryRecord::NOT_UNIQUE) {
+            channel.replay_from = channel.replay_from.map(|from| from.max(number));
+        }
+        if entry.is_settled || entry.row == Row::Gone {
+            self.settle(number, now);
+        } else if let Row::Recovered(_) = entry.row {
+            self.touch(entry.record.source, now);
+            self.wake();
+        }
+    }
+
+    fn attach(&mut self, number: Number, id: ChannelId, receipt: Receipt, now: Moment) {
+        let (Some(entry), Some(channel)) = (self.entries.get_mut(&number), self.channels.get_mut(&id)) else { return };
+        if channel.open.is_empty() {
+            channel.progress_at = now;
+        }
+        if entry.receipts.is_empty() {
+            (entry.channel, entry.changed_at) = (Some(id), now);
+            channel.open.insert(number);
+        }
+        entry.receipts.push(receipt);
+    }
+}
+
+/// Whether a delivery repeats an open or settled entry with the same fingerprint.
+fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
+    if delivery.has_id && delivery.republished {
+        return true;
+    }
+    if entry.record.has(DeliveryRecord::NOT_UNIQUE) {
+        return false;
+    }
+    if entry.channel == Some(id) {
+        // A lock has expired. But two flagged deliveries on one channel are more likely two returned messages.
+        return delivery.has_id && delivery.redelivered == Some(true) && entry.came_redelivered != Some(true);
+    }
+    match (delivery.has_id, delivery.redelivered) {
+        (true, Some(true)) => true,
+        (true, None) => channel.replay_from.is_some(),
+        (false, Some(true)) => entry.is_settled && channel.replay_from.is_some_and(|from| from <= entry.record.number),
+        (_, Some(false)) | (false, None) => false,
+    }
+}
+
+fn numbers<K: Ord + Copy>(index: &BTreeSet<(K, Number)>, key: K) -> impl DoubleEndedIterator<Item = Number> {
+    index.range((key, 0)..=(key, Number::MAX)).map(|(_, number)| *number)
+}

@@ -1,0 +1,69 @@
+//! Forgets entries that can no longer be redelivered, and bounds the number of the others.
+
+use std::time::Duration;
+
+use super::{ChannelId, Entry, Ledger, Number, Row};
+use crate::mqqb::Moment;
+use crate::store::DeliveryRecord;
+
+/// A connected broker redelivers within this time. It exceeds the heartbeat timeout of a half-open connection.
+pub(super) const REDELIVERY_HORIZON: Duration = Duration::from_mins(5);
+/// Entries that are kept to recognise republished messages and reused ids.
+pub(super) const HISTORY: usize = 100_000;
+/// Entries that each route may keep in any case while they can be redelivered.
+const MIN_SHARE: usize = 4096;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
+
+impl Ledger {
+    /// The broker has confirmed the end of a channel, so its settlements have taken effect.
+    pub(crate) fn on_close_confirmed(&mut self, id: ChannelId) {
+        let is_useful = |entry: &Entry| entry.record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE);
+        self.remove_if(|_, entry| entry.channel == Some(id) && entry.is_settled && !is_useful(entry));
+    }
+
+    pub(super) fn expire(&mut self, now: Moment) {
+        if now >= self.next_expiry {
+            self.next_expiry = now + EXPIRY_INTERVAL;
+            self.remove_if(|ledger, entry| {
+                let is_history = is_finished(entry) && entry.record.has(DeliveryRecord::HAS_ID);
+                let is_unused =
+                    is_finished(entry) || matches!(entry.row, Row::Recovered(_)) && entry.receipts.is_empty();
+                is_unused && !is_history && !ledger.may_be_redelivered(entry, now)
+            });
+            self.sources.retain(|_, source| source.entries + source.routes + source.channels > 0);
+        }
+        let mut from = 0;
+        while self.entries.len() > HISTORY {
+            let oldest = self.entries.range(from..).find(|(_, entry)| self.is_evictable(entry, now));
+            let Some((&number, _)) = oldest else { break };
+            self.remove(number);
+            from = number;
+        }
+    }
+
+    /// A busy route must not evict the entries of one that is waiting for its broker.
+    fn is_evictable(&self, entry: &Entry, now: Moment) -> bool {
+        let source = self.sources.get(&entry.record.source);
+        let exceeds_share = source.is_none_or(|it| it.entries > MIN_SHARE.max(2 * usize::from(it.prefetch)));
+        is_finished(entry) && (exceeds_share && entry.is_settled || !self.may_be_redelivered(entry, now))
+    }
+
+    fn may_be_redelivered(&self, entry: &Entry, now: Moment) -> bool {
+        self.sources.get(&entry.record.source).is_some_and(|source| {
+            let is_disconnected = source.routes > 0 && source.channels == 0;
+            is_disconnected || now < entry.changed_at.max(source.changed_at) + REDELIVERY_HORIZON
+        })
+    }
+
+    fn remove_if(&mut self, condition: impl Fn(&Self, &Entry) -> bool) {
+        let found = self.entries.values().filter(|entry| condition(self, entry));
+        for number in found.map(|entry| entry.record.number).collect::<Vec<Number>>() {
+            self.remove_overdue(number);
+        }
+    }
+}
+
+/// Whether an entry serves only to recognise a repeat.
+fn is_finished(entry: &Entry) -> bool {
+    entry.receipts.is_empty() && (entry.row == Row::Gone || entry.is_owned())
+}

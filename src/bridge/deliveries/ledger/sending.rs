@@ -1,0 +1,118 @@
+//! The courier's side of the ledger: which rows may be sent, and what became of them.
+
+use std::time::Duration;
+
+use super::{Action, Entry, Ledger, Row};
+use crate::mqqb::Moment;
+use crate::mqqb::wire::MessageId;
+use crate::store::{Position, QueueId, RowKey};
+
+/// How long a suspended row may delay other messages.
+pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether a row may be sent. After `Storing` and `Suspended`, [`Action::Wake`] follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clearance {
+    Send,
+    Discarded,
+    /// Its commit has not been reported yet.
+    Storing,
+    /// It waits for its redelivery. Later rows wait too: a sequence can't go back to a skipped number.
+    Suspended,
+}
+
+/// Why a message left its outgoing queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// It was delivered, or the operator chose to move or drop it.
+    Done,
+    DeadLetter,
+}
+
+impl Ledger {
+    pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> Clearance {
+        let clearance = match self.entry_at(row) {
+            Some(entry) if self.is_suspended(entry) => Clearance::Suspended,
+            None if self.discarded.contains_key(&row) => Clearance::Discarded,
+            None if self.storing.contains_key(&(row.0, id)) => Clearance::Storing,
+            _ => Clearance::Send,
+        };
+        self.has_waiters |= matches!(clearance, Clearance::Storing | Clearance::Suspended);
+        clearance
+    }
+
+    /// Whether the suspended rows of a queue with `depth` messages delay others, behind them or for lack of space.
+    pub(crate) fn delays_others(&self, queue: QueueId, depth: u64) -> bool {
+        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
+        let is_here = |entry: &&Entry| entry.row.key().is_some_and(|row| row.0 == queue) && self.is_suspended(entry);
+        let discarded = self.discarded.iter().filter(|(row, is_removed)| row.0 == queue && !**is_removed);
+        self.full_queues.contains(&queue) || depth > (returned.filter(is_here).count() + discarded.count()) as u64
+    }
+
+    /// Ends the suspension of a row that delays others, if its redelivery is overdue.
+    pub(crate) fn end_suspension(&mut self, row: RowKey, session_opened: Moment, now: Moment) {
+        let Some(entry) = self.entry_at(row).filter(|entry| entry.receipts.is_empty()) else { return };
+        let Some(source) = self.sources.get(&entry.record.source) else { return };
+        // A "confirmed" route starts to consume only after a session has opened.
+        let since = if source.channels > 0 { source.changed_at } else { source.changed_at.max(session_opened) };
+        if now < since + REDELIVERY_TIMEOUT {
+            return;
+        }
+        if source.channels > 0 {
+            // The broker is there, so another consumer has the message.
+            self.remove_overdue(entry.record.number);
+        } else {
+            self.on_sent(row);
+        }
+    }
+
+    pub(crate) fn on_sent(&mut self, row: RowKey) {
+        if let Some(entry) = self.by_row.get(&row).and_then(|number| self.entries.get_mut(number)) {
+            entry.row = Row::Sent(row);
+        }
+    }
+
+    /// The queue's courier holds no rows in memory and is about to read.
+    pub(crate) fn on_read(&mut self, queue: QueueId) {
+        self.discarded.retain(|row, is_removed| row.0 != queue || !*is_removed);
+    }
+
+    /// The removal of these rows is committed.
+    pub(crate) fn on_removed(&mut self, queue: QueueId, positions: &[Position], outcome: Outcome, now: Moment) {
+        for position in positions {
+            let Some(number) = self.by_row.remove(&(queue, *position)) else { continue };
+            let Some(entry) = self.entries.get_mut(&number) else { continue };
+            if !matches!(entry.row, Row::Sent(_)) {
+                // The courier may still hold it, for example after a final acknowledgment from before a restart.
+                self.discarded.insert((queue, *position), true);
+            }
+            (entry.row, entry.outcome) = (Row::Gone, outcome);
+            self.settle(number, now);
+        }
+        self.wake();
+    }
+
+    /// A dead letter stays in its outgoing queue because the dead-letter queue is full.
+    pub(crate) fn on_dead_in_place(&mut self, row: RowKey) {
+        let Some(&number) = self.by_row.get(&row) else { return };
+        self.entries.entry(number).and_modify(|entry| entry.outcome = Outcome::DeadLetter);
+        self.take_ownership(number);
+    }
+
+    /// A row is damaged. If the broker still owns the message, it is fetched again instead of being settled.
+    pub(crate) fn on_unreadable(&mut self, row: RowKey) {
+        let Some(&number) = self.by_row.get(&row) else { return };
+        if let Some(entry) = self.entries.get_mut(&number).filter(|entry| !entry.is_owned()) {
+            self.actions.extend(entry.receipts.drain(..).map(Action::Requeue));
+            self.remove(number);
+        }
+    }
+
+    fn is_suspended(&self, entry: &Entry) -> bool {
+        matches!(entry.row, Row::Recovered(_)) && !entry.is_owned() && !self.is_consuming(entry.channel)
+    }
+
+    fn entry_at(&self, row: RowKey) -> Option<&Entry> {
+        self.entries.get(self.by_row.get(&row)?)
+    }
+}

@@ -1,0 +1,120 @@
+//! Deliveries from brokers whose messages go to MSMQ. [`Ledger`] decides; [`Deliveries`] shares it and does its I/O.
+
+mod fingerprint;
+pub(super) mod ledger;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::{mpsc, watch};
+
+pub(super) use self::fingerprint::{Fingerprinter, Identity};
+use self::ledger::{Action, Ledger, Outcome};
+use super::stored::until_written;
+use crate::mqqb::Moment;
+use crate::net::{Clock, Stop};
+use crate::store::{DeliveryUpdate, Position, QueueId, Store, StoreError};
+
+const TICK: Duration = Duration::from_secs(1);
+
+/// The ledger of a running bridge. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Deliveries(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    ledger: Mutex<Ledger>,
+    store: Store,
+    clock: Clock,
+    commits: mpsc::UnboundedSender<Commit>,
+    wake: watch::Sender<()>,
+}
+
+/// An update, and the result of the first attempt to commit it.
+type Commit = (DeliveryUpdate, BoxFuture<'static, Result<(), StoreError>>);
+
+impl Deliveries {
+    /// Loads the ledger. The future runs its timer and completes its commits until `stop`.
+    pub(crate) async fn load(
+        store: &Store,
+        clock: Clock,
+        mut stop: Stop,
+    ) -> Result<(Self, impl Future<Output = ()> + use<>), StoreError> {
+        let reader = store.clone();
+        let records =
+            tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
+        let (commits, started) = mpsc::unbounded_channel();
+        let ledger = Mutex::new(Ledger::recover(records, clock.now()));
+        let this =
+            Self(Arc::new(Shared { ledger, store: store.clone(), clock, commits, wake: watch::Sender::new(()) }));
+        Ok((this.clone(), async move {
+            tokio::select! {
+                () = this.tick() => {}
+                () = this.complete_commits(started) => {}
+                () = stop.requested() => {}
+            }
+        }))
+    }
+
+    /// Calls the ledger and carries out the resulting actions. Never waits for I/O.
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Ledger, Moment) -> T) -> T {
+        let mut ledger = self.0.ledger.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = call(&mut ledger, self.0.clock.now());
+        // Under the lock, so that a channel can't close before a settlement that was decided earlier.
+        while let Some(action) = ledger.poll() {
+            match action {
+                Action::Accept(receipt) => receipt.accept(),
+                Action::Reject(receipt) => receipt.refuse(),
+                Action::Requeue(receipt) => receipt.requeue(),
+                Action::Commit(update) => {
+                    let attempt = self.0.store.update_deliveries(update.clone()).boxed();
+                    // After the stop the store still commits it, and no delivery waits for the result.
+                    let _ = self.0.commits.send((update, attempt));
+                }
+                Action::Wake => self.0.wake.send_replace(()),
+                Action::ReportNotRedelivered(queue, count) => tracing::warn!(
+                    event = "copies_discarded",
+                    queue = self.0.store.queue_name(queue),
+                    count,
+                    "messages stored before a crash were not delivered again by the broker, which owns them; \
+                     the copies are discarded"
+                ),
+            }
+        }
+        result
+    }
+
+    /// Changes with each [`Action::Wake`].
+    pub(crate) fn wakeups(&self) -> watch::Receiver<()> {
+        self.0.wake.subscribe()
+    }
+
+    /// See [`Ledger::on_removed`].
+    pub(crate) fn removed(&self, queue: QueueId, positions: &[Position], outcome: Outcome) {
+        self.with(|ledger, now| ledger.on_removed(queue, positions, outcome, now));
+    }
+
+    async fn tick(&self) {
+        loop {
+            self.0.clock.sleep(TICK).await;
+            self.with(Ledger::on_tick);
+        }
+    }
+
+    async fn complete_commits(&self, mut commits: mpsc::UnboundedReceiver<Commit>) {
+        while let Some((update, attempt)) = commits.recv().await {
+            let retry = || self.0.store.update_deliveries(update.clone()).boxed();
+            let failed = |error: &StoreError| {
+                tracing::warn!(
+                    event = "delivery_records_not_written", reason = %error,
+                    "cannot update delivery records; retrying, and the broker keeps their messages"
+                );
+            };
+            if until_written(self.0.clock, attempt, retry, failed).await.is_ok() {
+                self.with(|ledger, now| ledger.on_committed(&update, now));
+            }
+        }
+    }
+}

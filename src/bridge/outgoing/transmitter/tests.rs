@@ -1,0 +1,102 @@
+use super::*;
+use crate::mqqb::sequence::{Lives, Numbering};
+use crate::mqqb::wire::{DeliveryMode, Guid, QueueField, TransactionHeader, TxSequenceId};
+
+struct Rig {
+    transmitter: Transmitter,
+    sequence: OutgoingSequence,
+    rows: Vec<StoredMessage>,
+    now: Moment,
+}
+
+impl Rig {
+    /// An open session, and one row for each flag: whether it is transactional.
+    fn new(rows: &[bool]) -> Self {
+        let (mut transmitter, now) = (Transmitter::new(QueueId(1)), Moment::default());
+        let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(0, 1)]), 1));
+        transmitter.on_session_opened(&mut sequence, now);
+        Self { transmitter, sequence, rows: (1..).zip(rows).map(|(number, flag)| row(number, *flag)).collect(), now }
+    }
+
+    /// Polls to the end, and returns the numbers of the rows that are sent.
+    fn sent(&mut self) -> Vec<u32> {
+        let (ledger, now, mut sent) = (&mut Ledger::default(), self.now, Vec::new());
+        loop {
+            match self.transmitter.poll(&mut Context {
+                ledger,
+                sequence: &mut self.sequence,
+                depth: 0,
+                now,
+                unix_now: 0,
+            }) {
+                Some(Action::Read { from_start }) => {
+                    let rows = if from_start { self.rows.clone() } else { Vec::new() };
+                    self.transmitter.on_read(rows, &mut self.sequence, now);
+                }
+                Some(Action::Connect) => self.transmitter.on_session_opened(&mut self.sequence, now),
+                Some(Action::Send(transmission)) => sent.push(transmission.message.id().ordinal),
+                Some(Action::GiveUp(undeliverable)) => assert!(undeliverable.keep),
+                Some(Action::ReportResend(_)) => {}
+                None => return sent,
+            }
+        }
+    }
+}
+
+fn row(ordinal: u32, is_transactional: bool) -> StoredMessage {
+    let guid = Guid::from_random([1; 16]);
+    let mut message =
+        UserMessage::new(MessageId { source: guid, ordinal }, 0, guid, QueueField::PrivateOnDestination(9));
+    if is_transactional {
+        message.base.flags = 0;
+        message.delivery = DeliveryMode::Transactional(TransactionHeader {
+            flags: TransactionHeader::FIRST | TransactionHeader::LAST,
+            sequence_id: TxSequenceId::default(),
+            sequence_number: 0,
+            previous_sequence_number: 0,
+            connector_queue_manager: None,
+        });
+    }
+    let (position, frame) = (Position::of_lowest_priority(ordinal.into()), message.to_packet().unwrap());
+    StoredMessage { position, frame, received_at: 0, may_be_repeated: false, marks: 0, reason: None }
+}
+
+#[test]
+fn the_window_is_bounded_and_an_invalid_row_does_not_block_it() {
+    let mut rig = Rig::new(&[false; 200]);
+    rig.rows[0].frame.truncate(3);
+    assert_eq!(rig.sent(), (2..130).collect::<Vec<_>>());
+    rig.transmitter.on_acknowledged(1);
+    assert_eq!(rig.sent(), [130]);
+}
+
+#[test]
+fn after_a_failure_an_acknowledged_row_is_not_read_again() {
+    let mut rig = Rig::new(&[false; 2]);
+    rig.sent();
+    rig.transmitter.on_acknowledged(1);
+    assert!(rig.transmitter.on_session_closed(false, &mut rig.sequence));
+    assert!(rig.sent().is_empty());
+    rig.rows.remove(0);
+    rig.transmitter.on_removed(1);
+    assert_eq!(rig.sent(), [2]);
+}
+
+#[test]
+fn the_timer_resends_only_transactional_messages() {
+    let mut rig = Rig::new(&[true, false, true]);
+    assert_eq!(rig.sent(), [1, 2, 3]);
+    rig.now = rig.transmitter.deadline(&rig.sequence).unwrap();
+    assert_eq!(rig.sent(), [1, 3]);
+}
+
+#[test]
+fn an_idle_session_ends_without_a_resend() {
+    let mut rig = Rig::new(&[true]);
+    rig.sent();
+    assert_eq!(rig.transmitter.on_acknowledged(1).unwrap().disposal, Disposal::AwaitOrderAck);
+    assert!(!rig.transmitter.on_session_closed(true, &mut rig.sequence));
+    assert!(rig.sent().is_empty());
+    rig.now = rig.transmitter.deadline(&rig.sequence).unwrap();
+    assert_eq!(rig.sent(), [1]);
+}

@@ -1,0 +1,96 @@
+use bytes::Bytes;
+use connector_api::{Address, Receipt};
+
+use super::*;
+
+struct Rig {
+    ledger: Ledger,
+    consumer: Consumer<()>,
+    now: Moment,
+}
+
+impl Rig {
+    fn new(prefetch: u16) -> Self {
+        let (mut ledger, now, minute) = (Ledger::default(), Moment::default(), Duration::from_mins(1));
+        let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch };
+        let options =
+            Options { channel, max_prefetch: 256, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        Self { consumer: Consumer::new(options, &mut ledger, now), ledger, now }
+    }
+
+    fn after(&mut self, event: Event<()>) -> Option<Action<()>> {
+        self.consumer.handle(event, &mut self.ledger, self.now);
+        self.consumer.poll(&mut self.ledger, self.now)
+    }
+
+    fn at_deadline(&mut self) -> Option<Action<()>> {
+        self.now = self.consumer.deadline(&self.ledger).unwrap();
+        self.consumer.poll(&mut self.ledger, self.now)
+    }
+
+    fn deliver(&mut self, bytes: usize) -> Option<Action<()>> {
+        assert!(self.consumer.wants_delivery());
+        let address = Address { exchange: String::new(), routing_key: String::new() };
+        let message = Incoming { expiration: Some(100_000), ..Incoming::new(address, Bytes::from(vec![0; bytes])) };
+        let identity = Identity { fingerprint: [0; 16], has_id: false, redelivered: Some(false), republished: false };
+        self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
+    }
+
+    fn submit(&mut self, bytes: usize) -> Parcel<()> {
+        let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
+        let parcel = Parcel { number: job.number, bytes, content: () };
+        let Some(Action::Store(parcel)) = self.after(Event::Prepared(parcel)) else { panic!("not stored") };
+        parcel
+    }
+}
+
+#[test]
+fn a_slow_disk_stops_receiving() {
+    let mut rig = Rig::new(256);
+    let bytes = rig.submit(MAX_STORING_BYTES).bytes;
+    assert!(rig.deliver(1).is_none() && !rig.consumer.wants_delivery());
+    assert!(matches!(rig.after(Event::Stored { bytes }), Some(Action::ReportHealthy)));
+    assert!(matches!(rig.consumer.poll(&mut rig.ledger, rig.now), Some(Action::Prepare(_))));
+}
+
+#[test]
+fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
+    let mut rig = Rig::new(256);
+    for parcel in [rig.submit(1), rig.submit(2)] {
+        assert!(rig.after(Event::StoreFailed(parcel)).is_none() && rig.deliver(3).is_none());
+    }
+    let Some(Action::Retry(parcels)) = rig.at_deadline() else { panic!("not retried") };
+    assert_eq!(parcels.iter().map(|parcel| parcel.bytes).collect::<Vec<_>>(), [1, 2]);
+    assert!(rig.consumer.poll(&mut rig.ledger, rig.now).is_none(), "the backlog waits for the result");
+}
+
+#[test]
+fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
+    let mut rig = Rig::new(256);
+    let mut action = rig.deliver(1);
+    while let Some(Action::Prepare(job)) = action {
+        assert_eq!(job.message.expiration, Some(100_000 - rig.now.since_start().as_millis() as u64));
+        action = rig.after(Event::Deferred(job)).or_else(|| rig.at_deadline());
+    }
+    assert!(matches!(action, Some(Action::Close(End::Blocked(Obstacle::Deferred(_))))));
+    assert!((60..=70).contains(&rig.now.since_start().as_secs()));
+}
+
+#[test]
+fn a_blocked_route_lowers_its_prefetch_for_large_messages_and_restores_it_for_small_ones() {
+    let mut rig = Rig::new(256);
+    let parcel = rig.submit(1);
+    rig.after(Event::StoreFailed(parcel));
+    assert!(matches!((0..30).find_map(|_| rig.deliver(1_500_000)), Some(Action::Close(End::Resize(11)))));
+    let mut rig = Rig::new(11);
+    assert!(matches!((0..SMALL_RUN).fold(None, |_, _| rig.deliver(1)), Some(Action::Close(End::Resize(256)))));
+}
+
+#[test]
+fn a_lost_channel_closes_after_the_disk_has_answered() {
+    let mut rig = Rig::new(256);
+    rig.submit(1);
+    assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
+    assert_eq!(rig.consumer.deadline(&rig.ledger), None);
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Lost(_)))));
+}

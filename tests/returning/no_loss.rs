@@ -1,0 +1,132 @@
+//! Different messages are never taken for repeats, by the bridge or by Windows, and failures leave a dead letter.
+
+use std::collections::HashSet;
+
+use connector_api::{Incoming, Value};
+use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
+
+use super::acknowledgments::send_as;
+use super::machine::Machine;
+use super::site::{Site, incoming, route};
+use super::transactional::{depth, final_ack, order_ack, put};
+use super::{body, leading_away, leading_to, until};
+
+const SENDER: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
+
+fn from_msmq(ordinal: u32, body: &str) -> Incoming {
+    Incoming { message_id: Some(format!(r"{SENDER}\{ordinal}")), ..incoming(body) }
+}
+
+/// Windows drops a message whose id it has seen, whatever the queue (MS-MQQB 3.1.5.8.1).
+fn distinct_ids(messages: &[UserMessage]) -> usize {
+    messages.iter().map(UserMessage::id).collect::<HashSet<_>>().len()
+}
+
+fn with_original_id(messages: &[UserMessage]) -> usize {
+    messages.iter().filter(|message| message.id().source.to_string() == SENDER).count()
+}
+
+#[tokio::test]
+async fn copies_of_a_message_get_different_ids_only_on_one_machine() {
+    let (mut one, mut other, mut alias) = (Machine::new("one"), Machine::new("other"), Machine::new("alias"));
+    alias.address = one.address;
+    one.switch_on().await;
+    other.switch_on().await;
+    let routes = [("a", &one), ("b", &alias), ("c", &other), ("late", &one)]
+        .map(|(name, machine)| (name, route(&machine.queue(name), "", "").replace("\"out\"", &format!("{name:?}"))));
+    let site = Site::new("", &routes);
+    site.know(&[&one, &other, &alias]);
+    let publish = |queue| (1..=10).for_each(|ordinal| site.system.put(queue, from_msmq(ordinal, "event")));
+    let bridge = site.start().await;
+    // The bridge tells machines apart by their sessions.
+    for queue in ["a", "b", "c"] {
+        site.system.put(queue, incoming("first"));
+    }
+    tokio::join!(one.wait_for(2), other.wait_for(1));
+    ["a", "b", "c"].into_iter().for_each(publish);
+    one.wait_for(22).await;
+    assert_eq!(with_original_id(&other.wait_for(11).await), 10);
+    bridge.bridge.stop().await.unwrap();
+    publish("late");
+    let bridge = site.start().await;
+    let messages = one.wait_for(32).await;
+    assert_eq!((distinct_ids(&messages), with_original_id(&messages)), (32, 10));
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_parts_of_a_split_message_all_arrive() {
+    for (setting, kept) in [("", 1), ("message_id = \"new\"", 0)] {
+        let (machine, site, bridge) = leading_to("split", "", setting).await;
+        for part in ["1", "2", "2", "3"] {
+            let mut message = from_msmq(7, part);
+            message.headers.set("msmq-redelivered", Value::Bool(true));
+            site.system.put("out", message);
+        }
+        let messages = machine.wait_for(3).await;
+        assert_eq!(messages.iter().map(body).collect::<Vec<_>>(), ["1", "2", "3"]);
+        assert_eq!((distinct_ids(&messages), with_original_id(&messages)), (3, kept));
+        bridge.bridge.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_redelivery_with_a_reused_id_and_another_body_is_sent() {
+    let (machine, site, bridge) = leading_to("reused", "", "").await;
+    let order = |body, redelivered| Incoming { message_id: Some("order-17".into()), redelivered, ..incoming(body) };
+    site.system.put("out", order("created", false));
+    machine.wait_for(1).await;
+    site.system.drop_connections("cut");
+    site.system.put("out", order("paid", true));
+    assert_eq!(body(&machine.wait_for(2).await[1]), "paid");
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn by_default_a_refusal_leaves_a_dead_letter_before_and_after_the_order_acknowledgment() {
+    let (machine, site, bridge) = leading_to("refusing", "", "delivery = \"transactional\"").await;
+    put(&site, 0..2);
+    let messages = machine.wait_for(2).await;
+    let refusal = |at: usize| final_ack(machine.guid, &site, &messages[at], MessageClass::NACK_ACCESS_DENIED);
+    send_as(machine.guid, bridge.address, &[refusal(0), order_ack(machine.guid, &site, &messages[1])]).await;
+    send_as(machine.guid, bridge.address, &[refusal(1)]).await;
+    assert_eq!((depth(&bridge, "system$;deadxact"), site.system.unsettled("out")), (2, 0));
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn by_default_a_clock_jump_leaves_dead_letters() {
+    for (delivery, queue) in [("transactional", "system$;deadxact"), ("recoverable", "system$;deadletter")] {
+        let (_machine, site, bridge) = leading_away("jump", "", &format!("delivery = {delivery:?}")).await;
+        put(&site, 0..3);
+        until("they are stored", || depth(&bridge, "outgoing:") == 3).await;
+        site.set_forward(5 * 86_400);
+        until("they have expired", || depth(&bridge, "outgoing:") == 0 && site.system.unsettled("out") == 0).await;
+        assert_eq!(depth(&bridge, queue), 3);
+        bridge.bridge.stop().await.unwrap();
+    }
+}
+
+/// Otherwise short-lived messages would fill the dead-letter queue of the Windows machine.
+#[tokio::test]
+async fn by_default_windows_is_not_asked_to_keep_dead_letters() {
+    let (machine, site, bridge) = leading_to("plain", "", "").await;
+    put(&site, 0..1);
+    assert!(!machine.wait_for(1).await[0].user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL));
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn neither_a_reconnect_nor_a_stop_settles_early() {
+    let (_machine, site, bridge) = leading_away("off", "settle_after = \"20m\"", "").await;
+    put(&site, 0..10);
+    until("they are stored", || depth(&bridge, "outgoing:") == 10).await;
+    site.system.drop_connections("cut");
+    until("they are delivered again", || site.system.waiting("out") == 0).await;
+    bridge.bridge.stop().await.unwrap();
+    assert_eq!(site.system.waiting("out"), 10);
+    site.system.disconnect("off");
+    let bridge = site.start().await;
+    assert_eq!(depth(&bridge, "outgoing:"), 0, "another bridge may deliver them");
+    bridge.bridge.stop().await.unwrap();
+}
