@@ -1,0 +1,58 @@
+//! A fan-out exchange with two queues: one with a length limit and `reject-publish`, and an unlimited sibling.
+
+use connector_api::DeliveryError;
+
+use super::Random;
+use super::audit::{Audit, Flaw, Id};
+use crate::bridge::forwarding::machine::Link;
+use crate::mqqb::Moment;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Healthy,
+    Down,
+    Blocked,
+    Full,
+    /// A slow consumer frees a place now and then.
+    NearlyFull,
+    /// Takes messages, but their confirms time out.
+    Silent,
+    /// No queue is bound.
+    Unbound,
+}
+
+pub(super) struct Broker {
+    pub(super) condition: Condition,
+    pub(super) sibling_copies: usize,
+}
+
+impl Broker {
+    pub(super) fn link(&self) -> Link {
+        match self.condition {
+            Condition::Down => Link::Down,
+            Condition::Blocked => Link::Blocked,
+            _ => Link::Up,
+        }
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        id: Id,
+        now: Moment,
+        random: &mut Random,
+        audit: &mut Audit,
+    ) -> Result<(), DeliveryError> {
+        match (audit.messages[id].flaw, self.condition) {
+            (Some(Flaw::Refused), _) => return Err(DeliveryError::Refused { reason: "too large".into() }),
+            (Some(Flaw::Unroutable), _) | (_, Condition::Unbound) => {
+                return Err(DeliveryError::Unroutable { reason: "NO_ROUTE".into() });
+            }
+            _ => self.sibling_copies += 1,
+        }
+        if self.condition == Condition::Full || self.condition == Condition::NearlyFull && random.one_in(8) {
+            return Err(DeliveryError::retry("negative confirm"));
+        }
+        audit.delivered(id, now);
+        if self.condition == Condition::Silent { Err(DeliveryError::retry("confirm timeout")) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,160 @@
+//! Connects a [`Transmitter`] to the models.
+
+use std::collections::VecDeque;
+
+use super::super::number;
+use super::super::windows::Answer;
+use super::{Io, Write};
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::outgoing::settlement::Fate;
+use crate::bridge::outgoing::transmitter::{Action, Context, Disposal, Transmission, Transmitter};
+use crate::bridge::stored::read_packet;
+use crate::mqqb::sequence::{Lives, Numbering, OutgoingSequence};
+use crate::mqqb::wire::MessageClass;
+use crate::store::{Position, QueueId};
+
+const WINDOW: usize = 4;
+
+pub(super) struct Courier {
+    queue: QueueId,
+    transmitter: Transmitter,
+    sequence: OutgoingSequence,
+    read_from: u64,
+    session: Option<Session>,
+    /// A write has to be committed first.
+    awaits: Option<Cause>,
+}
+
+#[derive(Default)]
+struct Session {
+    messages: VecDeque<Transmission>,
+    acknowledgments: VecDeque<u64>,
+}
+
+/// Why a row is removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    SessionAck,
+    OrderAck,
+    FinalAck,
+    GivenUp,
+}
+
+impl Courier {
+    pub(super) fn new(queue: QueueId, lives: Lives) -> Self {
+        let sequence = OutgoingSequence::new(Numbering::new(lives, queue.0));
+        Self { queue, transmitter: Transmitter::new(queue), sequence, read_from: 0, session: None, awaits: None }
+    }
+
+    pub(super) fn cut(&mut self) {
+        if self.session.take().is_some() {
+            self.transmitter.on_session_closed(false, &mut self.sequence);
+        }
+    }
+
+    pub(super) fn on_removed(&mut self, position: Position, cause: Cause, io: &mut Io<'_>) {
+        self.awaits.take_if(|awaited| *awaited == cause);
+        match cause {
+            Cause::SessionAck => self.transmitter.on_removed(1),
+            Cause::OrderAck => {}
+            Cause::FinalAck => io.world.windows.on_refusal_taken(io.disk.guid, self.queue.0 as usize),
+            Cause::GivenUp => _ = self.sequence.finish(position.arrival(), io.world.now),
+        }
+    }
+
+    pub(super) fn step(&mut self, io: &mut Io<'_>) {
+        if io.world.now < io.world.windows.off_until {
+            self.cut();
+        }
+        self.run_session(io);
+        if self.awaits.is_none() {
+            self.take_answer(io);
+        }
+        if io.disk.read(self.queue, self.read_from).next().is_some() {
+            self.transmitter.on_arrival();
+        }
+        self.act(io);
+    }
+
+    fn act(&mut self, io: &mut Io<'_>) {
+        let (now, unix_now, depth) = (io.world.now, io.unix_now, io.disk.read(self.queue, 0).count() as u64);
+        while self.awaits.is_none()
+            && self.session.as_ref().is_none_or(|it| it.messages.len() + it.acknowledgments.len() < WINDOW)
+        {
+            match self.transmitter.poll(&mut Context {
+                ledger: io.ledger,
+                sequence: &mut self.sequence,
+                depth,
+                now,
+                unix_now,
+            }) {
+                Some(Action::Read { from_start }) => {
+                    let from = if from_start { 0 } else { self.read_from };
+                    let rows: Vec<_> = io.disk.read(self.queue, from).take(2 * WINDOW).cloned().collect();
+                    self.read_from = rows.last().map_or(from, |last| last.position.arrival() + 1);
+                    self.transmitter.on_read(rows, &mut self.sequence, now);
+                }
+                Some(Action::Connect) if now >= io.world.windows.off_until && io.world.turn() => {
+                    self.session = Some(Session::default());
+                    self.transmitter.on_session_opened(&mut self.sequence, now);
+                }
+                Some(Action::Send(transmission)) => {
+                    io.world.audit.sent[self.queue.0 as usize].insert(number(&transmission.message.properties.body));
+                    self.session.as_mut().unwrap().messages.push_back(transmission);
+                }
+                Some(Action::GiveUp(undeliverable)) => {
+                    self.fail(undeliverable.position, undeliverable.keep, Cause::GivenUp, io);
+                }
+                Some(Action::ReportResend(_)) => {}
+                Some(Action::Connect) | None => return,
+            }
+        }
+    }
+
+    fn run_session(&mut self, io: &mut Io<'_>) {
+        let Some(session) = &mut self.session else { return };
+        while let Some(token) = session.acknowledgments.pop_front_if(|_| io.world.turn()) {
+            let ticket = self.transmitter.on_acknowledged(token).unwrap();
+            if ticket.disposal != Disposal::AwaitOrderAck {
+                io.writes.push_back(Write::Remove((self.queue, ticket.position), Outcome::Done, Cause::SessionAck));
+            }
+        }
+        while let Some(Transmission { token, message, place, .. }) = session.messages.pop_front_if(|_| io.world.turn())
+        {
+            io.world.windows.receive(self.queue.0 as usize, &message, place, io.world.now);
+            session.acknowledgments.push_back(token);
+        }
+    }
+
+    fn take_answer(&mut self, io: &mut Io<'_>) {
+        let (now, queue) = (io.world.now, self.queue);
+        let row = |arrival| (queue, Position::of_lowest_priority(arrival));
+        match io.world.windows.answer(io.disk.guid, queue.0 as usize, now) {
+            Some(Answer::Order(id, number)) => {
+                let done = self.sequence.on_order_ack(id, number, now);
+                io.writes
+                    .extend(done.iter().map(|done| Write::Remove(row(done.arrival), Outcome::Done, Cause::OrderAck)));
+            }
+            Some(Answer::Refused(place)) => {
+                let stored =
+                    self.sequence.arrival(place.id, place.number).and_then(|arrival| io.disk.rows.get(&row(arrival)));
+                let Some(stored) = stored else {
+                    return io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize);
+                };
+                let fate = Fate::of(&read_packet(&stored.frame).unwrap(), MessageClass::NACK_ACCESS_DENIED);
+                self.sequence.finish(stored.position.arrival(), now);
+                self.fail(stored.position, fate == Fate::DeadLetter, Cause::FinalAck, io);
+            }
+            None => {}
+        }
+    }
+
+    fn fail(&mut self, position: Position, keep: bool, cause: Cause, io: &mut Io<'_>) {
+        self.awaits = Some(cause);
+        io.writes.push_back(Write::Remove(
+            (self.queue, position),
+            if keep { Outcome::DeadLetter } else { Outcome::Done },
+            cause,
+        ));
+    }
+}

@@ -1,0 +1,170 @@
+//! Connects a [`Consumer`] to the models.
+
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::super::World;
+use super::super::broker::PREFETCH;
+use super::super::disk::Disk;
+use super::{Io, Write};
+use crate::bridge::deliveries::Fingerprinter;
+use crate::bridge::deliveries::ledger::{ChannelOptions, Ledger};
+use crate::bridge::returning::consumer::{Action, Consumer, Event, Job, Options, Parcel};
+use crate::bridge::translate::{Circumstances, encode, to_msmq};
+use crate::bridge::{Marks, OwnQueues};
+use crate::config::{ReturnOptions, ReturnRoute};
+use crate::mqqb::Moment;
+use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
+use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
+
+pub(super) struct Intake {
+    queue: QueueId,
+    route: ReturnRoute,
+    options: ReturnOptions,
+    fingerprinter: Fingerprinter,
+    channel: u64,
+    consumer: Option<Consumer<Box<UserMessage>>>,
+    stream: Stream,
+}
+
+pub(super) struct Submission {
+    pub(super) queue: QueueId,
+    parcel: Parcel<Box<UserMessage>>,
+    marks: u8,
+    record: DeliveryRecord,
+    stream: Stream,
+    row: Option<RowKey>,
+}
+
+impl Submission {
+    pub(super) fn commit(&mut self, disk: &mut Disk) {
+        if !self.stream.is_broken() {
+            self.row = disk.store(self.queue, encode(&self.parcel.content).unwrap(), self.marks, self.record);
+        }
+        if self.row.is_none() {
+            self.stream.break_off();
+        }
+    }
+}
+
+impl Intake {
+    pub(super) fn new(
+        queue: QueueId,
+        (route, options): (ReturnRoute, ReturnOptions),
+        ledger: &mut Ledger,
+        now: Moment,
+    ) -> Self {
+        let fingerprinter = Fingerprinter::new(&route);
+        ledger.on_route_started(fingerprinter.source(), now);
+        Self { queue, route, options, fingerprinter, channel: 0, consumer: None, stream: Stream::new() }
+    }
+
+    pub(super) const fn is_closed(&self) -> bool {
+        self.consumer.is_none()
+    }
+
+    pub(super) fn cut(&mut self, world: &mut World) {
+        world.broker.cut(self.channel, &mut world.audit);
+    }
+
+    pub(super) fn stop(&mut self, ledger: &mut Ledger, now: Moment) {
+        if let Some(consumer) = self.consumer.as_mut().filter(|consumer| !consumer.is_draining()) {
+            consumer.handle(Event::Stop, ledger, now);
+        }
+    }
+
+    pub(super) fn on_committed(&mut self, Submission { parcel, row, .. }: Submission, io: &mut Io<'_>) {
+        let event = if let Some(row) = row {
+            io.ledger.on_stored(parcel.number, row);
+            Event::Stored { bytes: parcel.bytes }
+        } else {
+            io.ledger.on_store_failed(self.queue);
+            Event::StoreFailed(parcel)
+        };
+        self.consumer.as_mut().unwrap().handle(event, io.ledger, io.world.now);
+    }
+
+    pub(super) fn step(&mut self, is_stopping: bool, io: &mut Io<'_>) {
+        let now = io.world.now;
+        let is_unreachable = io.world.scenario.settle_after.is_none() && now < io.world.windows.off_until;
+        if is_stopping {
+            self.stop(io.ledger, now);
+        } else if self.consumer.is_none() && !is_unreachable && io.world.turn() {
+            self.open(io);
+        }
+        let Some(mut consumer) = self.consumer.take() else { return };
+        if !io.world.broker.is_open(self.channel) {
+            consumer.handle(Event::ChannelLost("cut".to_owned()), io.ledger, now);
+        } else if is_unreachable && !consumer.is_draining() {
+            consumer.handle(Event::Unreachable("off".to_owned()), io.ledger, now);
+        }
+        io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
+        loop {
+            let action = consumer.poll(io.ledger, now);
+            io.run_ledger();
+            match action {
+                Some(Action::Prepare(job)) => {
+                    consumer.handle(Event::Prepared(self.translate(&job, io)), io.ledger, now);
+                }
+                Some(Action::Store(parcel)) => self.store(parcel, io),
+                Some(Action::Retry(parcels)) => {
+                    self.stream = Stream::new();
+                    for parcel in parcels {
+                        self.store(parcel, io);
+                    }
+                }
+                Some(Action::CountRepeat | Action::ReportHealthy) => {}
+                Some(Action::Close(_)) => {
+                    if io.world.broker.is_open(self.channel) {
+                        io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
+                        io.ledger.on_close_confirmed(consumer.channel());
+                    }
+                    return self.cut(io.world);
+                }
+                None if consumer.wants_delivery() && io.world.turn() => {
+                    let Some(delivery) = io.world.broker.receive(self.channel) else { break };
+                    let identity = self.fingerprinter.identify(&delivery.message, io.world.scenario.marks_redeliveries);
+                    consumer.handle(Event::Delivered(delivery, identity), io.ledger, now);
+                }
+                None => break,
+            }
+        }
+        self.consumer = Some(consumer);
+    }
+
+    fn open(&mut self, io: &mut Io<'_>) {
+        let settle_after = io.world.scenario.settle_after;
+        let options = Options {
+            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: PREFETCH },
+            max_prefetch: PREFETCH,
+            blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
+            drain_timeout: Duration::from_secs(5),
+            jitter: io.world.rng.random(),
+        };
+        self.channel = io.world.broker.open(self.queue.0 as usize);
+        self.consumer = Some(Consumer::new(options, io.ledger, io.world.now));
+        self.stream = Stream::new();
+    }
+
+    fn translate(&self, job: &Job, io: &mut Io<'_>) -> Parcel<Box<UserMessage>> {
+        io.disk.last_ordinal += 1;
+        let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
+        let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
+        let world = Circumstances { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
+        let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
+        if message.id() != fresh
+            && !(self.options.keep_message_id && io.ledger.keep_id(job.number, message.id(), Guid::NULL))
+        {
+            (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
+        }
+        Parcel { number: job.number, bytes: job.message.body.len(), content: Box::new(message) }
+    }
+
+    fn store(&self, parcel: Parcel<Box<UserMessage>>, io: &mut Io<'_>) {
+        let record = io.ledger.on_storing(parcel.number, self.queue, parcel.content.id()).unwrap();
+        let marks = if self.options.keep_expired { Marks::KEEP_EXPIRED } else { 0 };
+        let stream = self.stream.clone();
+        io.writes.push_back(Write::Store(Submission { queue: self.queue, parcel, marks, record, stream, row: None }));
+    }
+}

@@ -1,0 +1,71 @@
+//! What survives a crash.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::number;
+use crate::bridge::stored::read_packet;
+use crate::mqqb::wire::Guid;
+use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
+
+/// Messages in one outgoing queue.
+const QUOTA: usize = 30;
+
+#[derive(Clone, Default)]
+pub(super) struct Disk {
+    pub(super) guid: Guid,
+    pub(super) last_ordinal: u32,
+    pub(super) next_arrival: u64,
+    pub(super) lives: BTreeMap<u64, u32>,
+    pub(super) rows: BTreeMap<RowKey, StoredMessage>,
+    records: BTreeMap<u64, (DeliveryRecord, RowKey)>,
+}
+
+impl Disk {
+    pub(super) fn new(guid: Guid) -> Self {
+        Self { guid, ..Self::default() }
+    }
+
+    pub(super) fn read(&self, queue: QueueId, from: u64) -> impl Iterator<Item = &StoredMessage> {
+        let key = |arrival| (queue, Position::of_lowest_priority(arrival));
+        self.rows.range(key(from)..key(u64::MAX)).map(|(_, row)| row)
+    }
+
+    /// Returns `None` if the queue is full.
+    pub(super) fn store(&mut self, queue: QueueId, frame: Bytes, marks: u8, record: DeliveryRecord) -> Option<RowKey> {
+        if self.read(queue, 0).count() >= QUOTA {
+            return None;
+        }
+        let position = Position::of_lowest_priority(self.next_arrival);
+        self.next_arrival += 1;
+        let row = StoredMessage { position, frame, received_at: 0, may_be_repeated: false, marks, reason: None };
+        self.rows.insert((queue, position), row);
+        self.records.insert(record.number, (record, (queue, position)));
+        Some((queue, position))
+    }
+
+    pub(super) fn update(&mut self, update: &DeliveryUpdate) {
+        for (number, flags) in &update.set_flags {
+            self.records.entry(*number).and_modify(|(record, _)| record.flags |= flags);
+        }
+        self.records.retain(|number, _| !update.remove_records.contains(number));
+        self.rows.retain(|row, _| !update.remove_rows.contains(row));
+    }
+
+    pub(super) fn deliveries(&self) -> Vec<(DeliveryRecord, Option<RowKey>)> {
+        self.records.values().map(|(record, row)| (*record, self.rows.get(row).map(|_| *row))).collect()
+    }
+
+    /// The bodies that would be sent after a restart even without a redelivery.
+    pub(super) fn owned(&self, queue: usize) -> impl Iterator<Item = u32> {
+        let is_brokers = |stored: &StoredMessage| {
+            self.records.values().any(|(record, row)| row.1 == stored.position && !record.has(DeliveryRecord::OWNED))
+        };
+        self.read(QueueId(queue as u32), 0).filter(move |stored| !is_brokers(stored)).map(body)
+    }
+}
+
+pub(super) fn body(stored: &StoredMessage) -> u32 {
+    number(&read_packet(&stored.frame).unwrap().properties.body)
+}

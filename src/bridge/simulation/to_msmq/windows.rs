@@ -1,0 +1,72 @@
+//! A receiver written from MS-MQQB. It shares no rule with the bridge's own.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::time::Duration;
+
+use super::{QUEUES, number};
+use crate::mqqb::Moment;
+use crate::mqqb::sequence::Place;
+use crate::mqqb::wire::{Guid, MessageId, TxSequenceId, UserMessage};
+
+const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Windows {
+    pub(super) queues: [Vec<u32>; QUEUES],
+    pub(super) off_until: Moment,
+    /// A message of a sequence that was already superseded has arrived.
+    pub(super) has_seen_stale: bool,
+    history: HashSet<MessageId>,
+    sequences: BTreeMap<(Guid, usize), Sequence>,
+}
+
+#[derive(Default)]
+struct Sequence {
+    id: TxSequenceId,
+    number: u32,
+    order_ack_at: Option<Moment>,
+    /// Recoverable messages: they stay until the sender has taken them.
+    refusals: VecDeque<Place>,
+}
+
+pub(super) enum Answer {
+    Order(TxSequenceId, u32),
+    /// A negative final acknowledgment.
+    Refused(Place),
+}
+
+impl Windows {
+    pub(super) fn receive(&mut self, queue: usize, message: &UserMessage, place: Option<Place>, now: Moment) {
+        let body = number(&message.properties.body);
+        let Some(place) = place else {
+            // 3.1.5.8.1: the id alone counts, whatever the queue.
+            if self.history.insert(message.id()) {
+                self.queues[queue].push(body);
+            }
+            return;
+        };
+        // 3.1.5.8.6.
+        let last = self.sequences.entry((message.id().source, queue)).or_default();
+        last.order_ack_at = Some(now + ORDER_ACK_TIMEOUT);
+        self.has_seen_stale |= place.id < last.id;
+        let continues = place.id == last.id && place.number > last.number && place.previous <= last.number;
+        if continues || place.id > last.id && place.previous == 0 {
+            (last.id, last.number) = (place.id, place.number);
+            if body % 37 == 36 {
+                last.refusals.push_back(place);
+            } else {
+                self.queues[queue].push(body);
+            }
+        }
+    }
+
+    pub(super) fn answer(&mut self, sender: Guid, queue: usize, now: Moment) -> Option<Answer> {
+        let last = self.sequences.get_mut(&(sender, queue)).filter(|_| now >= self.off_until)?;
+        let refusal = last.refusals.front().copied().map(Answer::Refused);
+        refusal.or_else(|| last.order_ack_at.take_if(|at| *at <= now).map(|_| Answer::Order(last.id, last.number)))
+    }
+
+    pub(super) fn on_refusal_taken(&mut self, sender: Guid, queue: usize) {
+        self.sequences.entry((sender, queue)).or_default().refusals.pop_front();
+    }
+}
