@@ -1,6 +1,6 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -24,6 +24,7 @@ struct Shared {
     /// `Some` while connections are accepted: cleared to stop the accepting thread.
     accepting: Mutex<Option<Arc<AtomicBool>>>,
     stalled: AtomicBool,
+    forwarded: AtomicUsize,
     connections: Mutex<Vec<Connection>>,
 }
 
@@ -55,6 +56,7 @@ impl Proxy {
             target: (Ipv4Addr::LOCALHOST, port).into(),
             accepting: Mutex::new(None),
             stalled: AtomicBool::new(false),
+            forwarded: AtomicUsize::new(0),
             connections: Mutex::default(),
         };
         Ok(Self { shared: Arc::new(shared), ports: PortBlock::claim()? })
@@ -68,6 +70,11 @@ impl Proxy {
     /// Where it is, for a RabbitMQ behind it.
     pub fn uri(&self) -> String {
         format!("amqp://guest:guest@127.0.0.1:{}/%2f", self.port())
+    }
+
+    /// Bytes forwarded so far, in both directions.
+    pub fn bytes_forwarded(&self) -> usize {
+        self.shared.forwarded.load(Ordering::Relaxed)
     }
 
     /// Closes all connections and refuses new ones.
@@ -137,13 +144,13 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>, accepting: &AtomicBool) {
         for (from, to) in [(&connection.client, &connection.server), (&connection.server, &connection.client)] {
             let (Ok(from), Ok(to)) = (from.try_clone(), to.try_clone()) else { break };
             let (shared, closed) = (Arc::clone(shared), Arc::clone(&connection.closed));
-            thread::spawn(move || copy(from, to, &shared.stalled, &closed));
+            thread::spawn(move || copy(from, to, &shared, &closed));
         }
         connections.push(connection);
     }
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, stalled: &AtomicBool, closed: &AtomicBool) {
+fn copy(mut from: TcpStream, mut to: TcpStream, shared: &Shared, closed: &AtomicBool) {
     let mut buffer = vec![0; 64 * 1024];
     let _ = from.set_read_timeout(Some(NOTICE));
     while !closed.load(Ordering::SeqCst) {
@@ -151,13 +158,14 @@ fn copy(mut from: TcpStream, mut to: TcpStream, stalled: &AtomicBool, closed: &A
             Ok(0) => break,
             Ok(read) => {
                 // What comes in while it stalls is held, so that a stall holds from the moment it is asked for.
-                while stalled.load(Ordering::SeqCst) && !closed.load(Ordering::SeqCst) {
+                while shared.stalled.load(Ordering::SeqCst) && !closed.load(Ordering::SeqCst) {
                     thread::sleep(NOTICE);
                 }
                 // What is held when its connection is dropped is lost with it, and does not slip through.
                 if closed.load(Ordering::SeqCst) || to.write_all(&buffer[..read]).is_err() {
                     break;
                 }
+                shared.forwarded.fetch_add(read, Ordering::Relaxed);
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             Err(_) => break,

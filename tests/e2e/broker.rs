@@ -38,7 +38,7 @@ async fn connect(uri: &str) -> Connection {
 
 /// A durable queue, of the kind that people are told to use with the RabbitMQ of this run: classic with the oldest one,
 /// quorum with the newest.
-async fn declare_durable(channel: &Channel, queue: &str, arguments: &[(&str, AMQPValue)]) {
+pub(crate) async fn declare_durable(channel: &Channel, queue: &str, arguments: &[(&str, AMQPValue)]) {
     let mut table = FieldTable::default();
     if Release::of_this_run() == Release::Newest {
         table.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));

@@ -1,5 +1,5 @@
 //! Messages flow while bridges, brokers and connections break. None is lost, none is out of order, repeats are marked, and each
-//! sender is told of each of its messages.
+//! sender is told of each of its messages. `to_msmq` has the direction from RabbitMQ to MSMQ.
 //!
 //! `cargo xtask chaos` makes the runs longer through the environment:
 //!
@@ -8,6 +8,7 @@
 //! | `MESSAGES` | messages of a run |
 //! | `RUNS`, `SEED` | how many runs, and the first one's seed for the order and moments of faults |
 //! | `ACKNOWLEDGE` | the only setting of the single bridge |
+//! | `DIRECTION` | `to-amqp` or `to-msmq`: the only direction of the cluster |
 //! | `PAUSE_MS`, `OUTAGE_S` | how long a fault lasts, and how long the cluster has no majority |
 //! | `PACE_US` | slows the publishers of the bridges back to back |
 //! | `PROGRAM` | another build of mqbridge for the single bridge and the cluster |
@@ -22,7 +23,9 @@ mod run;
 mod senders;
 mod sink;
 mod tally;
+mod to_msmq;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -32,6 +35,22 @@ fn number(name: &str, usual: u32) -> u32 {
 
 fn pause() -> Duration {
     Duration::from_millis(number("MQBRIDGE_CHAOS_PAUSE_MS", 700).into())
+}
+
+fn includes(direction: &str) -> bool {
+    std::env::var_os("MQBRIDGE_CHAOS_DIRECTION").is_none_or(|chosen| chosen == direction)
+}
+
+/// Prints a table for a single run, a line for one of many.
+fn report(title: &str, faults: &BTreeMap<String, u32>, figures: &[(&str, u32)]) {
+    if number("MQBRIDGE_CHAOS_RUNS", 1) > 1 {
+        let figures: Vec<_> = figures.iter().map(|(what, count)| format!("{count} {what}")).collect();
+        eprintln!("{title}: {}", figures.join(", "));
+    } else {
+        let rows = faults.iter().map(|(fault, count)| (fault.as_str(), *count)).chain(figures.iter().copied());
+        let rows: Vec<_> = rows.map(|(what, count)| format!("| {what} | {count} |")).collect();
+        eprintln!("| {title} | count |\n| --- | --- |\n{}\n", rows.join("\n"));
+    }
 }
 
 /// One for each run.

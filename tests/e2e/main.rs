@@ -21,6 +21,7 @@ mod copies;
 mod forms;
 mod frameworks;
 mod full_disk;
+mod full_queue;
 #[path = "../support/json_table.rs"]
 mod json_table;
 #[path = "../support/kept.rs"]
@@ -33,9 +34,12 @@ mod patience;
 #[path = "../support/machine.rs"]
 mod peer;
 mod pilot;
+mod prefetch;
 #[path = "../support/process.rs"]
 mod process;
 mod read_only;
+#[path = "../support/receiver/mod.rs"]
+mod receiver;
 mod refusal_exchange;
 mod relay;
 mod reload;

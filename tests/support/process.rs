@@ -218,8 +218,17 @@ impl Bridge {
 
     /// Resident memory, in bytes.
     pub(crate) fn memory(&self) -> u64 {
+        self.memory_figure("VmRSS:")
+    }
+
+    /// The highest resident memory so far, in bytes.
+    pub(crate) fn peak_memory(&self) -> u64 {
+        self.memory_figure("VmHWM:")
+    }
+
+    fn memory_figure(&self, name: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it runs");
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("it runs");
         line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
     }
 

@@ -16,7 +16,7 @@ use super::host::{Host, program};
 use super::run::Run;
 use super::senders::Senders;
 use super::sink::Sink;
-use super::{number, pause, seeds};
+use super::{includes, number, pause, seeds, to_msmq};
 
 const SIZE: usize = PrivateCluster::SIZE;
 const QUEUE: &str = "invoices";
@@ -42,13 +42,22 @@ fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
         return left_out(&why);
     }
     let cluster = PrivateCluster::running().unwrap();
+    if includes("to-amqp") {
+        to_amqp(&cluster);
+    }
+    if includes("to-msmq") {
+        seeds().for_each(|seed| to_msmq::cluster::run(&cluster, seed));
+    }
+}
+
+fn to_amqp(cluster: &PrivateCluster) {
     let released = std::env::var_os("MQBRIDGE_CHAOS_UPGRADE_FROM");
     if released.is_none() {
-        two_bridges_have_the_same_senders(&cluster);
-        without_a_majority_confirmed_waits_and_safe_stores(&cluster);
+        two_bridges_have_the_same_senders(cluster);
+        without_a_majority_confirmed_waits_and_safe_stores(cluster);
     }
     for seed in seeds() {
-        everything_breaks(&cluster, seed, released.as_deref().map(Path::new));
+        everything_breaks(cluster, seed, released.as_deref().map(Path::new));
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::PortBlock;
@@ -35,6 +36,13 @@ pub(super) fn program() -> PathBuf {
 impl Host {
     /// Without routes, and not started.
     pub(super) fn new(uris: &[String], sink: &Sink, senders: &Senders) -> Self {
+        let mut host = Self::with_directory(uris, &senders.directory(), "2s");
+        host.exchange.clone_from(&sink.name);
+        host
+    }
+
+    /// The same without a sink. `machines` is the text of `directory.toml`.
+    pub(super) fn with_directory(uris: &[String], machines: &str, shutdown_timeout: &str) -> Self {
         let (directory, ports) = (tempfile::tempdir().unwrap(), PortBlock::claim().unwrap());
         let port = ports.port(0);
         let configuration = format!(
@@ -45,7 +53,7 @@ accept_as = ["{SHARED_NAME}"]
 state_dir = "state"
 listen = ["127.0.0.1:{port}"]
 ping = []
-shutdown_timeout = "2s"
+shutdown_timeout = "{shutdown_timeout}"
 {RETURNING}
 
 [connectors.rabbit]
@@ -57,9 +65,9 @@ format = "json"
 "#
         );
         fs::write(directory.path().join("mqbridge.toml"), configuration).unwrap();
-        fs::write(directory.path().join("directory.toml"), senders.directory()).unwrap();
+        fs::write(directory.path().join("directory.toml"), machines).unwrap();
         fs::create_dir(directory.path().join("routes")).unwrap();
-        Self { bridge: None, program: program(), life: unique("life"), exchange: sink.name.clone(), directory, ports }
+        Self { bridge: None, program: program(), life: unique("life"), exchange: String::new(), directory, ports }
     }
 
     /// Writes the route of a queue. The released version has no key `acknowledge`.
@@ -69,7 +77,11 @@ format = "json"
         let aside = "[on_failure]\nrefused = \"exchange:amq.fanout\"";
         let aside = if acknowledge == Some("confirmed") { aside } else { "" };
         let text = route(queue, &self.exchange, "${LIFE}", &format!("transactional = \"both\"\n{setting}"), aside);
-        fs::write(self.directory.path().join(format!("routes/{queue}.toml")), text).unwrap();
+        self.write_route(queue, &text);
+    }
+
+    pub(super) fn write_route(&self, name: &str, text: &str) {
+        fs::write(self.directory.path().join(format!("routes/{name}.toml")), text).unwrap();
     }
 
     /// Adds a connector for AMQP 1.0, and lets the route of a queue use it.
@@ -94,6 +106,12 @@ format = "json"
         let first = bridge.wait_for(|line| line["event"] == "listening" || line["not_json"].is_string());
         assert_eq!(first["event"], "listening", "{:?}", bridge.log());
         self.bridge = Some(bridge);
+    }
+
+    /// Read from the log: a command would delay the fault that needs it.
+    pub(super) fn guid(&self) -> Guid {
+        let line = self.bridge.as_ref().unwrap().wait_for(|line| line["guid"].is_string());
+        line["guid"].as_str().unwrap().parse().unwrap()
     }
 
     pub(super) fn kill(&mut self) {
@@ -127,6 +145,17 @@ format = "json"
     pub(super) fn wait_until_empty(&self) {
         self.wait_until_forwarded();
         until("the bridge owes no acknowledgment", || self.status()["final_acks_owed"] == 0);
+    }
+
+    pub(super) fn wait_until_consuming(&self) {
+        self.bridge.as_ref().unwrap().wait_for_event("route_forwarding");
+    }
+
+    /// Includes dead letters and messages that wait for a final acknowledgment.
+    pub(super) fn wait_until_queues_are_empty(&self) {
+        until("the bridge's queues are empty", || {
+            self.status()["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
+        });
     }
 
     fn ask(&self, arguments: &[&str]) -> Vec<u8> {

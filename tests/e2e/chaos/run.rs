@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::host::Host;
-use super::number;
+use super::report;
 use super::senders::Senders;
 use super::sink::Sink;
 use super::tally::Tally;
@@ -71,7 +71,7 @@ impl Run {
         let (mut tally, reading) = (Tally::default(), Instant::now());
         self.sink.drain().for_each(|message| tally.add(&message));
         let lost: Vec<_> = sources.iter().flat_map(|source| tally.lost(&source.guid.to_string(), *each)).collect();
-        self.report(&[
+        let figures = [
             ("messages", tally.messages),
             ("lost", lost.len() as u32),
             ("out of order", tally.out_of_order.len() as u32),
@@ -84,7 +84,8 @@ impl Run {
             ("sessions", self.senders.sum(|told| told.sessions)),
             ("seconds to send", (reading - self.began).as_secs() as u32),
             ("seconds to read", reading.elapsed().as_secs() as u32),
-        ]);
+        ];
+        report(&self.title, &self.faults, &figures);
         for (what, wrong) in [("lost", &lost), ("out of order", &tally.out_of_order), ("unmarked", &tally.unmarked)] {
             assert!(wrong.is_empty(), "{}: {what}: {:#?}", self.title, &wrong[..wrong.len().min(20)]);
         }
@@ -92,18 +93,6 @@ impl Run {
         for source in sources {
             let is_positive = source.look(|told| told.finals.values().all(|class| *class == MessageClass::ACK_RECEIVE));
             assert!(is_positive, "{} got a negative final acknowledgment", source.guid);
-        }
-    }
-
-    /// A table for a single run, a line for one of many.
-    fn report(&self, figures: &[(&str, u32)]) {
-        if number("MQBRIDGE_CHAOS_RUNS", 1) > 1 {
-            let figures: Vec<_> = figures.iter().map(|(what, count)| format!("{count} {what}")).collect();
-            eprintln!("{}: {}", self.title, figures.join(", "));
-        } else {
-            let rows = self.faults.iter().map(|(fault, count)| (fault.as_str(), *count)).chain(figures.iter().copied());
-            let rows: Vec<_> = rows.map(|(what, count)| format!("| {what} | {count} |")).collect();
-            eprintln!("| {} | count |\n| --- | --- |\n{}\n", self.title, rows.join("\n"));
         }
     }
 }

@@ -92,10 +92,15 @@ impl Senders {
         self.wait_until(|| self.sources.iter().all(|source| source.was_told_of(each)));
     }
 
-    /// Looks often, so that a fault can follow at once.
+    /// Looks often, so that a fault can follow at once. Progress extends the timeout: a transactional backlog takes one confirm
+    /// for each message.
     pub(super) fn wait_until(&self, is_so: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let (mut deadline, mut best) = (Instant::now() + PATIENCE, 0);
         while !is_so() {
+            let progress = self.acknowledged() + self.sum(|told| told.finals.len() as u32);
+            if progress > best {
+                (deadline, best) = (Instant::now() + PATIENCE, progress);
+            }
             assert!(Instant::now() < deadline, "the senders are stuck: {:#?}", self.summary());
             std::thread::sleep(Duration::from_millis(2));
         }

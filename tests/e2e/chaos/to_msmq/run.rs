@@ -1,0 +1,163 @@
+//! One run: it schedules faults among the messages and judges the outcome.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::audit::{Audit, ranges};
+use super::world::{Fault, World};
+use crate::chaos::host::Host;
+use crate::chaos::report;
+use crate::process::{PATIENCE, eventually, until};
+use crate::receiver::OrderAcks;
+use crate::receiver::state::State;
+
+/// The duplicates that a crash or cut at a random moment may cause. An orderly stop or reload may cause none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Duplicates {
+    None,
+    /// One for each open delivery: the test can't see which acknowledgments were still on their way to the broker.
+    OpenDeliveries,
+}
+
+pub(super) struct Run<'a> {
+    title: String,
+    world: World<'a>,
+    random: StdRng,
+    /// Each with the highest message that had arrived before it.
+    faults: Vec<(Fault, u32)>,
+    /// The sum over all crashes and cuts of the messages that had arrived and had no order acknowledgment.
+    in_doubt: u32,
+    allowed_duplicates: u32,
+    began: Instant,
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn new(title: &str, world: World<'a>, seed: u64) -> Self {
+        let (title, random) = (format!("to MSMQ, {title}, seed {seed}"), StdRng::seed_from_u64(seed));
+        Self { title, world, random, faults: Vec::new(), in_doubt: 0, allowed_duplicates: 0, began: Instant::now() }
+    }
+
+    /// Each fault strikes within its own share of the messages. The last share has no fault.
+    pub(super) fn disturb(&mut self, messages: u32, faults: &[Fault], duplicates: Duplicates) {
+        let mut faults = faults.to_vec();
+        faults.shuffle(&mut self.random);
+        let share = (messages / (faults.len() as u32 + 1)).max(1);
+        for (fault, order_acks) in faults.into_iter().zip([OrderAcks::Timer, OrderAcks::AtOnce].into_iter().cycle()) {
+            // Without the pause a bridge that keeps up with the publisher would be idle at the fault.
+            let before = self.world.queue.published;
+            self.set_receiver(order_acks, Some(before));
+            self.world.queue.publish(share);
+            self.set_receiver(order_acks, None);
+            let moment = before + share * self.random.random_range(5..50) / 100;
+            self.wait_until(|state| state.highest > moment);
+            self.strike(fault);
+            if duplicates == Duplicates::OpenDeliveries {
+                self.allowed_duplicates += fault.interruptions() * self.world.route.max_open_deliveries();
+            }
+        }
+        self.world.queue.publish(messages.saturating_sub(self.world.queue.published).max(1));
+    }
+
+    /// Strikes when no acknowledgment is under way and most open deliveries are unsent. Only the sent ones may come twice.
+    pub(super) fn strike_with_known_messages_in_doubt(&mut self, fault: Fault) {
+        const ARRIVED: u32 = 20;
+        /// Sent as far as the bridge knows: the session's window of 64, and its send buffer.
+        const IN_TRANSIT: u32 = 64 + 20;
+        self.world.queue.publish(100);
+        let settled = self.world.queue.published;
+        self.wait_until(|state| state.order_acknowledged == settled);
+        // Another count each time, so that an outdated figure of the broker can't match.
+        let open = 400 + self.faults.len() as u32;
+        self.set_receiver(OrderAcks::Withheld, Some(settled + ARRIVED));
+        self.world.queue.publish(open);
+        self.wait_until(|state| state.highest >= settled + ARRIVED);
+        until("RabbitMQ holds exactly the messages without an order acknowledgment", || {
+            self.world.messages_in_broker() == Some(open)
+        });
+        self.strike(fault);
+        self.allowed_duplicates += ARRIVED + IN_TRANSIT;
+        self.set_receiver(OrderAcks::AtOnce, None);
+    }
+
+    fn set_receiver(&self, order_acks: OrderAcks, pause_at: Option<u32>) {
+        let mut state = self.world.receiver.state();
+        (state.order_acks, state.pause_at) = (order_acks, pause_at);
+    }
+
+    fn strike(&mut self, fault: Fault) {
+        let State { highest, order_acknowledged, .. } = *self.world.receiver.state();
+        if self.world.route.is_transactional() && fault.interruptions() > 0 {
+            self.in_doubt += highest - order_acknowledged;
+        }
+        if std::env::var_os("MQBRIDGE_TEST_LOG").is_some() {
+            eprintln!("fault: {fault:?} after {:.1?}, at message {highest}", self.began.elapsed());
+        }
+        self.faults.push((fault, highest));
+        self.world.strike(fault, &mut self.random);
+    }
+
+    /// Polls often, so that a fault can follow at once.
+    fn wait_until(&self, is_so: impl Fn(&State) -> bool) {
+        let deadline = Instant::now() + PATIENCE;
+        while !is_so(&self.world.receiver.state()) {
+            assert!(Instant::now() < deadline, "delivery is stuck: {}", self.describe(&self.audit()));
+            sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Waits for the remaining messages and stops the bridges. Fails unless every guarantee holds.
+    pub(super) fn judge(mut self) {
+        let published = self.world.queue.published;
+        self.wait_until(|state| state.highest == published);
+        if let [host] = &self.world.hosts[..] {
+            host.wait_until_queues_are_empty();
+        }
+        self.world.hosts.iter_mut().for_each(Host::stop);
+        let left = eventually("the queue has no consumer", || {
+            let queue = self.world.queue.declare();
+            (queue.consumer_count() == 0).then(|| queue.message_count())
+        });
+        let audit = self.audit();
+        self.report(&audit, left);
+        let is_within_bound = audit.duplicates.len() as u32 <= self.allowed_duplicates;
+        assert!(audit.lost.is_empty() && audit.overtaken.is_empty() && is_within_bound, "{}", self.describe(&audit));
+        assert_eq!(left, 0, "{}: delivered messages are still in RabbitMQ after an orderly stop", self.title);
+    }
+
+    fn audit(&self) -> Audit {
+        Audit::of(&self.world.receiver.state().accepted, self.world.queue.published)
+    }
+
+    fn describe(&self, audit: &Audit) -> String {
+        let [lost, overtaken, duplicates] = [&audit.lost, &audit.overtaken, &audit.duplicates].map(|list| ranges(list));
+        let Self { title, faults, .. } = self;
+        format!("{title}\nmissing: {lost}\novertaken: {overtaken}\nduplicates: {duplicates}\nfaults: {faults:?}")
+    }
+
+    fn report(&self, audit: &Audit, left: u32) {
+        let mut faults = BTreeMap::new();
+        for (fault, _) in &self.faults {
+            *faults.entry(format!("{fault:?}")).or_default() += 1;
+        }
+        let State { discarded, final_acks_sent, .. } = *self.world.receiver.state();
+        let figures = [
+            ("messages", self.world.queue.published),
+            ("lost", audit.lost.len() as u32),
+            ("out of order", audit.overtaken.len() as u32),
+            ("duplicates", audit.duplicates.len() as u32),
+            ("duplicates allowed", self.allowed_duplicates),
+            ("not order-acknowledged at crashes and cuts", self.in_doubt),
+            ("discarded by the receiver", discarded),
+            ("final acknowledgments", final_acks_sent as u32),
+            ("left in RabbitMQ", left),
+            ("faults", self.faults.len() as u32),
+            ("seconds", self.began.elapsed().as_secs() as u32),
+        ];
+        report(&self.title, &faults, &figures);
+    }
+}

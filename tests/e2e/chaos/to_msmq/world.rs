@@ -1,0 +1,209 @@
+//! Brokers, bridges and receiver of a run, and the faults that they suffer.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+use testkit::{PrivateBroker, PrivateCluster, Proxy};
+
+use super::is_long;
+use super::queue::Queue;
+use crate::chaos::host::Host;
+use crate::chaos::pause;
+use crate::process::return_route;
+use crate::receiver::{DESTINATION, OrderAcks, Receiver};
+
+/// Faults of a bridge hit the active consumer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    BridgeKilled,
+    /// The bridge has settled deliveries, and the broker never learns of it.
+    BridgeKilledWithAcksLost,
+    BridgeLostWithItsDisk,
+    AllBridgesLostWithTheirDisks,
+    BridgeRestarted,
+    RouteChanged,
+    ConnectionCut,
+    WindowsOff,
+    WindowsOffWithReconnects,
+    NodeKilled,
+    NodeRestarted,
+    NodeCutOff,
+}
+
+impl Fault {
+    /// How often it can take open deliveries away from a bridge.
+    pub(super) const fn interruptions(self) -> u32 {
+        match self {
+            Self::BridgeRestarted | Self::RouteChanged => 0,
+            // The consumer can change when the node leaves and again when it returns.
+            Self::NodeCutOff => 2,
+            _ => 1,
+        }
+    }
+}
+
+pub(super) enum Brokers<'a> {
+    /// By URI. It allows no faults of nodes or connections.
+    Shared(String),
+    Private(&'a PrivateBroker),
+    Cluster(&'a PrivateCluster),
+}
+
+impl Brokers<'_> {
+    fn nodes(&self) -> &[PrivateBroker] {
+        match self {
+            Self::Shared(_) => &[],
+            Self::Private(broker) => std::slice::from_ref(broker),
+            Self::Cluster(cluster) => cluster.nodes(),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Route {
+    pub(super) delivery: &'static str,
+    pub(super) prefetch: Option<u32>,
+    /// More keys of `[from]`.
+    pub(super) from: &'static str,
+}
+
+impl Route {
+    pub(super) const DEFAULT: Self = Self { delivery: "transactional", prefetch: None, from: "" };
+
+    /// A short run lowers the prefetch, so that messages still wait in the broker at each fault.
+    pub(super) fn for_this_run() -> Self {
+        Self { prefetch: (!is_long()).then_some(128), ..Self::DEFAULT }
+    }
+
+    pub(super) fn is_transactional(self) -> bool {
+        self.delivery == "transactional"
+    }
+
+    pub(super) fn max_open_deliveries(self) -> u32 {
+        self.prefetch.unwrap_or(if self.is_transactional() { 2048 } else { 256 })
+    }
+}
+
+pub(super) struct World<'a> {
+    pub(super) hosts: Vec<Host>,
+    pub(super) receiver: Receiver,
+    pub(super) queue: Queue,
+    pub(super) route: Route,
+    /// From each host to each node.
+    proxies: Vec<Vec<Proxy>>,
+    brokers: Brokers<'a>,
+    route_changes: u32,
+}
+
+impl<'a> World<'a> {
+    pub(super) fn new(brokers: Brokers<'a>, bridges: usize, route: Route) -> Self {
+        let uri = if let Brokers::Shared(uri) = &brokers { uri.clone() } else { brokers.nodes()[0].uri() };
+        let (receiver, queue) = (Receiver::start(OrderAcks::AtOnce), Queue::new(uri.clone()));
+        let mut world =
+            Self { hosts: Vec::new(), receiver, queue, route, proxies: Vec::new(), brokers, route_changes: 0 };
+        for index in 0..bridges {
+            let nodes = world.brokers.nodes();
+            let own_first = nodes.iter().cycle().skip(index).take(nodes.len());
+            let proxies: Vec<_> = own_first.map(|node| Proxy::to(node.port()).unwrap()).collect();
+            let uris = if proxies.is_empty() { vec![uri.clone()] } else { proxies.iter().map(Proxy::uri).collect() };
+            // The default timeout, so that a stop can drain on a busy machine.
+            let mut host = Host::with_directory(&uris, &world.receiver.directory(), "30s");
+            host.write_route("back", &world.route_file());
+            host.start();
+            world.hosts.push(host);
+            world.proxies.push(proxies);
+        }
+        world.hosts.iter().for_each(Host::wait_until_consuming);
+        world
+    }
+
+    fn route_file(&self) -> String {
+        let Route { delivery, prefetch, from } = self.route;
+        let prefetch = prefetch.map(|count| format!("prefetch = {count}")).unwrap_or_default();
+        let to = format!("delivery = '{delivery}'\ntime_to_reach_queue = '{}h'", 24 + self.route_changes);
+        return_route(&self.queue.name, DESTINATION, &format!("{prefetch}\n{from}"), &to)
+    }
+
+    /// Ready and unacknowledged messages. RabbitMQ updates this figure every five seconds.
+    pub(super) fn messages_in_broker(&self) -> Option<u32> {
+        let listed = self.brokers.nodes()[0].rabbitmqctl(&["list_queues", "name", "messages"]).unwrap();
+        listed.lines().find_map(|line| line.strip_prefix(&self.queue.name)?.strip_prefix('\t')?.trim().parse().ok())
+    }
+
+    pub(super) fn strike(&mut self, fault: Fault, random: &mut StdRng) {
+        let sender = self.receiver.state().active_sender;
+        let active = self.hosts.iter().position(|host| Some(host.guid()) == sender).expect("a running bridge has sent");
+        let nodes = self.brokers.nodes();
+        let node = random.random_range(0..nodes.len().max(1));
+        let (host, proxies) = (&mut self.hosts[active], &self.proxies[active]);
+        match fault {
+            Fault::BridgeKilled => {
+                host.kill();
+                host.start();
+            }
+            Fault::BridgeKilledWithAcksLost => {
+                proxies.iter().for_each(Proxy::stall);
+                sleep(pause());
+                host.kill();
+                cut(proxies, Duration::ZERO);
+                host.start();
+            }
+            Fault::BridgeLostWithItsDisk => {
+                host.kill();
+                host.lose_disk();
+                host.start();
+            }
+            Fault::AllBridgesLostWithTheirDisks => {
+                // The active one dies last, so that no other takes over in between.
+                let count = self.hosts.len();
+                (1..=count).for_each(|offset| self.hosts[(active + offset) % count].kill());
+                self.hosts.iter_mut().for_each(Host::lose_disk);
+                self.hosts.iter_mut().for_each(Host::start);
+            }
+            Fault::BridgeRestarted => {
+                host.stop();
+                host.start();
+            }
+            Fault::RouteChanged => {
+                self.route_changes += 1;
+                self.hosts[active].write_route("back", &self.route_file());
+                self.hosts[active].reload();
+            }
+            Fault::ConnectionCut => cut(proxies, pause() / 2),
+            Fault::WindowsOff => {
+                self.receiver.switch_off();
+                sleep(pause());
+                self.receiver.switch_on();
+            }
+            Fault::WindowsOffWithReconnects => {
+                self.receiver.switch_off();
+                for _ in 0..2 {
+                    cut(proxies, Duration::ZERO);
+                    sleep(pause());
+                }
+                self.receiver.switch_on();
+            }
+            Fault::NodeKilled => nodes[node].restart().unwrap(),
+            Fault::NodeRestarted => {
+                nodes[node].rabbitmqctl(&["stop_app"]).unwrap();
+                nodes[node].rabbitmqctl(&["start_app"]).unwrap();
+            }
+            Fault::NodeCutOff => {
+                let Brokers::Cluster(cluster) = self.brokers else { panic!("{fault:?} needs a cluster") };
+                cluster.cut_off(node).unwrap();
+                sleep(pause() * 2);
+                cluster.rejoin(node).unwrap();
+            }
+        }
+    }
+}
+
+fn cut(proxies: &[Proxy], duration: Duration) {
+    proxies.iter().for_each(Proxy::cut);
+    sleep(duration);
+    for proxy in proxies {
+        proxy.heal().unwrap();
+    }
+}

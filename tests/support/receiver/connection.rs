@@ -1,0 +1,128 @@
+//! One session of the receiver on a blocking socket, with its Order Ack Send Timer.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use mqbridge::mqqb::Moment;
+use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
+use mqbridge::mqqb::wire::{FrameCutter, MAX_PACKET_SIZE};
+
+use super::state::{SequenceKey, State};
+use super::{OrderAcks, POLL, guid};
+
+/// MS-MQQB 3.1.3.2.
+const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
+const MAXIMUM_ORDER_ACK_DELAY: Duration = Duration::from_secs(10);
+
+pub(super) struct Connection {
+    stream: TcpStream,
+    input: BytesMut,
+    session: Session,
+    /// Sequences that received a message since the last order acknowledgment.
+    pending: HashSet<SequenceKey>,
+    order_ack_due: Option<Moment>,
+    last_order_ack: Moment,
+    /// Final acknowledgments to repeat on the next session if this one ends.
+    in_flight: BTreeMap<SendToken, Outgoing>,
+}
+
+impl Connection {
+    pub(super) fn new(stream: TcpStream) -> Self {
+        stream.set_nodelay(true).unwrap();
+        stream.set_read_timeout(Some(POLL)).unwrap();
+        let start = Moment::from_start(Duration::ZERO);
+        Self {
+            stream,
+            input: BytesMut::new(),
+            session: Session::acceptor(SessionSettings::new(guid()), start),
+            pending: HashSet::new(),
+            order_ack_due: None,
+            last_order_ack: start,
+            in_flight: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn serve(mut self, state: &Mutex<State>, is_on: &AtomicBool) {
+        let (began, mut buffer) = (Instant::now(), vec![0; 1 << 17]);
+        while is_on.load(Ordering::SeqCst) && !self.session.is_closed() && self.read(&mut buffer) {
+            {
+                let (mut state, now) = (state.lock().unwrap(), Moment::from_start(began.elapsed()));
+                self.receive(&mut state, now);
+                self.acknowledge(&mut state, now);
+                self.session.handle_timeout(now);
+            }
+            let packets: Vec<_> = std::iter::from_fn(|| self.session.poll_transmit()).collect();
+            if self.stream.write_all(&packets.concat()).is_err() {
+                break;
+            }
+        }
+        if let Some(remote) = self.session.remote() {
+            state.lock().unwrap().outboxes.entry(remote).or_default().extend(self.in_flight.into_values());
+        }
+    }
+
+    /// Returns whether the connection is still open.
+    fn read(&mut self, buffer: &mut [u8]) -> bool {
+        match self.stream.read(buffer) {
+            Ok(length) => {
+                self.input.extend_from_slice(&buffer[..length]);
+                length > 0
+            }
+            Err(error) => matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted),
+        }
+    }
+
+    fn receive(&mut self, state: &mut State, now: Moment) {
+        let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+        // A paused receiver still completes handshakes, so that it counts as reachable.
+        while !(self.session.is_open() && state.is_paused()) {
+            let Some(frame) = cutter.cut(&mut self.input).unwrap() else { return };
+            self.session.handle_frame(now, frame);
+            while let Some(event) = self.session.poll_event() {
+                match event {
+                    Event::Received { message, receipt, .. } => {
+                        if let Some(sequence) = state.receive(&message, self.session.remote().unwrap()) {
+                            self.schedule_order_ack(sequence, now);
+                        }
+                        self.session.settle(now, receipt, Settled::Stored);
+                    }
+                    Event::Acknowledged(token) => _ = self.in_flight.remove(&token),
+                    Event::Opened { .. } | Event::Writable | Event::Closed(_) => {}
+                }
+            }
+        }
+    }
+
+    /// 3.1.5.8.6: each message restarts the timer, until the last order acknowledgment is too long ago.
+    fn schedule_order_ack(&mut self, sequence: SequenceKey, now: Moment) {
+        self.pending.insert(sequence);
+        if self.order_ack_due.is_none() || now < self.last_order_ack + MAXIMUM_ORDER_ACK_DELAY {
+            self.order_ack_due = Some(now + ORDER_ACK_TIMEOUT);
+        }
+    }
+
+    fn acknowledge(&mut self, state: &mut State, now: Moment) {
+        let is_due = self.order_ack_due.is_some_and(|due| match state.order_acks {
+            OrderAcks::AtOnce => true,
+            OrderAcks::Timer => due <= now,
+            OrderAcks::Withheld => false,
+        });
+        if is_due {
+            (self.order_ack_due, self.last_order_ack) = (None, now);
+            self.pending.drain().for_each(|sequence| state.acknowledge(&sequence));
+        }
+        let Some(outbox) = self.session.remote().and_then(|remote| state.outboxes.get_mut(&remote)) else { return };
+        for ack in outbox.drain(..outbox.len().min(self.session.window_left())) {
+            if ack.recoverable {
+                state.final_acks_sent += 1;
+                self.in_flight.insert(ack.token, ack.clone());
+            }
+            self.session.send(now, ack).unwrap();
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! A receiving queue manager that follows MS-MQQB. It shares the codec and the session layer with the bridge, but has its own
+//! duplicate detection, sequence checks, and order and final acknowledgments.
+//!
+//! Of each accepted message it keeps only the number in the first four bytes of the body (big-endian).
+#![allow(dead_code, reason = "tests and benchmarks use different parts")]
+
+mod connection;
+pub(crate) mod state;
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use mqbridge::mqqb::wire::Guid;
+use testkit::PortBlock;
+
+use self::connection::Connection;
+use self::state::State;
+
+pub(crate) const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
+/// How often idle threads check timers and settings.
+const POLL: Duration = Duration::from_millis(4);
+
+fn guid() -> Guid {
+    Guid::from_random([7; 16])
+}
+
+/// When order acknowledgments are sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OrderAcks {
+    /// After each read from the socket. Final acknowledgments precede them.
+    #[default]
+    AtOnce,
+    /// By the Order Ack Send Timer (3.1.2.7). Final acknowledgments follow them, so the sender learns nothing earlier.
+    Timer,
+    /// Neither kind is sent until the setting changes.
+    Withheld,
+}
+
+pub(crate) struct Receiver {
+    state: Arc<Mutex<State>>,
+    running: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
+    ports: PortBlock,
+}
+
+impl Receiver {
+    pub(crate) fn start(order_acks: OrderAcks) -> Self {
+        let mut receiver = Self { state: Arc::default(), running: None, ports: PortBlock::claim().unwrap() };
+        receiver.state().order_acks = order_acks;
+        receiver.switch_on();
+        receiver
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    fn address(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.ports.port(0)).into()
+    }
+
+    /// A `directory.toml` in which a bridge finds [`DESTINATION`].
+    pub(crate) fn directory(&self) -> String {
+        format!("[[machine]]\nguid = \"{}\"\nname = \"win01\"\naddresses = [\"{}\"]\n", guid(), self.address())
+    }
+
+    pub(crate) fn switch_on(&mut self) {
+        let listener = TcpListener::bind(self.address()).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let is_on = Arc::new(AtomicBool::new(true));
+        let (state, switch) = (Arc::clone(&self.state), Arc::clone(&is_on));
+        self.running = Some((switch, thread::spawn(move || listen(&listener, &state, &is_on))));
+    }
+
+    /// Closes the port and all connections without acknowledging anything more. [`State`] survives.
+    pub(crate) fn switch_off(&mut self) {
+        if let Some((is_on, listening)) = self.running.take() {
+            is_on.store(false, Ordering::SeqCst);
+            assert!(listening.join().is_ok() || thread::panicking(), "the receiver failed");
+        }
+    }
+}
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.switch_off();
+    }
+}
+
+fn listen(listener: &TcpListener, state: &Mutex<State>, is_on: &AtomicBool) {
+    thread::scope(|scope| {
+        while is_on.load(Ordering::SeqCst) {
+            match listener.accept() {
+                Ok((stream, _)) => _ = scope.spawn(|| Connection::new(stream).serve(state, is_on)),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(POLL),
+                Err(error) => panic!("the receiver cannot accept: {error}"),
+            }
+        }
+    });
+}

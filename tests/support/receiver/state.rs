@@ -1,0 +1,154 @@
+//! The receiver's persistent state, and the rules of MS-MQQB 3.1.5.8 that change it.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use mqbridge::mqqb::session::{Outgoing, SendToken};
+use mqbridge::mqqb::wire::{
+    DeliveryMode, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader,
+    TxSequenceId, UserHeader, UserMessage, WideText,
+};
+
+use super::{OrderAcks, guid};
+
+/// Windows' default `RemoveDuplicateSize` (product note 25).
+const HISTORY_SIZE: usize = 10_000;
+
+/// Source queue manager and destination queue.
+pub(super) type SequenceKey = (Guid, String);
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) order_acks: OrderAcks,
+    /// No packets are read while `highest` is at least this.
+    pub(crate) pause_at: Option<u32>,
+    /// The numbers of the accepted messages, in order of arrival.
+    pub(crate) accepted: Vec<u32>,
+    pub(crate) highest: u32,
+    /// The queue manager that sent `highest`.
+    pub(crate) active_sender: Option<Guid>,
+    /// The highest number that an order acknowledgment covers.
+    pub(crate) order_acknowledged: u32,
+    /// Duplicates, and messages out of sequence.
+    pub(crate) discarded: u32,
+    pub(crate) final_acks_sent: usize,
+    /// Acknowledgments that wait for a session with a queue manager. The receiver opens no sessions.
+    pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
+    history: History,
+    sequences: HashMap<SequenceKey, Sequence>,
+    last_ordinal: u32,
+}
+
+impl State {
+    pub(super) fn is_paused(&self) -> bool {
+        self.pause_at.is_some_and(|limit| self.highest >= limit)
+    }
+
+    /// Returns the sequence of a transactional message, which is due an order acknowledgment even if the message is discarded.
+    pub(crate) fn receive(&mut self, message: &UserMessage, sender: Guid) -> Option<SequenceKey> {
+        let number = u32::from_be_bytes(*message.properties.body.first_chunk().unwrap());
+        let (is_accepted, key) = match message.transaction() {
+            None => (self.history.insert(message.id()), None),
+            Some(header) => {
+                let key = (message.id().source, message.destination_text().unwrap());
+                (self.sequences.entry(key.clone()).or_default().accept(message, header, number), Some(key))
+            }
+        };
+        if is_accepted {
+            self.accepted.push(number);
+            if number > self.highest {
+                (self.highest, self.active_sender) = (number, Some(sender));
+            }
+        } else {
+            self.discarded += 1;
+        }
+        key
+    }
+
+    /// Queues a sequence's order acknowledgment (3.1.6.9) and its final acknowledgments.
+    pub(super) fn acknowledge(&mut self, key: &SequenceKey) {
+        let sequence = self.sequences.get_mut(key).unwrap();
+        let (sequence_id, sequence_number) = (sequence.id, sequence.number);
+        let Some(previous_sequence_number) = sequence_number.checked_sub(1) else { return };
+        self.order_acknowledged = self.order_acknowledged.max(sequence.last_message);
+        let order = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
+        let mut acks: Vec<_> =
+            sequence.finals.drain(..).map(|body| (MessageClass::ACK_RECEIVE, body.encode())).collect();
+        let index = if self.order_acks == OrderAcks::AtOnce { acks.len() } else { 0 };
+        acks.insert(index, (MessageClass::ORDER_ACK, order.encode()));
+        for (class, body) in acks {
+            self.last_ordinal += 1;
+            self.outboxes.entry(key.0).or_default().push_back(ack_packet(self.last_ordinal, class, body));
+        }
+    }
+}
+
+/// 2.2.4 and 2.2.5.
+fn ack_packet(ordinal: u32, class: MessageClass, body: Bytes) -> Outgoing {
+    let queue = QueueField::direct(&FormatName::parse_direct(r"TCP:127.0.0.1\PRIVATE$\order_queue$").unwrap());
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as u32;
+    let mut ack = UserMessage::new(MessageId { source: guid(), ordinal }, now, Guid::NULL, queue);
+    let recoverable = class != MessageClass::ORDER_ACK;
+    ack.delivery = if recoverable { DeliveryMode::Recoverable } else { DeliveryMode::Express };
+    ack.base.set_priority(0);
+    ack.properties.class = class;
+    ack.properties.label = Some(WideText::from_text("QM Ordering Ack"));
+    ack.properties.set_body(body, 0);
+    Outgoing { token: SendToken(ordinal.into()), packet: ack.to_packet().unwrap(), recoverable, alone: true }
+}
+
+/// `MessageIDHistoryTable` (3.1.5.8.1, 3.1.5.8.2). Neither the queue nor the content of a message counts.
+#[derive(Default)]
+struct History {
+    last_seen: HashMap<MessageId, u64>,
+    by_age: BTreeMap<u64, MessageId>,
+    clock: u64,
+}
+
+impl History {
+    /// Returns whether the id is new.
+    fn insert(&mut self, id: MessageId) -> bool {
+        self.clock += 1;
+        self.by_age.insert(self.clock, id);
+        if let Some(earlier) = self.last_seen.insert(id, self.clock) {
+            self.by_age.remove(&earlier);
+            return false;
+        }
+        if self.by_age.len() > HISTORY_SIZE {
+            self.last_seen.remove(&self.by_age.pop_first().unwrap().1);
+        }
+        true
+    }
+}
+
+#[derive(Default)]
+struct Sequence {
+    /// `IncomingTxSequenceID`.
+    id: TxSequenceId,
+    /// `IncomingTxSequenceNumber`.
+    number: u32,
+    /// The number in the body of the last accepted message.
+    last_message: u32,
+    finals: Vec<FinalAckBody>,
+}
+
+impl Sequence {
+    /// 3.1.5.8.6. Only an accepted message moves the position; otherwise a repeat would move it back.
+    fn accept(&mut self, message: &UserMessage, header: &TransactionHeader, number: u32) -> bool {
+        let TransactionHeader { sequence_id, sequence_number, previous_sequence_number, .. } = *header;
+        let continues =
+            sequence_id == self.id && sequence_number > self.number && previous_sequence_number <= self.number;
+        let begins = sequence_id > self.id && previous_sequence_number == 0;
+        if !continues && !begins {
+            return false;
+        }
+        (self.id, self.number, self.last_message) = (sequence_id, sequence_number, number);
+        let journals = UserHeader::POSITIVE_SOURCE_JOURNAL | UserHeader::NEGATIVE_SOURCE_JOURNAL;
+        if header.has(TransactionHeader::FINAL_ACK) || message.user.flags & journals != 0 {
+            let message = message.id();
+            self.finals.push(FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message });
+        }
+        true
+    }
+}
