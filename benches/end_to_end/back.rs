@@ -1,36 +1,53 @@
 //! From a queue of RabbitMQ to an MSMQ machine, beside what a program of one's own would do between two queues.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions};
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{Guid, MAX_PACKET_SIZE};
-use mqbridge::net::{Arrival, Clock, Intake, LinkSettings, Listener, Places, Reception, Sessions, StopSwitch, Verdict};
 
 use super::daemon::Bridge;
 use super::figures::{Figures, Table, measure, own_cpu};
 use super::flow::Flow;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
+use super::receiver::{DESTINATION, OrderAcks, Receiver};
 use super::{BURST, PATIENCE, WINDOW};
 
-/// Deliveries that are open at a time, of the bridge and of the relay.
+/// Deliveries that are open at a time, of the relay and of the recoverable route. Transactional routes have their default.
 const PREFETCH: u16 = 256;
 
 pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     fill(queue, messages).await;
-    let bare = relay(queue, messages).await;
+    let bare = relay(queue, messages, PREFETCH).await;
     table.add("relay", bare.beside(bare));
+    let prefetch = format!("prefetch = {PREFETCH}");
+    let recoverable = Case { from: &prefetch, to: "", order_acks: OrderAcks::AtOnce, has_final_acks: false };
+    table.add("recoverable", bridge(queue, messages, recoverable).await.beside(bare));
+    // The default prefetch of transactional routes, which are compared with this relay.
     fill(queue, messages).await;
-    table.add("bridge", bridge(queue, messages).await.beside(bare));
+    let bare = relay(queue, messages, 2048).await;
+    table.add("relay, prefetch 2048", bare.beside(bare));
+    let wide = Case { from: "prefetch = 2048", ..recoverable };
+    table.add("recoverable, prefetch 2048", bridge(queue, messages, wide).await.beside(bare));
+    for (timing, order_acks) in [("at once", OrderAcks::AtOnce), ("500 ms", OrderAcks::Timer)] {
+        for (name, setting) in [("transactional", ""), ("  dead_letter = false", "dead_letter = false")] {
+            let to = format!("delivery = 'transactional'\n{setting}");
+            let case = Case { from: "", to: &to, order_acks, has_final_acks: setting.is_empty() };
+            table.add(format!("{name}, acks {timing}"), bridge(queue, messages / 2, case).await.beside(bare));
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Case<'a> {
+    /// More keys of the route's two sections.
+    from: &'a str,
+    to: &'a str,
+    order_acks: OrderAcks,
+    has_final_acks: bool,
 }
 
 async fn fill(queue: &Queue<'_>, messages: usize) {
@@ -44,89 +61,42 @@ async fn fill(queue: &Queue<'_>, messages: usize) {
     queue.wait_for(messages).await;
 }
 
-async fn bridge(queue: &Queue<'_>, messages: usize) -> Figures {
-    let Queue { broker, name, .. } = queue;
-    let machine = Machine::start().await;
+/// Measures until the receiver has every message and has sent every final acknowledgment.
+async fn bridge(queue: &Queue<'_>, messages: usize, case: Case<'_>) -> Figures {
+    let (Queue { broker, name, .. }, Case { from, to, .. }) = (queue, case);
+    fill(queue, messages).await;
+    let receiver = Receiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
-    let known = format!(
-        "[[machine]]\nguid = \"c778ca24-7c5a-4060-80c0-aeee428d53ae\"\nname = \"win01\"\naddresses = [\"{}\"]\n",
-        machine.address
-    );
-    std::fs::write(directory.path().join("directory.toml"), known).unwrap();
-    let route = format!(
-        "[from]\nconnector = \"rabbit\"\nqueue = \"{name}\"\nprefetch = {PREFETCH}\n\
-         [to]\nqueue = 'DIRECT=OS:win01\\private$\\bench'\n"
-    );
+    std::fs::write(directory.path().join("directory.toml"), receiver.directory()).unwrap();
+    let route =
+        format!("[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n");
     let bridge = Bridge::with_route(directory.path(), &broker.uri(), &route, "[directory]\nkind = \"file\"\n");
+    let done = || {
+        let state = receiver.state();
+        if case.has_final_acks { state.final_acks_sent } else { state.accepted.len() }
+    };
     let figures = measure(broker, messages, || bridge.cpu(), async {
         let started = Instant::now();
-        loop {
-            assert!(started.elapsed() < PATIENCE, "{} arrived", machine.arrived());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            if machine.arrived() >= messages {
-                break;
-            }
+        while done() < messages {
+            assert!(started.elapsed() < PATIENCE, "{} of {messages} are done", done());
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })
     .await;
-    assert_eq!((machine.arrived(), queue.depth().await), (messages, 0));
+    // A killed bridge would leave its open deliveries to the next row.
+    bridge.stop();
+    assert_eq!(queue.depth().await, 0);
+    assert_eq!(receiver.state().accepted.len(), messages);
     figures
-}
-
-/// A machine that takes everything and keeps nothing.
-struct Machine {
-    address: SocketAddr,
-    arrived: Arc<AtomicUsize>,
-    _switch: StopSwitch,
-}
-
-impl Machine {
-    async fn start() -> Self {
-        let listener = Listener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
-        let address = listener.address();
-        let arrived = Arc::new(AtomicUsize::new(0));
-        let settings = LinkSettings {
-            session: SessionSettings::new(Guid::from_random([7; 16])),
-            max_packet: MAX_PACKET_SIZE,
-            slow_sender_timeout: Duration::from_secs(60),
-        };
-        let (switch, stop) = StopSwitch::new();
-        let desk: Arc<dyn Reception> = Arc::new(Desk(Arc::clone(&arrived)));
-        tokio::spawn(listener.run(Clock::start(), settings, desk, Sessions::new(Places::new(10)), stop));
-        Self { address, arrived, _switch: switch }
-    }
-
-    fn arrived(&self) -> usize {
-        self.arrived.load(Ordering::Relaxed)
-    }
-}
-
-struct Desk(Arc<AtomicUsize>);
-
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
-        Box::new(Self(Arc::clone(&self.0)))
-    }
-
-    fn ready(&self) -> BoxFuture<'static, ()> {
-        std::future::ready(()).boxed()
-    }
-}
-
-impl Intake for Desk {
-    fn receive(&mut self, _arrival: Arrival, verdict: Verdict) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        verdict.stored();
-    }
 }
 
 /// Consumes, publishes what is there in a burst, and acknowledges what is confirmed: nothing is lost, and no more is done
 /// than that needs.
-async fn relay(queue: &Queue<'_>, messages: usize) -> Figures {
+async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
     let other = queue.other().await;
     let (broker, from, to) = (queue.broker, queue.name.as_str(), other.name.as_str());
     let channel = channel(broker).await;
-    channel.basic_qos(PREFETCH, BasicQosOptions::default()).await.unwrap();
+    channel.basic_qos(prefetch, BasicQosOptions::default()).await.unwrap();
     let mandatory = BasicPublishOptions { mandatory: true, ..Default::default() };
     let figures = measure(broker, messages, own_cpu, async {
         let options = BasicConsumeOptions::default();

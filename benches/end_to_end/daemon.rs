@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use mqbridge::security::{PrivateKey, PublicKey};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::queues::REFUSED;
 use super::{PATIENCE, WINDOW};
@@ -73,6 +74,12 @@ impl Bridge {
         std::thread::spawn(move || lines.for_each(drop));
         let [socket, key] = ["admin.sock", "state/qm.pem"].map(|name| directory.join(name));
         Self { child, started, address, socket, key }
+    }
+
+    /// Sends SIGTERM and waits for the exit.
+    pub(super) fn stop(mut self) {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
+        assert!(self.child.wait().unwrap().success());
     }
 
     /// What senders encrypt for.

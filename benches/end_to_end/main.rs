@@ -22,6 +22,8 @@ mod latency;
 mod protocols;
 mod publisher;
 mod queues;
+#[path = "../../tests/support/receiver/mod.rs"]
+mod receiver;
 mod scale;
 mod senders;
 mod slow;

@@ -32,11 +32,27 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     let plain = publish(None).await;
     table.add("publisher", plain.beside(plain));
     table.add("publisher, msmq-transaction", publish(Some(transaction())).await.beside(plain));
-    let recoverable = run(queue, messages, Kind::Recoverable).await;
+    let base = Case { kind: Kind::Recoverable, senders: SOURCES, transactional_order: false };
+    let recoverable = run(queue, messages, base).await;
     table.add("recoverable", recoverable.beside(recoverable));
-    for (name, kind) in [("transactional", Kind::Ordered), ("transactional, final acks", Kind::Final)] {
-        table.add(name, run(queue, messages, kind).await.beside(recoverable));
+    // With transactional_order each sender waits for every confirm, so those rows get fewer messages.
+    for (name, kind, senders, transactional_order, divisor) in [
+        ("transactional_order false", Kind::Ordered, SOURCES, false, 1),
+        ("transactional_order false, final acks", Kind::Final, SOURCES, false, 1),
+        ("transactional_order true", Kind::Ordered, SOURCES, true, 5),
+        ("transactional_order false, 1 sender", Kind::Ordered, 1, false, 2),
+        ("transactional_order true, 1 sender", Kind::Ordered, 1, true, 20),
+    ] {
+        let case = Case { kind, senders, transactional_order };
+        table.add(name, run(queue, messages / divisor, case).await.beside(recoverable));
     }
+}
+
+#[derive(Clone, Copy)]
+struct Case {
+    kind: Kind,
+    senders: usize,
+    transactional_order: bool,
 }
 
 /// What is sent.
@@ -58,20 +74,22 @@ fn transaction() -> FieldTable {
     table
 }
 
-async fn run(queue: &Queue<'_>, messages: usize, kind: Kind) -> Figures {
+async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
+    let Case { kind, senders, transactional_order } = case;
     let directory = tempfile::tempdir().unwrap();
-    let route = route("bench", &queue.name, "safe").replacen("[to]", "transactional = \"both\"\n[to]", 1);
+    let keys = format!("transactional = 'both'\n[to]\ntransactional_order = {transactional_order}");
+    let route = route("bench", &queue.name, "safe").replacen("[to]", &keys, 1);
     let bridge = Bridge::with_route(directory.path(), &queue.broker.uri(), &route, "");
     bridge.wait_until_forwarding().await;
-    let each = messages / SOURCES;
-    let machines: Vec<_> = (0..SOURCES).map(|number| Machine::new(number, each, kind)).collect();
+    let each = messages / senders;
+    let machines: Vec<_> = (0..senders).map(|number| Machine::new(number, each, kind)).collect();
     let inboxes: Vec<_> = machines.iter().map(|machine| machine.inbox.clone()).collect();
     let mut sending = JoinSet::new();
-    let figures = measure(queue.broker, each * SOURCES, || bridge.cpu(), async {
+    let figures = measure(queue.broker, each * senders, || bridge.cpu(), async {
         for machine in machines {
             sending.spawn(machine.send(bridge.address));
         }
-        queue.wait_for(each * SOURCES).await;
+        queue.wait_for(each * senders).await;
         while kind == Kind::Final && inboxes.iter().any(|inbox| inbox.count() < each) {
             assert!(bridge.started.elapsed() < PATIENCE, "final acknowledgments are missing");
             tokio::time::sleep(Duration::from_millis(3)).await;
