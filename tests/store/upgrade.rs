@@ -60,7 +60,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
     for (name, was_stopped_in_order) in STATES {
         let (_directory, path) = unpacked(name);
         let written_by = meta(&path)["version"];
-        assert_eq!(written_by, if name.starts_with("format-1") { 1 } else { 2 });
+        assert!(name.starts_with(&format!("format-{written_by}")));
         let store = Store::open(&path, patient()).unwrap();
         let expected = manifest(name);
         assert!(expected.values().map(Vec::len).sum::<usize>() >= 252);
@@ -107,16 +107,16 @@ fn what_an_earlier_version_has_seen_is_known() {
             assert_eq!(again(7, ordinal), Enqueued::Duplicate, "{name}: {ordinal}");
         }
         assert!(matches!(again(7, 151), Enqueued::Stored(_)), "{name}");
-        if name.starts_with("format-2") {
-            let key = SequenceKey { source: source(8), destination: *b"a destination 16" };
-            let (_, state) = *store.sequences().unwrap().iter().find(|(known, _)| *known == key).unwrap();
-            assert_eq!((state.last.number, state.last.id.ordinal), (100, 1), "it goes on behind what was taken");
-        } else {
+        if name.starts_with("format-1") {
             // Forwarded long ago.
             for ordinal in [1, 10, 11, 100] {
                 assert_eq!(again(8, ordinal), Enqueued::Duplicate, "{name}: {ordinal}");
             }
             assert!(matches!(again(8, 101), Enqueued::Stored(_)), "{name}");
+        } else {
+            let key = SequenceKey { source: source(8), destination: *b"a destination 16" };
+            let (_, state) = *store.sequences().unwrap().iter().find(|(known, _)| *known == key).unwrap();
+            assert_eq!((state.last.number, state.last.id.ordinal), (100, 1), "it goes on behind what was taken");
         }
         if name != "format-1" {
             let foreign = |key: u8| {

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each state that is kept, and whether its revision was stopped in order.
-pub(crate) const STATES: [(&str, bool); 4] =
-    [("format-1", true), ("format-1-late", false), ("format-2-early", true), ("format-2", false)];
+pub(crate) const STATES: [(&str, bool); 5] =
+    [("format-1", true), ("format-1-late", false), ("format-2-early", true), ("format-2", false), ("format-3", true)];
 
 /// A file beside them.
 pub(crate) fn file(name: &str) -> PathBuf {
