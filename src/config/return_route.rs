@@ -154,11 +154,14 @@ pub(super) fn read(
     let acknowledge = acknowledge.map_or(Acknowledge::Safe, |choice| choice.value);
     let is_confirmed = acknowledge == Acknowledge::Confirmed;
     // Bridges share no history of used ids. A transparent route passes messages on unchanged.
-    let keep_message_id = to
-        .choice("message_id", &[("keep", true), ("new", false)])
-        .map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
+    let keep = to.choice("message_id", &[("keep", true), ("new", false)]);
+    let keep_message_id =
+        keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let target = read_to_msmq(&to, surroundings.machine, mode);
     let is_transactional = target.as_ref().is_some_and(|target| target.delivery == Some(Delivery::Transactional));
+    if let Some(keep) = keep.filter(|keep| keep.value && is_transactional) {
+        to.warning("message_id", keep.line, "has no effect: transactional messages always get a new id".to_owned());
+    }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
     let source = read_from_amqp(&from, surroundings.connectors, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {

@@ -313,7 +313,7 @@ const LEAST_FRAME_MAX: u64 = 8192;
 fn allowed(parameter: &str) -> &'static str {
     match parameter {
         "heartbeat" => ": it is a number of seconds from 1 to 65535",
-        "frame_max" => ": RabbitMQ accepts no less than 8192 bytes since 4.1",
+        "frame_max" => ": it is a number of bytes, 8192 or more",
         "connection_timeout" => ": it is a number of milliseconds",
         "auth_mechanism" => ": it is plain, external, amqplain or anonymous",
         _ => "",

@@ -59,6 +59,13 @@ fn the_default_message_id_depends_on_acknowledge_and_mode() {
 }
 
 #[test]
+fn keeping_the_ids_of_transactional_messages_is_warned_of() {
+    let route = to_msmq("", &format!("{TRANSACTIONAL}\nmessage_id = 'keep'"));
+    let warnings = Files::new(MAIN).with("routes/r.toml", &route).load().unwrap().warnings[0].to_string();
+    assert!(warnings.contains("to.message_id") && warnings.contains("has no effect"), "{warnings}");
+}
+
+#[test]
 fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
     for (route, key) in [
         (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "on_failure.unroutable"),
