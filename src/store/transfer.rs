@@ -188,6 +188,24 @@ impl Store {
         async move { moved.await?.stopped.map_or(Ok(()), Err) }
     }
 
+    /// Removes a message and stores `successor` in the same transaction. Stores nothing and resolves to `false` if the
+    /// message is gone.
+    pub(crate) fn supersede(
+        &self,
+        from: QueueId,
+        position: Position,
+        successor: NewMessage,
+    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
+        let (to, items) =
+            (successor.queue, vec![TransferItem { position, is_repeat: false, companions: vec![successor] }]);
+        // With no quota the original is removed instead of moved, and only its companion arrives.
+        let done = self.transfer(Transfer { from, to, items, reason: Reason::None, quota: 0, if_full: IfFull::Remove });
+        async move {
+            let Transferred { removed, stopped, .. } = done.await?;
+            stopped.map_or(Ok(removed > 0), Err)
+        }
+    }
+
     /// Bytes that a queue may be filled to by [`Store::set_aside`] and [`Store::requeue`]. As many as there are until this
     /// is called; forgotten when the store is closed.
     pub fn limit(&self, queue: QueueId, bytes: u64) {

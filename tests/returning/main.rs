@@ -31,6 +31,7 @@ mod patience;
 mod redelivery;
 #[path = "../support/relay.rs"]
 mod relay;
+mod replay;
 mod sending;
 #[path = "../support/site.rs"]
 mod site;

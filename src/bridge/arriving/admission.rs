@@ -29,6 +29,10 @@ impl Admission {
         Self { own, names, routes, max_message, clock_skew, left_behind }
     }
 
+    pub(crate) const fn own_guid(&self) -> Guid {
+        self.own
+    }
+
     /// The routes that there are now.
     pub fn routes(&self) -> Arc<RouteTable> {
         self.routes.now()

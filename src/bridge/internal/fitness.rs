@@ -52,8 +52,16 @@ impl InternalQueues {
             return Err(format!("it can be read, and {UNREADABLE} is for packets that can't"));
         }
         let is_transactional = message.transaction().is_some();
-        if is_transactional && (to.kind == Kind::Outgoing || from.is_some_and(|from| from.kind == Kind::Outgoing)) {
-            return Err("it is transactional: it has its place in what is sent to its destination".to_owned());
+        if is_transactional && to.kind == Kind::Outgoing {
+            if from.is_none_or(|from| from.kind != Kind::DeadLetter) {
+                return Err(format!(
+                    "it is transactional and may have arrived; to send it again, put it into {TRANSACTIONAL_DEAD_LETTERS} first"
+                ));
+            }
+            // Acknowledgments go to the queue manager that a message names as its source.
+            if message.id().source != self.admission.own_guid() {
+                return Err("it is transactional, and only the machine that sent it can send it again".to_owned());
+            }
         }
         match to.kind {
             Kind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {

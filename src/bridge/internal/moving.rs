@@ -98,7 +98,11 @@ impl Move {
         } else {
             let mut floor = self.queues.floor(&self.from).await?;
             let Some(candidates) = self.candidates(most)? else { return Ok(false) };
-            self.transfer(candidates, floor.as_mut()).await?
+            if (self.from.kind, self.to.kind) == (Kind::DeadLetter, Kind::Outgoing) {
+                self.replay(candidates).await?
+            } else {
+                self.transfer(candidates, floor.as_mut()).await?
+            }
         };
         if let Some(rate) = self.order.rate.filter(|_| !self.order.dry_run && moved > 0) {
             let pause = Duration::from_secs(moved) / rate.max(1);
@@ -181,12 +185,37 @@ impl Move {
                 floor.published.remove(position);
             }
         }
-        self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Done);
+        self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Removed);
         self.tally.messages += done.moved.len() as u64;
         let moved = |position| done.moved.binary_search(position).is_ok();
         self.tally.bytes += sizes.iter().filter(|(position, _)| moved(position)).map(|(_, size)| size).sum::<u64>();
         self.tally.stopped = done.stopped.map(|error| format!("{}: {error}", self.to.name));
         Ok(done.moved.len() as u64)
+    }
+
+    /// Sends dead letters to their destination again.
+    async fn replay(&mut self, candidates: Vec<Candidate>) -> Result<u64, QueueError> {
+        let InternalQueues { outgoing, store, .. } = &self.queues;
+        let mut moves = Vec::new();
+        for Candidate { stored, message } in candidates {
+            // Only readable messages fit into an outgoing queue.
+            let Some(message) = message else { continue };
+            match outgoing.replayed(self.to.id, &stored, message) {
+                Ok(row) => moves.push((stored.frame.len() as u64, store.supersede(self.from.id, stored.position, row))),
+                Err(why) => {
+                    self.tally.stopped = Some(format!("{}: {why}", self.to.name));
+                    break;
+                }
+            }
+        }
+        let before = self.tally.messages;
+        for (bytes, moved) in moves {
+            if moved.await? {
+                self.tally.messages += 1;
+                self.tally.bytes += bytes;
+            }
+        }
+        Ok(self.tally.messages - before)
     }
 
     /// A dead letter is one whose sender was told: what becomes one here, its sender is told now.

@@ -1,6 +1,7 @@
 use super::naming::{Kind, Named};
 use super::{InternalQueues, Messages, QueueError, STEP, Tally, decode};
 use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge that is under way. Dropped, it ends, and what was removed stays removed.
@@ -43,8 +44,9 @@ impl Purge {
             let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
             if self.queue.kind == Kind::Outgoing && is_transactional {
                 self.tally.unfit += 1;
-                let why = "it is transactional: what is sent behind it would wait for it for ever";
-                self.tally.unfit_reason.get_or_insert_with(|| why.to_owned());
+                let why =
+                    || format!("it is transactional; move it to {TRANSACTIONAL_DEAD_LETTERS}, and purge it there");
+                self.tally.unfit_reason.get_or_insert_with(why);
                 continue;
             }
             if waited {
@@ -60,7 +62,7 @@ impl Purge {
                 floor.published.remove(position);
             }
         }
-        self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Done);
+        self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Removed);
         self.tally.messages += count;
         self.tally.bytes += bytes;
         Ok(true)

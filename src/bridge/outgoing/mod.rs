@@ -9,6 +9,7 @@ mod expiry;
 pub(super) mod kept;
 mod locator;
 mod reachability;
+mod replay;
 pub(super) mod settlement;
 mod state;
 mod telling;
