@@ -48,6 +48,8 @@ impl DeliveryRecord {
     pub(crate) const OWNED: u8 = 0x02;
     /// Another message with the same fingerprint was seen.
     pub(crate) const NOT_UNIQUE: u8 = 0x04;
+    /// The message left its outgoing queue without reaching its destination queue.
+    pub(crate) const UNDELIVERED: u8 = 0x08;
 
     pub(crate) const fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0

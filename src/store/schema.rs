@@ -53,7 +53,7 @@
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096
 //!
-//!            0   u8   'd', a delivery record       -> 0   u8   flags: 0x01 has an id, 0x02 owned, 0x04 not unique
+//!            0   u8   'd', a delivery record       -> 0   u8   flags: 1 has an id, 2 owned, 4 not unique, 8 undelivered
 //!            1   u64  running number                  1   13   the key of its message in `messages`
 //!                                                     14  u64  source
 //!                                                     22  16   fingerprint

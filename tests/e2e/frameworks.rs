@@ -11,7 +11,7 @@ use testkit::SharedBroker;
 use crate::broker::{Publisher, Received, unique};
 use crate::machine::Machine;
 use crate::process::{RETURNING, Site, return_route, route};
-use crate::sender::{deliver, message, runtime, source};
+use crate::sender::{deliver, message, runtime};
 
 const REQUEST: &str = "6ab1a4bd-3d3c-4d3c-9b1a-ac1600d7c2bd";
 
@@ -249,7 +249,7 @@ fn headers_go_back_into_the_extension_in_the_form_of_their_framework() {
     let changed = with_body(b"changed").next().unwrap();
     let headers = read(Framework::NServiceBus, &changed.properties.extension).unwrap();
     assert_eq!((headers.get("Tenant"), headers.get("NServiceBus.MessageId")), (Some("C"), Some(REQUEST)));
-    assert_eq!(changed.id().source, source());
+    assert_ne!(changed.id(), sent[0].id(), "Windows would drop it as a repeat");
 
     for (framework, keys) in [
         (

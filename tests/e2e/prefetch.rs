@@ -1,10 +1,11 @@
-//! A backlog of large messages in RabbitMQ does not fill the bridge's memory.
+//! A backlog of large messages in RabbitMQ does not fill the bridge's memory, and keeps its order.
 
 use lapin::BasicProperties;
+use lapin::types::AMQPValue;
 use testkit::SharedBroker;
 
-use crate::broker::{Publisher, unique};
-use crate::process::{RETURNING, Site, return_route, until};
+use crate::broker::{Publisher, declare_durable, unique};
+use crate::process::{RETURNING, Site, return_route, status, until};
 use crate::receiver::{DESTINATION, OrderAcks, Receiver};
 use crate::sender::runtime;
 
@@ -38,4 +39,36 @@ fn prefetch_is_bounded_in_bytes() {
     let peak = bridge.peak_memory() >> 20;
     eprintln!("peak resident memory: {peak} MiB");
     assert!(peak < LIMIT_MIB);
+}
+
+/// A quorum queue reorders messages if a consumer returns them, takes fewer, and returns those again.
+#[test]
+fn large_messages_keep_their_order_when_a_blocked_route_returns_them() {
+    const COUNT: u32 = 60;
+    let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("blocked"), runtime());
+    let publisher = runtime.block_on(Publisher::connect(&uri));
+    runtime.block_on(async {
+        declare_durable(&publisher.channel, &queue, &[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
+        let mut body = vec![b'x'; 1_000_000];
+        for number in 1..=COUNT {
+            body[..4].copy_from_slice(&number.to_be_bytes());
+            publisher.publish(&queue, BasicProperties::default(), &body).await;
+        }
+    });
+    let mut receiver = Receiver::start(OrderAcks::AtOnce);
+    receiver.switch_off();
+    let route =
+        return_route(&queue, DESTINATION, "settle_after = '3s'", "delivery = 'transactional'\nquota = '16 MiB'");
+    let site = Site::new(&uri, RETURNING, &[("back", &route)]);
+    std::fs::write(site.path().join("directory.toml"), receiver.directory()).unwrap();
+    let bridge = site.start();
+    bridge.wait_for_event("route_failing");
+    until("the rest is back in RabbitMQ", || {
+        let stored = status(&site)["outgoing"][0]["queue_messages"].as_u64().unwrap_or(0);
+        stored > 0 && stored + u64::from(runtime.block_on(publisher.depth(&queue))) == u64::from(COUNT)
+    });
+    receiver.switch_on();
+    until("all have arrived", || receiver.state().accepted.len() >= COUNT as usize);
+    let accepted = receiver.state().accepted.clone();
+    assert_eq!(accepted, (1..=COUNT).collect::<Vec<_>>());
 }

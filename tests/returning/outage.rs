@@ -39,16 +39,21 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
 }
 
 #[tokio::test]
-async fn a_blocked_route_does_not_hold_a_whole_prefetch_of_large_messages() {
+async fn deliveries_that_a_blocked_route_cannot_hold_come_again_in_order() {
     log::install();
-    let (_machine, site, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
-    let large = incoming(&"x".repeat(2_000_000));
-    for _ in 0..40 {
-        site.system.put("out", large.clone());
+    let (mut machine, site, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
+    let large = "x".repeat(2_000_000);
+    for number in 0..24 {
+        site.system.put("out", incoming(&format!("{number:02}{large}")));
     }
-    until("the prefetch is lowered", || !log::take_lines("prefetch_changed").is_empty()).await;
-    until("the route consumes again", || site.system.unsettled("out") >= 8).await;
-    pass(Duration::from_secs(1)).await;
-    assert_eq!((site.system.unsettled("out"), site.system.waiting("out")), (8, 32));
+    until("the queue is full", || bridge.report().return_routes[0].state == "failing").await;
+    for _ in 0..30 {
+        pass(Duration::from_secs(1)).await;
+    }
+    assert_eq!(site.system.unsettled("out"), 24, "nothing is returned while the stored ones are open");
+    machine.switch_on().await;
+    let arrived: Vec<u32> = machine.wait_for(24).await.iter().map(|it| body(it)[..2].parse().unwrap()).collect();
+    assert_eq!(arrived, (0..24).collect::<Vec<_>>());
+    assert!(!log::take_lines("deliveries_returned").is_empty());
     bridge.bridge.stop().await.unwrap();
 }

@@ -52,7 +52,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("own_names_changed", "tests/reload/events.rs"),
     ("signature_unread", "tests/guarded/unread.rs"),
     ("jwe_key_short", "tests/sealing/resealing.rs"),
-    ("prefetch_changed", "tests/returning/outage.rs"),
+    ("deliveries_returned", "tests/returning/outage.rs"),
     ("copies_discarded", "tests/returning/redelivery.rs"),
     ("machine_moved", "tests/returning/found.rs"),
     ("route_added", "tests/reload/events.rs"),
@@ -227,6 +227,8 @@ async fn going_out() {
     capture::wait_for("no destination", |line| line["event"] == "delivery_refused").await;
     site.system.put("exact", incoming("once"));
     machine.wait_for(1).await;
+    site.system.drop_connections("cut");
+    capture::wait_for("it comes again", |line| line["event"] == "delivery_repeated").await;
     negative_acknowledgment(&running, &machine).await;
     order_acknowledgment(&running, &mut machine, site.guid).await;
     twice(&running, &machine).await;

@@ -15,8 +15,8 @@ use crate::{python, room, windows};
 const BOUNDED: &str = r#"target."cfg(all())".runner = ["timeout", "--kill-after=10", "900"]"#;
 
 /// The end-to-end tests in which RabbitMQ has a part or breaks. They run on the newest one, too.
-const ON_NEWEST: [&str; 7] =
-    ["chaos::", "full_disk::", "relay::", "replies::", "round_trip::", "standstill::", "storm::"];
+const ON_NEWEST: [&str; 8] =
+    ["chaos::", "full_disk::", "prefetch::", "relay::", "replies::", "round_trip::", "standstill::", "storm::"];
 
 /// Every check and every test.
 pub(crate) fn run_all() -> Result<(), Failure> {

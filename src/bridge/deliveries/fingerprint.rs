@@ -12,6 +12,8 @@ const REPUBLISHED: &str = "msmq-redelivered";
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub(crate) fingerprint: [u8; 16],
+    /// Redeliveries keep their order only within a priority.
+    pub(crate) priority: u8,
     pub(crate) has_id: bool,
     /// Whether the broker has delivered it before; `None` if the broker can't tell.
     pub(crate) redelivered: Option<bool>,
@@ -60,6 +62,7 @@ impl Fingerprinter {
         digest.update(&message.body);
         Identity {
             fingerprint: truncated(digest),
+            priority: message.priority.unwrap_or(0),
             has_id: message_id.as_ref().is_some_and(|id| !id.is_empty()),
             redelivered: (message.redelivered || marks_redeliveries).then_some(message.redelivered),
             republished: headers.get(REPUBLISHED) == Some(&Value::Bool(true)),

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use connector_api::Receipt;
 
+use self::matching::Replay;
 pub(crate) use self::sending::{Clearance, Outcome};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
@@ -92,8 +93,9 @@ struct Entry {
     changed_at: Moment,
     /// A settlement may have been sent. Brokers do not confirm settlements.
     is_settled: bool,
-    /// The redelivery flag of the delivery that made this entry.
+    /// The redelivery flag and the priority of the delivery that made this entry.
     came_redelivered: Option<bool>,
+    priority: u8,
     outcome: Outcome,
 }
 
@@ -117,8 +119,7 @@ struct Channel {
     settling: BTreeSet<Number>,
     /// Deliveries of discarded messages. They go back together when the channel ends, which keeps their order.
     to_requeue: Vec<Receipt>,
-    /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
-    replay_from: Option<Number>,
+    replay: Replay,
     is_draining: bool,
     progress_at: Moment,
 }
@@ -153,7 +154,8 @@ impl Entry {
             changed_at: now,
             is_settled: false,
             came_redelivered: None,
-            outcome: Outcome::Done,
+            priority: 0,
+            outcome: Outcome::Delivered,
         }
     }
 
@@ -206,7 +208,7 @@ impl Ledger {
             open: BTreeSet::new(),
             settling: BTreeSet::new(),
             to_requeue: Vec::new(),
-            replay_from: Some(0),
+            replay: Replay::default(),
             is_draining: false,
             progress_at: now,
         };
@@ -232,6 +234,13 @@ impl Ledger {
         let is_drained = channel.settling.is_empty() && !channel.open.iter().any(is_sent);
         self.has_waiters |= !is_drained;
         is_drained
+    }
+
+    /// Whether a channel has no open delivery. If it has, [`Action::Wake`] follows.
+    pub(crate) fn is_settled(&mut self, id: ChannelId) -> bool {
+        let is_settled = self.waiting_since(id).is_none();
+        self.has_waiters |= !is_settled;
+        is_settled
     }
 
     /// Returns a draining channel's open deliveries to the broker. None may be on its way to the disk.

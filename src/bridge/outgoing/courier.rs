@@ -289,7 +289,7 @@ impl Courier {
 
     fn on_removed(&mut self, positions: &[Position]) {
         self.transmitter.on_removed(positions.len());
-        self.outgoing.0.deliveries.removed(self.queue.id, positions, Outcome::Done);
+        self.outgoing.0.deliveries.removed(self.queue.id, positions, Outcome::Delivered);
     }
 
     /// Waits until the messages in flight are acknowledged or the session has ended, and for all removals.

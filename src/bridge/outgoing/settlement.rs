@@ -135,7 +135,7 @@ impl Shared {
             gone.push(position);
         }
         self.count_sent(queue, gone.len());
-        self.deliveries.removed(queue.id, &gone, Outcome::Done);
+        self.deliveries.removed(queue.id, &gone, Outcome::Delivered);
         if let Some(verdict) = verdict {
             verdict.stored();
         }
@@ -239,11 +239,12 @@ impl Shared {
                 (error, _) => verdict.hold(error.to_string()),
             };
         }
-        self.deliveries.removed(
-            queue.id,
-            &[position],
-            if fate == Fate::DeadLetter { Outcome::DeadLetter } else { Outcome::Done },
-        );
+        let outcome = match fate {
+            Fate::DeadLetter => Outcome::DeadLetter,
+            _ if class == MessageClass::ACK_RECEIVE => Outcome::Delivered,
+            _ => Outcome::Removed,
+        };
+        self.deliveries.removed(queue.id, &[position], outcome);
         if class == MessageClass::ACK_RECEIVE {
             tracing::debug!(
                 event = "message_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,

@@ -80,7 +80,7 @@ impl Courier {
                 shared.deliveries.removed(
                     self.queue.id,
                     &[position],
-                    if keep { Outcome::DeadLetter } else { Outcome::Done },
+                    if keep { Outcome::DeadLetter } else { Outcome::Removed },
                 );
                 if is_transactional {
                     self.queue.sequence().finish(position.arrival(), shared.clock.now());

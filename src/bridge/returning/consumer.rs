@@ -1,4 +1,7 @@
 //! The decisions of an intake during the life of one channel. A state machine without I/O.
+//!
+//! A route never lowers its prefetch to save memory. A quorum queue puts returned messages behind those that were returned
+//! earlier, so taking only a part of them and returning it would change their order.
 
 #[cfg(test)]
 mod tests;
@@ -6,19 +9,20 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use connector_api::{Delivery, Incoming};
+use connector_api::{Delivery, Incoming, Receipt};
 
 use crate::bridge::deliveries::Identity;
 use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, Ledger, Number};
 use crate::bridge::running::backoff::Backoff;
 use crate::mqqb::Moment;
+use crate::store::QueueId;
 
 /// Bytes on their way to the disk.
 const MAX_STORING_BYTES: usize = 8 << 20;
-/// Bytes of deliveries that a blocked route holds. Beyond this it consumes again with a lower prefetch.
+/// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
 const MAX_BACKLOG_BYTES: usize = 32 << 20;
-/// After so many small messages in a row, a lowered prefetch is restored.
-const SMALL_RUN: usize = 1024;
+/// If it stays blocked for so long, it drops the bodies and receives again. The broker has to deliver those messages again.
+const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// A channel that has not failed for so long is healthy, even if nothing has arrived.
 const PROBATION: Duration = Duration::from_millis(500);
 /// The same after a full queue, which is full again as soon as it has had a little space.
@@ -29,8 +33,6 @@ const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) channel: ChannelOptions,
-    /// `from.prefetch`. The channel's may be lower.
-    pub(crate) max_prefetch: u16,
     /// How long a blocked route keeps its deliveries.
     pub(crate) blocked_timeout: Duration,
     /// How long to wait for the acknowledgment of sent messages before closing the channel.
@@ -51,6 +53,7 @@ pub(crate) struct Job {
 #[derive(Debug)]
 pub(crate) struct Parcel<P> {
     pub(crate) number: Number,
+    pub(crate) queue: QueueId,
     pub(crate) bytes: usize,
     pub(crate) content: P,
 }
@@ -82,31 +85,56 @@ pub(crate) enum Action<P> {
     Store(Parcel<P>),
     /// Like `Store`, for parcels that have failed.
     Retry(Vec<Parcel<P>>),
-    CountRepeat,
+    /// A delivery was recognised as a repeat. Has its `message-id`.
+    ReportRepeat(Option<String>),
     ReportHealthy,
     /// Close the channel. This is the last action.
-    Close(End<P>),
+    Close(End),
 }
 
 /// Why a channel ends.
 #[derive(Debug)]
-pub(crate) enum End<P> {
+pub(crate) enum End {
     Stopped,
     Lost(String),
     Unreachable(String),
     /// The destination accepts sessions but acknowledges nothing.
     Stalled,
     /// Consume again once the obstacle is gone: each return counts against a quorum queue's delivery limit.
-    Blocked(Obstacle<P>),
-    /// Consume again with this prefetch.
-    Resize(u16),
+    Blocked(Obstacle),
+    /// Deliveries did not fit into memory. Consume again once there is space for many of them.
+    Overflow(Shortfall),
 }
 
 #[derive(Debug)]
-pub(crate) enum Obstacle<P> {
+pub(crate) enum Obstacle {
     Deferred(Box<Job>),
-    /// The first parcel that could not be stored, and the bytes of all.
-    NoSpace(P, u64),
+    /// The queue of the first parcel that could not be stored, and the bytes of all.
+    NoSpace(QueueId, u64),
+}
+
+/// The deliveries whose bodies were dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortfall {
+    /// The queue that was full; `None` if the route was blocked for another reason.
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) count: usize,
+    pub(crate) bytes: u64,
+}
+
+/// Once one body is dropped, so are all later ones of the channel: they must not overtake it.
+#[derive(Debug)]
+struct Overflow {
+    queue: Option<QueueId>,
+    deliveries: Vec<(Receipt, Identity)>,
+    bytes: u64,
+}
+
+impl Overflow {
+    fn push(&mut self, delivery: Delivery, identity: Identity) {
+        self.bytes += size(&delivery.message) as u64;
+        self.deliveries.push((delivery.receipt, identity));
+    }
 }
 
 #[derive(Debug)]
@@ -115,7 +143,7 @@ pub(crate) struct Consumer<P> {
     channel: ChannelId,
     backlog: VecDeque<(Delivery, Identity, Moment)>,
     backlog_bytes: usize,
-    small_run: usize,
+    overflow: Option<Overflow>,
     prepared: Option<Parcel<P>>,
     deferred: Option<Box<Job>>,
     failed: BTreeMap<Number, Parcel<P>>,
@@ -128,7 +156,7 @@ pub(crate) struct Consumer<P> {
     healthy_at: Option<Moment>,
     was_full: bool,
     /// Set while draining, with the deadline.
-    end: Option<(End<P>, Moment)>,
+    end: Option<(End, Moment)>,
 }
 
 impl<P> Consumer<P> {
@@ -138,7 +166,7 @@ impl<P> Consumer<P> {
             channel: ledger.open_channel(options.channel, now),
             backlog: VecDeque::new(),
             backlog_bytes: 0,
-            small_run: 0,
+            overflow: None,
             prepared: None,
             deferred: None,
             failed: BTreeMap::new(),
@@ -161,11 +189,16 @@ impl<P> Consumer<P> {
         self.end.is_some()
     }
 
+    /// Whether it waits for the ledger's `Wake`.
+    pub(crate) const fn waits_for_ledger(&self) -> bool {
+        self.end.is_some() || self.overflow.is_some()
+    }
+
     /// A blocked or draining consumer keeps receiving: it notices a lost channel, and does not stall a shared connection.
     pub(crate) fn wants_delivery(&self) -> bool {
         match &self.end {
             Some((end, _)) => !matches!(end, End::Lost(_)),
-            None => self.backlog.is_empty() || self.is_blocked(),
+            None => self.backlog.is_empty() || self.is_blocked() && self.backlog_bytes < MAX_BACKLOG_BYTES,
         }
     }
 
@@ -174,18 +207,20 @@ impl<P> Consumer<P> {
         if let Some((_, deadline)) = &self.end {
             return (self.storing == 0).then_some(*deadline);
         }
-        let healthy_at = self.healthy_at.filter(|_| !self.is_blocked() && self.blocked_since.is_none());
+        let is_flowing = !self.is_blocked() && self.blocked_since.is_none() && self.overflow.is_none();
+        let healthy_at = self.healthy_at.filter(|_| is_flowing);
         [self.retry_at, healthy_at, self.stalled_at(ledger)].into_iter().flatten().min()
     }
 
     pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut Ledger, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
-                let bytes = size(&delivery.message);
-                let is_small = bytes <= MAX_BACKLOG_BYTES / usize::from(self.options.max_prefetch.max(1));
-                self.small_run = if is_small { self.small_run.saturating_add(1) } else { 0 };
-                self.backlog_bytes += bytes;
-                self.backlog.push_back((delivery, identity, now));
+                if let Some(overflow) = &mut self.overflow {
+                    overflow.push(delivery, identity);
+                } else {
+                    self.backlog_bytes += size(&delivery.message);
+                    self.backlog.push_back((delivery, identity, now));
+                }
             }
             Event::Prepared(parcel) => {
                 self.blocked_since = None;
@@ -230,6 +265,9 @@ impl<P> Consumer<P> {
         if self.is_blocked() {
             return self.poll_retry(now);
         }
+        if self.overflow.is_some() {
+            return None;
+        }
         if self.blocked_since.is_none() && self.healthy_at.take_if(|at| *at <= now).is_some() {
             self.was_full = false;
             return Some(Action::ReportHealthy);
@@ -242,32 +280,45 @@ impl<P> Consumer<P> {
         self.backlog_bytes -= size(&message);
         Some(match ledger.admit(self.channel, identity, receipt, now) {
             Some(number) => prepare(Box::new(Job { number, message, since }), now),
-            None => Action::CountRepeat,
+            None => Action::ReportRepeat(message.message_id),
         })
     }
 
-    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<End<P>> {
+    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<End> {
         if self.stalled_at(ledger).is_some_and(|at| at <= now) {
             return Some(End::Stalled);
         }
-        if self.small_run >= SMALL_RUN && self.options.channel.prefetch < self.options.max_prefetch {
-            return Some(End::Resize(self.options.max_prefetch));
-        }
         if !self.is_blocked() {
-            return None;
-        }
-        if self.backlog_bytes > MAX_BACKLOG_BYTES && self.options.channel.prefetch > 1 {
-            return Some(End::Resize(u16::try_from(self.backlog.len() / 2).unwrap_or(u16::MAX).max(1)));
+            // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
+            let Overflow { queue, deliveries, bytes } = self.overflow.as_ref().filter(|_| self.storing == 0)?;
+            let shortfall = Shortfall { queue: *queue, count: deliveries.len(), bytes: *bytes };
+            return ledger.is_settled(self.channel).then_some(End::Overflow(shortfall));
         }
         let has_just_failed = self.storing == 0 && self.retry_at.is_none();
-        if !has_just_failed || now < *self.blocked_since.get_or_insert(now) + self.options.blocked_timeout {
+        if !has_just_failed {
+            return None;
+        }
+        let blocked_for = now.saturating_since(*self.blocked_since.get_or_insert(now));
+        let queue = self.failed.values().next().map(|first| first.queue);
+        if blocked_for < self.options.blocked_timeout {
+            if blocked_for >= OVERFLOW_TIMEOUT && self.backlog_bytes >= MAX_BACKLOG_BYTES {
+                self.begin_overflow(queue);
+            }
             return None;
         }
         // What is stored is due by now. Discarded, it would only make space to fetch it again.
         ledger.on_tick(now);
         let bytes = self.failed.values().map(|parcel| parcel.bytes as u64).sum();
-        let no_space = self.failed.pop_first().map(|(_, first)| Obstacle::NoSpace(first.content, bytes));
+        let no_space = queue.map(|queue| Obstacle::NoSpace(queue, bytes));
         no_space.or_else(|| self.deferred.take().map(Obstacle::Deferred)).map(End::Blocked)
+    }
+
+    fn begin_overflow(&mut self, queue: Option<QueueId>) {
+        let overflow = self.overflow.insert(Overflow { queue, deliveries: Vec::new(), bytes: 0 });
+        for (delivery, identity, _) in self.backlog.drain(..) {
+            overflow.push(delivery, identity);
+        }
+        self.backlog_bytes = 0;
     }
 
     fn poll_retry(&mut self, now: Moment) -> Option<Action<P>> {
@@ -286,16 +337,18 @@ impl<P> Consumer<P> {
         Some(Action::Retry(parcels))
     }
 
-    fn drain(&mut self, end: End<P>, ledger: &mut Ledger, now: Moment) {
-        let can_complete = matches!(end, End::Stopped | End::Blocked(_) | End::Resize(_));
+    fn drain(&mut self, end: End, ledger: &mut Ledger, now: Moment) {
+        let can_complete = matches!(end, End::Stopped | End::Blocked(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         ledger.drain_channel(self.channel);
     }
 
     fn poll_draining(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
         // They go back to the broker, but the ledger must learn which of them equal earlier messages.
-        for (delivery, identity, _) in self.backlog.drain(..) {
-            ledger.admit(self.channel, identity, delivery.receipt, now);
+        let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
+        let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
+        for (receipt, identity) in overflow.chain(backlog) {
+            ledger.admit(self.channel, identity, receipt, now);
         }
         if self.storing > 0 {
             return None;

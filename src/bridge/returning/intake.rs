@@ -57,14 +57,14 @@ impl RouteIntake {
     pub(crate) async fn run(self, mut stop: Stop) {
         let (config, source) = (&self.route.config, self.fingerprinter.source());
         self.deliveries.with(|ledger, now| ledger.on_route_started(source, now));
-        let (mut backoff, mut prefetch, mut last_end) = (Backoff::new(), config.from.prefetch, None);
+        let (mut backoff, mut last_end) = (Backoff::new(), None);
         loop {
             let inlet = tokio::select! {
                 biased;
                 () = stop.requested() => break,
-                inlet = self.open(last_end, prefetch, &mut backoff) => inlet,
+                inlet = self.open(last_end, &mut backoff) => inlet,
             };
-            let mut consuming = pin!(self.consume(inlet, prefetch, &mut backoff, &mut stop));
+            let mut consuming = pin!(self.consume(inlet, &mut backoff, &mut stop));
             // A burst ends whenever the task has to wait, for any reason.
             let end = std::future::poll_fn(|context| {
                 let poll = consuming.as_mut().poll(context);
@@ -72,13 +72,6 @@ impl RouteIntake {
                 poll
             })
             .await;
-            if let End::Resize(size) = end {
-                prefetch = size;
-                tracing::info!(
-                    event = "prefetch_changed", route = %config.name, count = size,
-                    "the route consumes with another prefetch, to bound the memory for large messages"
-                );
-            }
             last_end = Some(end);
         }
         self.deliveries.with(|ledger, now| ledger.on_route_stopped(source, now));
@@ -86,14 +79,15 @@ impl RouteIntake {
     }
 
     /// Opens a channel, once the reason why the last one ended is gone.
-    async fn open(&self, last_end: Option<End<Packet>>, prefetch: u16, backoff: &mut Backoff) -> Box<dyn Inlet> {
+    async fn open(&self, last_end: Option<End>, backoff: &mut Backoff) -> Box<dyn Inlet> {
         let config = &self.route.config;
         match &last_end {
             None => self.ground.states.set(&config.name, RouteState::Waiting),
             Some(End::Lost(reason) | End::Unreachable(reason)) => self.fail(reason.clone()),
             Some(End::Stalled) => self.fail("the destination does not acknowledge messages".to_owned()),
             Some(End::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
-            Some(End::Stopped | End::Resize(_)) => {}
+            Some(End::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
+            Some(End::Stopped) => {}
         }
         if last_end.is_some() {
             self.ground.clock.sleep(backoff.step((self.ground.chance)())).await;
@@ -105,21 +99,14 @@ impl RouteIntake {
             }
             self.outgoing.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
-        self.connector
-            .inlet(InletOptions { route: config.name.clone(), address: config.from.queue.clone(), prefetch })
-            .await
+        let (route, address) = (config.name.clone(), config.from.queue.clone());
+        self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await
     }
 
-    async fn consume(
-        &self,
-        mut inlet: Box<dyn Inlet>,
-        prefetch: u16,
-        backoff: &mut Backoff,
-        stop: &mut Stop,
-    ) -> End<Packet> {
+    async fn consume(&self, mut inlet: Box<dyn Inlet>, backoff: &mut Backoff, stop: &mut Stop) -> End {
         let mut connection = self.connector.inlet_status();
         connection.mark_unchanged();
-        let options = self.options(prefetch);
+        let options = self.options();
         let mut consumer = self.deliveries.with(|ledger, now| Consumer::new(options, ledger, now));
         let (complete, mut completions) = mpsc::unbounded_channel();
         let (mut stream, mut wakeups) = (Stream::new(), self.deliveries.wakeups());
@@ -141,7 +128,7 @@ impl RouteIntake {
                         self.store(parcel, true, &stream, &complete).await;
                     }
                 }
-                Ok(Action::CountRepeat) => self.route.counters.duplicate(),
+                Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
                 Ok(Action::ReportHealthy) => {
                     backoff.reset();
                     self.ground.states.set(&self.route.config.name, RouteState::Forwarding);
@@ -153,7 +140,7 @@ impl RouteIntake {
                         Some(completion) = completions.recv() => Some(self.on_completion(completion)),
                         event = &mut interruption, if !consumer.is_draining() => Some(event),
                         event = self.receive(inlet.as_mut()), if consumer.wants_delivery() => Some(event),
-                        _ = wakeups.changed(), if consumer.is_draining() => None,
+                        _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
                         () = self.ground.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
                     }
                 }
@@ -168,12 +155,11 @@ impl RouteIntake {
         end
     }
 
-    fn options(&self, prefetch: u16) -> Options {
+    fn options(&self) -> Options {
         let from = &self.route.config.from;
         let settle_after = (self.route.options.acknowledge != Acknowledge::Confirmed).then_some(from.settle_after);
         Options {
-            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch },
-            max_prefetch: from.prefetch,
+            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: from.prefetch },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
             jitter: (self.ground.chance)(),
@@ -220,7 +206,7 @@ impl RouteIntake {
         complete: &mpsc::UnboundedSender<Completion>,
     ) {
         self.ground.store.ready().await;
-        let Packet { queue, id, priority, kind, .. } = parcel.content;
+        let Parcel { queue, content: Packet { id, priority, kind, .. }, .. } = parcel;
         let message = NewMessage {
             marks: if self.route.options.keep_expired { Marks::KEEP_EXPIRED } else { 0 },
             queue_quota: self.route.config.to.quota,
@@ -256,10 +242,18 @@ impl RouteIntake {
         };
         self.route.counters.held();
         if error != StoreError::Interrupted {
-            self.deliveries.with(|ledger, _| ledger.on_store_failed(parcel.content.queue));
+            self.deliveries.with(|ledger, _| ledger.on_store_failed(parcel.queue));
             self.fail(describe(&error));
         }
         Event::StoreFailed(parcel)
+    }
+
+    fn report_repeat(&self, foreign_id: Option<&str>) {
+        self.route.counters.duplicate();
+        tracing::debug!(
+            event = "delivery_repeated", route = %self.route.config.name, foreign_id,
+            "a delivery repeats an earlier one, and is not stored again"
+        );
     }
 
     fn fail(&self, reason: String) {

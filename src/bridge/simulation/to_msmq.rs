@@ -136,10 +136,8 @@ fn simulate(scenario: Scenario) {
             if unpublished.is_empty() && world.broker.is_empty() && bridges.iter().all(Bridge::owns_nothing) {
                 break;
             }
-            // A known limit (docs/guarantees.md): a restored message of an old sequence blocks its queue.
-            if step > 2 * STEPS_WITH_FAULTS && world.windows.has_seen_stale && scenario.faults.contains(&Fault::Restore)
-            {
-                break;
+            if step == 2 * STEPS_WITH_FAULTS {
+                bridges.iter_mut().for_each(Bridge::set_aside_restored_messages);
             }
             assert!(step < 20_000, "messages are stuck");
         }

@@ -1,6 +1,6 @@
 //! Decides whether a delivery is a repeat. A wrong match loses a message, so in doubt the delivery is new.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::Receipt;
 
@@ -10,11 +10,30 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;
 
+/// How far a channel's redeliveries have come, by priority.
+#[derive(Debug, Default)]
+pub(super) struct Replay(BTreeMap<u8, Option<Number>>);
+
+impl Replay {
+    /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
+    fn next(&self, priority: u8) -> Option<Number> {
+        self.0.get(&priority).copied().unwrap_or(Some(0))
+    }
+
+    fn advance(&mut self, priority: u8, number: Number) {
+        self.0.insert(priority, self.next(priority).map(|next| next.max(number)));
+    }
+
+    fn end(&mut self, priority: u8) {
+        self.0.insert(priority, None);
+    }
+}
+
 impl Ledger {
     /// Takes a delivery. Returns the number of a new message, which the caller must store, or `None` for a repeat.
     pub(crate) fn admit(&mut self, id: ChannelId, identity: Identity, receipt: Receipt, now: Moment) -> Option<Number> {
         let channel = self.channels.get(&id)?;
-        let Identity { fingerprint, has_id, .. } = identity;
+        let Identity { fingerprint, priority, has_id, redelivered, .. } = identity;
         let (source, is_draining) = (channel.options.source, channel.is_draining);
         // Identical messages are interchangeable, so matching returned ones in order, one each, keeps their count.
         let returned = numbers(&self.returned, fingerprint).next();
@@ -22,7 +41,7 @@ impl Ledger {
         let repeated = latest.filter(|entry| is_repeat(identity, entry, id, channel));
         if let Some(number) = returned.or(repeated.map(|entry| entry.record.number)) {
             self.returned.remove(&(fingerprint, number));
-            self.on_repeat(number, id, receipt, now);
+            self.on_repeat(number, id, priority, receipt, now);
             return None;
         }
         let mut flags = if has_id { DeliveryRecord::HAS_ID } else { 0 };
@@ -34,7 +53,7 @@ impl Ledger {
         }
         let number = self.next_number;
         let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
-        self.insert(Entry { came_redelivered: identity.redelivered, ..Entry::new(record, Row::Preparing, now) });
+        self.insert(Entry { came_redelivered: redelivered, priority, ..Entry::new(record, Row::Preparing, now) });
         self.attach(number, id, receipt, now);
         if is_draining {
             self.end_replay(number);
@@ -63,19 +82,19 @@ impl Ledger {
     /// Redeliveries come in order, so no recorded one follows one that was never recorded.
     pub(super) fn end_replay(&mut self, number: Number) {
         let was_unrecorded =
-            |entry: &Entry| entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE);
-        if self.entries.get(&number).is_some_and(was_unrecorded)
+            |entry: &&Entry| entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE);
+        if let Some(priority) = self.entries.get(&number).filter(was_unrecorded).map(|entry| entry.priority)
             && let Some(channel) = self.channel_of(number)
         {
-            channel.replay_from = None;
+            channel.replay.end(priority);
         }
     }
 
-    fn on_repeat(&mut self, number: Number, id: ChannelId, receipt: Receipt, now: Moment) {
+    fn on_repeat(&mut self, number: Number, id: ChannelId, priority: u8, receipt: Receipt, now: Moment) {
         self.attach(number, id, receipt, now);
         let (Some(entry), Some(channel)) = (self.entries.get(&number), self.channels.get_mut(&id)) else { return };
         if !entry.record.has(DeliveryRecord::NOT_UNIQUE) {
-            channel.replay_from = channel.replay_from.map(|from| from.max(number));
+            channel.replay.advance(priority, number);
         }
         if entry.is_settled || entry.row == Row::Gone {
             self.settle(number, now);
@@ -100,7 +119,8 @@ impl Ledger {
 
 /// Whether a delivery repeats an open or settled entry with the same fingerprint.
 fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
-    if delivery.has_id && delivery.republished {
+    // A message that has failed is published again in order to be sent.
+    if delivery.has_id && delivery.republished && !entry.record.has(DeliveryRecord::UNDELIVERED) {
         return true;
     }
     if entry.record.has(DeliveryRecord::NOT_UNIQUE) {
@@ -110,10 +130,11 @@ fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel
         // A lock has expired. But two flagged deliveries on one channel are more likely two returned messages.
         return delivery.has_id && delivery.redelivered == Some(true) && entry.came_redelivered != Some(true);
     }
+    let next = channel.replay.next(delivery.priority);
     match (delivery.has_id, delivery.redelivered) {
         (true, Some(true)) => true,
-        (true, None) => channel.replay_from.is_some(),
-        (false, Some(true)) => entry.is_settled && channel.replay_from.is_some_and(|from| from <= entry.record.number),
+        (true, None) => next.is_some(),
+        (false, Some(true)) => entry.is_settled && next.is_some_and(|next| next <= entry.record.number),
         (_, Some(false)) | (false, None) => false,
     }
 }

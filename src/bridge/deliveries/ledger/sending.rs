@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Action, Entry, Ledger, Row};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
-use crate::store::{Position, QueueId, RowKey};
+use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 
 /// How long a suspended row may delay other messages.
 pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,9 +24,10 @@ pub(crate) enum Clearance {
 /// Why a message left its outgoing queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It was delivered, or the operator chose to move or drop it.
-    Done,
+    Delivered,
     DeadLetter,
+    /// An operator moved or purged it, or its route keeps no dead letters.
+    Removed,
 }
 
 impl Ledger {
@@ -87,6 +88,9 @@ impl Ledger {
                 self.discarded.insert((queue, *position), true);
             }
             (entry.row, entry.outcome) = (Row::Gone, outcome);
+            if outcome != Outcome::Delivered {
+                self.set_flag(number, DeliveryRecord::UNDELIVERED);
+            }
             self.settle(number, now);
         }
         self.wake();
@@ -96,6 +100,7 @@ impl Ledger {
     pub(crate) fn on_dead_in_place(&mut self, row: RowKey) {
         let Some(&number) = self.by_row.get(&row) else { return };
         self.entries.entry(number).and_modify(|entry| entry.outcome = Outcome::DeadLetter);
+        self.set_flag(number, DeliveryRecord::UNDELIVERED);
         self.take_ownership(number);
     }
 

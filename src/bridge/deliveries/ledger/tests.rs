@@ -21,7 +21,13 @@ fn reconnect(ledger: &mut Ledger, channel: ChannelId) -> ChannelId {
 }
 
 const fn first(content: u128) -> Identity {
-    Identity { fingerprint: content.to_be_bytes(), has_id: false, redelivered: Some(false), republished: false }
+    Identity {
+        fingerprint: content.to_be_bytes(),
+        priority: 0,
+        has_id: false,
+        redelivered: Some(false),
+        republished: false,
+    }
 }
 
 const fn again(content: u128) -> Identity {
@@ -42,7 +48,7 @@ fn store(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> Option<
 fn deliver(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> bool {
     let Some(row) = store(ledger, channel, identity) else { return false };
     ledger.on_sent(row);
-    ledger.on_removed(QUEUE, &[row.1], Outcome::Done, START);
+    ledger.on_removed(QUEUE, &[row.1], Outcome::Delivered, START);
     true
 }
 
@@ -86,6 +92,30 @@ fn without_an_id_a_settled_message_matches_only_in_its_place_among_redeliveries(
         assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, first(2)));
         let channel = reconnect(ledger, channel);
         assert_eq!(deliveries.map(|identity| deliver(ledger, channel, identity)), are_new, "{deliveries:?}");
+    }
+}
+
+#[test]
+fn a_priority_queue_redelivers_in_another_order() {
+    let ledger = &mut Ledger::default();
+    let urgent = |identity| Identity { priority: 5, ..identity };
+    let channel = open(ledger, 1);
+    assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, urgent(first(2))));
+    let channel = reconnect(ledger, channel);
+    let are_new = [urgent(again(2)), urgent(again(3)), again(1)].map(|identity| deliver(ledger, channel, identity));
+    assert_eq!(are_new, [false, true, false]);
+}
+
+#[test]
+fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
+    let message = Identity { has_id: true, republished: true, ..first(1) };
+    for outcome in [Outcome::Delivered, Outcome::DeadLetter, Outcome::Removed] {
+        let ledger = &mut Ledger::default();
+        let channel = open(ledger, 1);
+        let row = store(ledger, channel, message).unwrap();
+        ledger.on_removed(QUEUE, &[row.1], outcome, START);
+        assert_eq!(deliver(ledger, channel, message), outcome != Outcome::Delivered, "{outcome:?}");
+        assert!(!deliver(ledger, channel, message), "{outcome:?}");
     }
 }
 

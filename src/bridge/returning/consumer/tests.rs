@@ -2,6 +2,10 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::store::Position;
+
+const QUEUE: QueueId = QueueId(1);
 
 struct Rig {
     ledger: Ledger,
@@ -10,11 +14,10 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(prefetch: u16) -> Self {
+    fn new() -> Self {
         let (mut ledger, now, minute) = (Ledger::default(), Moment::default(), Duration::from_mins(1));
-        let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch };
-        let options =
-            Options { channel, max_prefetch: 256, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch: 256 };
+        let options = Options { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
         Self { consumer: Consumer::new(options, &mut ledger, now), ledger, now }
     }
 
@@ -32,13 +35,14 @@ impl Rig {
         assert!(self.consumer.wants_delivery());
         let address = Address { exchange: String::new(), routing_key: String::new() };
         let message = Incoming { expiration: Some(100_000), ..Incoming::new(address, Bytes::from(vec![0; bytes])) };
-        let identity = Identity { fingerprint: [0; 16], has_id: false, redelivered: Some(false), republished: false };
+        let identity =
+            Identity { fingerprint: [0; 16], priority: 0, has_id: false, redelivered: Some(false), republished: false };
         self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
     }
 
     fn submit(&mut self, bytes: usize) -> Parcel<()> {
         let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
-        let parcel = Parcel { number: job.number, bytes, content: () };
+        let parcel = Parcel { number: job.number, queue: QUEUE, bytes, content: () };
         let Some(Action::Store(parcel)) = self.after(Event::Prepared(parcel)) else { panic!("not stored") };
         parcel
     }
@@ -46,7 +50,7 @@ impl Rig {
 
 #[test]
 fn a_slow_disk_stops_receiving() {
-    let mut rig = Rig::new(256);
+    let mut rig = Rig::new();
     let bytes = rig.submit(MAX_STORING_BYTES).bytes;
     assert!(rig.deliver(1).is_none() && !rig.consumer.wants_delivery());
     assert!(matches!(rig.after(Event::Stored { bytes }), Some(Action::ReportHealthy)));
@@ -55,7 +59,7 @@ fn a_slow_disk_stops_receiving() {
 
 #[test]
 fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
-    let mut rig = Rig::new(256);
+    let mut rig = Rig::new();
     for parcel in [rig.submit(1), rig.submit(2)] {
         assert!(rig.after(Event::StoreFailed(parcel)).is_none() && rig.deliver(3).is_none());
     }
@@ -66,7 +70,7 @@ fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
 
 #[test]
 fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
-    let mut rig = Rig::new(256);
+    let mut rig = Rig::new();
     let mut action = rig.deliver(1);
     while let Some(Action::Prepare(job)) = action {
         assert_eq!(job.message.expiration, Some(100_000 - rig.now.since_start().as_millis() as u64));
@@ -77,18 +81,38 @@ fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
 }
 
 #[test]
-fn a_blocked_route_lowers_its_prefetch_for_large_messages_and_restores_it_for_small_ones() {
-    let mut rig = Rig::new(256);
-    let parcel = rig.submit(1);
+fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_settled() {
+    let mut rig = Rig::new();
+    let mut parcel = rig.submit(1);
     rig.after(Event::StoreFailed(parcel));
-    assert!(matches!((0..30).find_map(|_| rig.deliver(1_500_000)), Some(Action::Close(End::Resize(11)))));
-    let mut rig = Rig::new(11);
-    assert!(matches!((0..SMALL_RUN).fold(None, |_, _| rig.deliver(1)), Some(Action::Close(End::Resize(256)))));
+    for _ in 0..32 {
+        assert!(rig.deliver(1 << 20).is_none());
+    }
+    loop {
+        let is_paused = !rig.consumer.wants_delivery();
+        assert_eq!(is_paused, rig.now.since_start() < OVERFLOW_TIMEOUT);
+        let Some(Action::Retry(mut parcels)) = rig.at_deadline() else { panic!("not retried") };
+        parcel = parcels.remove(0);
+        if !is_paused {
+            break;
+        }
+        assert!(rig.after(Event::StoreFailed(parcel)).is_none());
+    }
+    let position = Position::of_lowest_priority(0);
+    rig.ledger.on_stored(parcel.number, (QUEUE, position));
+    assert!(rig.after(Event::Stored { bytes: 1 }).is_none(), "the stored message is still open");
+    assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
+    assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
+    rig.ledger.on_removed(QUEUE, &[position], Outcome::Delivered, rig.now);
+    let Some(Action::Close(End::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
+        panic!("not closed")
+    };
+    assert_eq!((shortfall.queue, shortfall.count, shortfall.bytes >> 20), (Some(QUEUE), 33, 33));
 }
 
 #[test]
 fn a_lost_channel_closes_after_the_disk_has_answered() {
-    let mut rig = Rig::new(256);
+    let mut rig = Rig::new();
     rig.submit(1);
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
     assert_eq!(rig.consumer.deadline(&rig.ledger), None);

@@ -17,7 +17,6 @@ use crate::telemetry::Kind;
 
 /// An encoded message for an outgoing queue.
 pub(super) struct Packet {
-    pub(super) queue: QueueId,
     pub(super) id: MessageId,
     pub(super) priority: u8,
     pub(super) kind: Kind,
@@ -60,8 +59,8 @@ impl RouteIntake {
                     DeliveryMode::Transactional(_) => Kind::Transactional,
                 };
                 let (id, priority, bytes) = (message.id(), message.base.priority(), packet.len());
-                let content = Packet { queue, id, priority, kind, frame: packet, _in_use: self.outgoing.hold(queue) };
-                Event::Prepared(Parcel { number: job.number, bytes, content })
+                let content = Packet { id, priority, kind, frame: packet, _in_use: self.outgoing.hold(queue) };
+                Event::Prepared(Parcel { number: job.number, queue, bytes, content })
             }
             Err(why) if why.is_waited_for(&config.to.queue) => {
                 self.route.counters.held();

@@ -122,6 +122,7 @@ impl Bridge {
             Fault::Restore => {
                 self.exit(world);
                 self.disk = self.backup.clone();
+                self.disk.restored_below = self.disk.next_arrival;
             }
             Fault::Restart => process.is_stopping = true,
             Fault::Reload => process.intakes.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now)),
@@ -132,6 +133,13 @@ impl Bridge {
             }
             Fault::ClockJump => self.epoch += 5 * 86_400,
         }
+    }
+
+    /// What docs/guarantees.md tells an operator to do when messages from a restored copy block their destination.
+    pub(super) fn set_aside_restored_messages(&mut self) {
+        let restored = self.disk.rows.keys().filter(|(_, position)| position.arrival() < self.disk.restored_below);
+        let moves = restored.map(|row| Write::Remove(*row, Outcome::DeadLetter, courier::Cause::Operator));
+        self.process.as_mut().unwrap().writes.extend(moves);
     }
 
     pub(super) fn step(&mut self, world: &mut World) {
@@ -148,7 +156,7 @@ impl Bridge {
         let io = &mut Io { world, disk: &mut self.disk, ledger, writes, unix_now };
         for write in committed.drain(..) {
             match write {
-                Write::Store(submission) => intakes[submission.queue.0 as usize].on_committed(submission, io),
+                Write::Store(submission) => intakes[submission.parcel.queue.0 as usize].on_committed(submission, io),
                 Write::Update(update) => io.ledger.on_committed(&update, now),
                 Write::Remove((queue, position), outcome, cause) => {
                     io.ledger.on_removed(queue, &[position], outcome, now);

@@ -17,6 +17,8 @@ pub(super) struct Disk {
     pub(super) guid: Guid,
     pub(super) last_ordinal: u32,
     pub(super) next_arrival: u64,
+    /// Rows that arrived before this came from a copy.
+    pub(super) restored_below: u64,
     pub(super) lives: BTreeMap<u64, u32>,
     pub(super) rows: BTreeMap<RowKey, StoredMessage>,
     records: BTreeMap<u64, (DeliveryRecord, RowKey)>,

@@ -14,8 +14,6 @@ const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Windows {
     pub(super) queues: [Vec<u32>; QUEUES],
     pub(super) off_until: Moment,
-    /// A message of a sequence that was already superseded has arrived.
-    pub(super) has_seen_stale: bool,
     history: HashSet<MessageId>,
     sequences: BTreeMap<(Guid, usize), Sequence>,
 }
@@ -48,7 +46,6 @@ impl Windows {
         // 3.1.5.8.6.
         let last = self.sequences.entry((message.id().source, queue)).or_default();
         last.order_ack_at = Some(now + ORDER_ACK_TIMEOUT);
-        self.has_seen_stale |= place.id < last.id;
         let continues = place.id == last.id && place.number > last.number && place.previous <= last.number;
         if continues || place.id > last.id && place.previous == 0 {
             (last.id, last.number) = (place.id, place.number);

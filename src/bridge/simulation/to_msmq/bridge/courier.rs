@@ -38,6 +38,7 @@ pub(super) enum Cause {
     OrderAck,
     FinalAck,
     GivenUp,
+    Operator,
 }
 
 impl Courier {
@@ -57,6 +58,7 @@ impl Courier {
         match cause {
             Cause::SessionAck => self.transmitter.on_removed(1),
             Cause::OrderAck => {}
+            Cause::Operator => self.transmitter.rewind(),
             Cause::FinalAck => io.world.windows.on_refusal_taken(io.disk.guid, self.queue.0 as usize),
             Cause::GivenUp => _ = self.sequence.finish(position.arrival(), io.world.now),
         }
@@ -116,7 +118,11 @@ impl Courier {
         while let Some(token) = session.acknowledgments.pop_front_if(|_| io.world.turn()) {
             let ticket = self.transmitter.on_acknowledged(token).unwrap();
             if ticket.disposal != Disposal::AwaitOrderAck {
-                io.writes.push_back(Write::Remove((self.queue, ticket.position), Outcome::Done, Cause::SessionAck));
+                io.writes.push_back(Write::Remove(
+                    (self.queue, ticket.position),
+                    Outcome::Delivered,
+                    Cause::SessionAck,
+                ));
             }
         }
         while let Some(Transmission { token, message, place, .. }) = session.messages.pop_front_if(|_| io.world.turn())
@@ -132,8 +138,9 @@ impl Courier {
         match io.world.windows.answer(io.disk.guid, queue.0 as usize, now) {
             Some(Answer::Order(id, number)) => {
                 let done = self.sequence.on_order_ack(id, number, now);
-                io.writes
-                    .extend(done.iter().map(|done| Write::Remove(row(done.arrival), Outcome::Done, Cause::OrderAck)));
+                io.writes.extend(
+                    done.iter().map(|done| Write::Remove(row(done.arrival), Outcome::Delivered, Cause::OrderAck)),
+                );
             }
             Some(Answer::Refused(place)) => {
                 let stored =
@@ -153,7 +160,7 @@ impl Courier {
         self.awaits = Some(cause);
         io.writes.push_back(Write::Remove(
             (self.queue, position),
-            if keep { Outcome::DeadLetter } else { Outcome::Done },
+            if keep { Outcome::DeadLetter } else { Outcome::Removed },
             cause,
         ));
     }

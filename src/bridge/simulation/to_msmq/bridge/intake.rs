@@ -29,8 +29,7 @@ pub(super) struct Intake {
 }
 
 pub(super) struct Submission {
-    pub(super) queue: QueueId,
-    parcel: Parcel<Box<UserMessage>>,
+    pub(super) parcel: Parcel<Box<UserMessage>>,
     marks: u8,
     record: DeliveryRecord,
     stream: Stream,
@@ -40,7 +39,7 @@ pub(super) struct Submission {
 impl Submission {
     pub(super) fn commit(&mut self, disk: &mut Disk) {
         if !self.stream.is_broken() {
-            self.row = disk.store(self.queue, encode(&self.parcel.content).unwrap(), self.marks, self.record);
+            self.row = disk.store(self.parcel.queue, encode(&self.parcel.content).unwrap(), self.marks, self.record);
         }
         if self.row.is_none() {
             self.stream.break_off();
@@ -114,7 +113,7 @@ impl Intake {
                         self.store(parcel, io);
                     }
                 }
-                Some(Action::CountRepeat | Action::ReportHealthy) => {}
+                Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
                 Some(Action::Close(_)) => {
                     if io.world.broker.is_open(self.channel) {
                         io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
@@ -137,7 +136,6 @@ impl Intake {
         let settle_after = io.world.scenario.settle_after;
         let options = Options {
             channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: PREFETCH },
-            max_prefetch: PREFETCH,
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
             jitter: io.world.rng.random(),
@@ -158,13 +156,13 @@ impl Intake {
         {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }
-        Parcel { number: job.number, bytes: job.message.body.len(), content: Box::new(message) }
+        Parcel { number: job.number, queue: self.queue, bytes: job.message.body.len(), content: Box::new(message) }
     }
 
     fn store(&self, parcel: Parcel<Box<UserMessage>>, io: &mut Io<'_>) {
         let record = io.ledger.on_storing(parcel.number, self.queue, parcel.content.id()).unwrap();
         let marks = if self.options.keep_expired { Marks::KEEP_EXPIRED } else { 0 };
         let stream = self.stream.clone();
-        io.writes.push_back(Write::Store(Submission { queue: self.queue, parcel, marks, record, stream, row: None }));
+        io.writes.push_back(Write::Store(Submission { parcel, marks, record, stream, row: None }));
     }
 }
