@@ -82,8 +82,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// Seeds of one round.
+/// Seeds of one round, for the protocol and for the bridge.
 const ROUND: u64 = 50_000;
+const BRIDGE_ROUND: u64 = 2_000;
 /// The tests have seen those below.
 const FIRST_SEED: u64 = 1_000_000;
 
@@ -98,13 +99,18 @@ fn soak(arguments: &[String]) -> Result<(), Failure> {
     let mut first = FIRST_SEED + u64::from(std::process::id()) * ROUND * 1000;
     let mut rounds = 0_u64;
     while step::clock() < until {
-        let mut command = step::cargo_command(&["test", "--release", "--package", "msmq", "--test", "simulation"]);
-        command.env("MQBRIDGE_SEEDS", ROUND.to_string()).env("MQBRIDGE_FIRST_SEED", first.to_string());
-        step::run(&mut command)?;
+        for (target, seeds) in [
+            (["--package", "msmq", "--test", "simulation"], ROUND),
+            (["--package", "mqbridge", "--lib", "simulation::"], BRIDGE_ROUND),
+        ] {
+            let mut command = step::cargo_command(&["test", "--release"]);
+            command.args(target).env("MQBRIDGE_SEEDS", seeds.to_string()).env("MQBRIDGE_FIRST_SEED", first.to_string());
+            step::run(&mut command)?;
+        }
         first += ROUND;
         rounds += 1;
     }
-    println!("\n{} seeds of each world, none failed", rounds * ROUND);
+    println!("\n{} seeds for the protocol and {} for the bridge, none failed", rounds * ROUND, rounds * BRIDGE_ROUND);
     Ok(())
 }
 

@@ -100,8 +100,7 @@ fn number(body: &[u8]) -> u32 {
 #[expect(clippy::print_stdout, reason = "a failure shows its seed")]
 fn simulate(scenario: Scenario) {
     let routes = bridge::routes(scenario);
-    let seeds = std::env::var("MQBRIDGE_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in super::seeds(SEEDS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World {
             scenario,
