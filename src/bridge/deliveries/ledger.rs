@@ -162,6 +162,10 @@ impl Entry {
     const fn is_owned(&self) -> bool {
         self.record.has(DeliveryRecord::OWNED)
     }
+
+    const fn is_discardable(&self) -> bool {
+        matches!(self.row, Row::Unsent(_)) && !self.is_owned()
+    }
 }
 
 impl Ledger {
@@ -216,14 +220,19 @@ impl Ledger {
         id
     }
 
-    /// Stops sending a channel's messages, and discards those that were not sent.
+    /// Stops sending a channel's messages.
     pub(crate) fn drain_channel(&mut self, id: ChannelId) {
-        let Some(channel) = self.channels.get_mut(&id) else { return };
-        channel.is_draining = true;
-        for number in channel.open.clone() {
-            if self.entries.get(&number).is_some_and(|entry| matches!(entry.row, Row::Unsent(_)) && !entry.is_owned()) {
-                self.remove(number);
-            }
+        self.channels.entry(id).and_modify(|channel| channel.is_draining = true);
+    }
+
+    /// Discards a draining channel's unsent rows in one commit. None may be on its way to the disk: if a crash left that one
+    /// behind, it would overtake the others.
+    pub(crate) fn discard_unsent(&mut self, id: ChannelId) {
+        let open = self.channels.get(&id).into_iter().flat_map(|channel| &channel.open).copied();
+        let unsent: Vec<_> =
+            open.filter(|number| self.entries.get(number).is_some_and(Entry::is_discardable)).collect();
+        for number in unsent {
+            self.remove(number);
         }
     }
 
@@ -286,13 +295,9 @@ impl Ledger {
     pub(crate) fn on_stored(&mut self, number: Number, row: RowKey) {
         let Some(entry) = self.entries.get_mut(&number) else { return };
         let before = std::mem::replace(&mut entry.row, Row::Unsent(row));
-        let channel = entry.channel;
         self.end_storing(number, before);
         self.by_row.insert(row, number);
         self.full_queues.remove(&row.0);
-        if !self.is_consuming(channel) {
-            self.remove(number);
-        }
         self.wake();
     }
 

@@ -284,7 +284,7 @@ impl Transmitter {
         }
         match clearance {
             Clearance::Discarded => return Decision::Skip,
-            Clearance::Storing | Clearance::Suspended => {
+            Clearance::Pending | Clearance::Suspended => {
                 self.recheck_at = Some(context.now + RECHECK_INTERVAL);
                 return Decision::Wait;
             }

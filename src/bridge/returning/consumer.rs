@@ -353,6 +353,7 @@ impl<P> Consumer<P> {
         if self.storing > 0 {
             return None;
         }
+        ledger.discard_unsent(self.channel);
         let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || ledger.is_drained(self.channel))?;
         ledger.close_channel(self.channel, now);
         Some(Action::Close(end))

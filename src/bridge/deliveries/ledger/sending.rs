@@ -10,13 +10,13 @@ use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 /// How long a suspended row may delay other messages.
 pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a row may be sent. After `Storing` and `Suspended`, [`Action::Wake`] follows.
+/// Whether a row may be sent. After `Pending` and `Suspended`, [`Action::Wake`] follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clearance {
     Send,
     Discarded,
-    /// Its commit has not been reported yet.
-    Storing,
+    /// Its commit has not been reported yet, or it is about to be discarded.
+    Pending,
     /// It waits for its redelivery. Later rows wait too: a sequence can't go back to a skipped number.
     Suspended,
 }
@@ -34,11 +34,12 @@ impl Ledger {
     pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> Clearance {
         let clearance = match self.entry_at(row) {
             Some(entry) if self.is_suspended(entry) => Clearance::Suspended,
+            Some(entry) if entry.is_discardable() && !self.is_consuming(entry.channel) => Clearance::Pending,
             None if self.discarded.contains_key(&row) => Clearance::Discarded,
-            None if self.storing.contains_key(&(row.0, id)) => Clearance::Storing,
+            None if self.storing.contains_key(&(row.0, id)) => Clearance::Pending,
             _ => Clearance::Send,
         };
-        self.has_waiters |= matches!(clearance, Clearance::Storing | Clearance::Suspended);
+        self.has_waiters |= matches!(clearance, Clearance::Pending | Clearance::Suspended);
         clearance
     }
 

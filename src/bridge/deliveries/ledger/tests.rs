@@ -16,6 +16,7 @@ fn open(ledger: &mut Ledger, source: u64) -> ChannelId {
 
 fn reconnect(ledger: &mut Ledger, channel: ChannelId) -> ChannelId {
     ledger.drain_channel(channel);
+    ledger.discard_unsent(channel);
     ledger.close_channel(channel, START);
     open(ledger, 1)
 }
@@ -39,7 +40,7 @@ fn store(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> Option<
     let number = ledger.admit(channel, identity, Receipt::new(drop), START)?;
     let row = (QUEUE, Position::of_lowest_priority(number));
     ledger.on_storing(number, QUEUE, ID);
-    assert_eq!(ledger.clearance(row, ID), Clearance::Storing);
+    assert_eq!(ledger.clearance(row, ID), Clearance::Pending);
     ledger.on_stored(number, row);
     Some(row)
 }

@@ -2,7 +2,8 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
-use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::deliveries::ledger::{self, Clearance, Outcome};
+use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
 const QUEUE: QueueId = QueueId(1);
@@ -117,4 +118,23 @@ fn a_lost_channel_closes_after_the_disk_has_answered() {
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
     assert_eq!(rig.consumer.deadline(&rig.ledger), None);
     assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Lost(_)))));
+}
+
+#[test]
+fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
+    let mut rig = Rig::new();
+    let rows = [0, 1].map(|arrival| (QUEUE, Position::of_lowest_priority(arrival)));
+    let [first, second] = [rig.submit(1), rig.submit(1)];
+    rig.ledger.on_stored(first.number, rows[0]);
+    rig.consumer.handle(Event::Stop, &mut rig.ledger, rig.now);
+    let removals = |ledger: &mut Ledger| match ledger.poll() {
+        Some(ledger::Action::Commit(update)) => update.remove_rows,
+        _ => Vec::new(),
+    };
+    assert!(rig.after(Event::Stored { bytes: 1 }).is_none());
+    assert_eq!(removals(&mut rig.ledger), []);
+    assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), Clearance::Pending);
+    rig.ledger.on_stored(second.number, rows[1]);
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Stopped))));
+    assert_eq!(removals(&mut rig.ledger), rows);
 }
