@@ -111,6 +111,8 @@ fn simulate(scenario: Scenario) {
             audit: audit::Audit::default(),
         };
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
+        // Frequent faults hit the recovery from the last one.
+        let steps_per_fault = *[35, 6].choose(&mut world.rng).unwrap();
         let mut bridges: Vec<_> = (0..scenario.bridges).map(|_| Bridge::new(routes.clone(), &mut world)).collect();
         let mut unpublished = 0..MESSAGES;
         for step in 0.. {
@@ -122,7 +124,7 @@ fn simulate(scenario: Scenario) {
             // The first messages pass undisturbed: the ledger can't know of identical messages before it has seen two.
             let is_warm =
                 scenario.distinct_bodies == MESSAGES || world.windows.queues.iter().all(|queue| queue.len() > 3);
-            if step < STEPS_WITH_FAULTS && is_warm && world.rng.random_ratio(1, 35) {
+            if step < STEPS_WITH_FAULTS && is_warm && world.rng.random_ratio(1, steps_per_fault) {
                 let fault = *scenario.faults.choose(&mut world.rng).unwrap();
                 bridges[world.rng.random_range(0..scenario.bridges)].inject(fault, &mut world);
             }
