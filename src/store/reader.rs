@@ -443,21 +443,7 @@ mod tests {
     use crate::store::{NewMessage, Store, StoreOptions};
 
     fn message(queue: QueueId) -> NewMessage {
-        NewMessage {
-            queue,
-            priority: 3,
-            frame: Bytes::from_static(b"frame"),
-            received_at: 0,
-            duplicate_key: None,
-            sequence: None,
-            foreign: None,
-            marks: 0,
-            queue_quota: u64::MAX,
-            counts_too: None,
-            stream: None,
-            companions: Vec::new(),
-            if_full: None,
-        }
+        NewMessage::plain(queue, 3, Bytes::from_static(b"frame"), 0)
     }
 
     #[tokio::test]

@@ -164,19 +164,10 @@ impl Import {
                     let Record { priority, received_at, marks, reason, frame } = record;
                     let reason = self.reason(reason, message.as_ref());
                     let message = NewMessage {
-                        queue: self.queue.id,
-                        priority,
-                        frame,
-                        received_at,
-                        duplicate_key: None,
-                        sequence: None,
-                        foreign: None,
                         marks: marks & 0xF,
                         queue_quota: self.quota,
-                        counts_too: None,
                         stream: Some(self.stream.clone()),
-                        companions: Vec::new(),
-                        if_full: None,
+                        ..NewMessage::plain(self.queue.id, priority, frame, received_at)
                     };
                     let outcome = self.queues.store.restore(message, reason);
                     stored.push(async move { (size, is_new, outcome.await) });
