@@ -202,7 +202,7 @@ pub struct ControlDesk {
 impl Answers for ControlDesk {
     async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         match request {
-            Request::Status => self.read(View::report, lines).await,
+            Request::Status => self.read(View::full_status, lines).await,
             Request::QueueList => self.read(View::queues, lines).await,
             Request::Reload => self.reload(lines).await,
             Request::LogLevel { level } => match level.parse::<LogLevel>() {

@@ -48,6 +48,8 @@ pub use running::operations::Stopping;
 pub use running::refit::{Changes, Differences, Plan, Refit, Renewal};
 pub use running::{Bridge, KeySlots, Parts, StartError};
 pub use watching::figures::{ConnectorFigures, DirectoryFigures, Figures, QueueFigures, RouteFigures, SessionFigures};
+pub(crate) use watching::problems::{FullStatus, Problem};
+pub(crate) use watching::refusals::{RecentRefusal, explain_refusal};
 pub use watching::state::{RouteState, StateBoard};
 pub use watching::status::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, PeekRow, PrivateKeyStatus, QueueManagerStatus,

@@ -1,14 +1,18 @@
 //! `mqbridge status`.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use clap::Args;
 
 use super::configuration::{ConfigArgs, control_socket};
 use super::said::{counted, print_json, span};
 use super::surroundings::{Exit, Surroundings, complain};
-use crate::admin::socket::ask_status;
-use crate::bridge::{DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueStatus, StatusReport};
+use crate::admin::socket::{AskError, Request, ask};
+use crate::bridge::{
+    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, QueueStatus, StatusReport,
+};
+use crate::config::problem::Visible;
 use crate::directory::cached::CacheCounts;
 
 /// Arguments of `status`.
@@ -31,20 +35,50 @@ pub async fn run(args: &StatusArgs, surroundings: &mut Surroundings<'_>) -> Exit
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
-    match ask_status(&socket).await {
-        Ok(report) => {
-            let out = &mut *surroundings.out;
+    match ask_full_status(&socket).await {
+        Ok(status) => {
+            let (out, report) = (&mut *surroundings.out, &status.report);
             // A reader that is gone has seen enough.
             let _ = match (args.json, args.keys) {
                 (true, true) => print_json(&report.key_cache, out),
-                (true, false) => print_json(&report, out),
+                (true, false) => print_json(&status, out),
                 (false, true) => out.write_all(render_keys(&report.key_cache).as_bytes()),
-                (false, false) => out.write_all(render(&report).as_bytes()),
+                (false, false) => out.write_all((render_problems(&status.problems) + &render(report)).as_bytes()),
             };
             Exit::Done
         }
         Err(error) => complain(surroundings, &error),
     }
+}
+
+async fn ask_full_status(socket: &Path) -> Result<FullStatus, AskError> {
+    let answer = ask(socket, Request::Status).await?;
+    serde_json::from_value(answer).map_err(|_| AskError::Unknown { socket: socket.display().to_string() })
+}
+
+/// Like `writeln!`, but escapes control characters: names and reasons come from other machines.
+macro_rules! write_escaped {
+    ($out:expr, $($format:tt)+) => {
+        writeln!($out, "{}", Visible(&format!($($format)+)))
+    };
+}
+
+/// Empty without problems, so that the output for a healthy bridge begins with its name.
+fn render_problems(problems: &[Problem]) -> String {
+    let mut out = String::new();
+    // Writing to a string can't fail.
+    let _ = write_problems(problems, &mut out);
+    out
+}
+
+fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
+    for Problem { text, remedy, .. } in problems {
+        write_escaped!(out, "problem: {text}")?;
+        if let Some(remedy) = remedy {
+            write_escaped!(out, "  -> {remedy}")?;
+        }
+    }
+    if problems.is_empty() { Ok(()) } else { writeln!(out) }
 }
 
 /// The report as a table for a terminal.
@@ -87,10 +121,10 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     let DirectoryStatus { kind, state, server, reason, unreachable_for_s, cache } = status;
     write!(out, "directory {kind}: {state}")?;
     if let Some(server) = server {
-        write!(out, ", {server}")?;
+        write!(out, ", {}", Visible(server))?;
     }
     if let Some(seconds) = unreachable_for_s {
-        write!(out, " for {}: {}", span(*seconds), reason.as_deref().unwrap_or_default())?;
+        write!(out, " for {}: {}", span(*seconds), Visible(reason.as_deref().unwrap_or_default()))?;
     }
     if let Some(cache) = cache {
         let CacheCounts { hits, misses, lookups } = cache.total();
@@ -105,21 +139,28 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
 
 fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     let manager = &report.queue_manager;
-    writeln!(out, "{} ({}), mqbridge {}, up {}", manager.name, manager.guid, manager.version, span(manager.uptime_s))?;
+    write_escaped!(
+        out,
+        "{} ({}), mqbridge {}, up {}",
+        manager.name,
+        manager.guid,
+        manager.version,
+        span(manager.uptime_s)
+    )?;
     if manager.listen.is_empty() {
         writeln!(out, "not listening")?;
     } else {
-        writeln!(out, "listening on {}", manager.listen.join(", "))?;
+        write_escaped!(out, "listening on {}", manager.listen.join(", "))?;
     }
     for reason in &report.not_ready {
-        writeln!(out, "not ready: {reason}")?;
+        write_escaped!(out, "not ready: {reason}")?;
     }
     if let Some(directory) = &report.directory {
         write_directory(directory, out)?;
     }
     writeln!(out, "\nroutes (since the start)")?;
     for route in &report.routes {
-        writeln!(
+        write_escaped!(
             out,
             "  {:<20} {:<11} {} -> {}: {} in, {} confirmed, {} refused, {} dead-lettered, {} set aside, {} waiting{}",
             route.name,
@@ -138,11 +179,11 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
             },
         )?;
         if let Some(reason) = &route.reason {
-            writeln!(out, "  {:<20} {reason}", "")?;
+            write_escaped!(out, "  {:<20} {reason}", "")?;
         }
     }
     for route in &report.return_routes {
-        writeln!(
+        write_escaped!(
             out,
             "  {:<20} {:<11} {} {} -> {}: {} taken, {} refused",
             route.name,
@@ -154,7 +195,7 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
             route.rejected_messages,
         )?;
         if let Some(reason) = &route.reason {
-            writeln!(out, "  {:<20} {reason}", "")?;
+            write_escaped!(out, "  {:<20} {reason}", "")?;
         }
     }
     if report.rejected_without_route > 0 {
@@ -162,11 +203,11 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
             1 => ("1 message was".to_owned(), "its"),
             count => (format!("{count} messages were"), "their"),
         };
-        writeln!(out, "  {refused} refused because no route has {whose} queue")?;
+        write_escaped!(out, "  {refused} refused because no route has {whose} queue")?;
     }
     if report.final_acks_owed > 0 {
         let owed = counted(report.final_acks_owed, "acknowledgment");
-        writeln!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
+        write_escaped!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
     }
     writeln!(out, "\nconnectors")?;
     for connector in &report.connectors {
@@ -176,7 +217,7 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
             (None, Some(reason)) => format!("attempt {}: {reason}", connector.attempt),
             (None, None) => String::new(),
         };
-        writeln!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
+        write_escaped!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
     }
     write_outgoing(report, out)?;
     writeln!(out, "\nqueues")?;
@@ -184,11 +225,17 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
     for queue in report.queues.iter().filter(is_shown) {
         let forsaken = if queue.has_no_route() { "  no route has this queue" } else { "" };
-        writeln!(out, "  {:<40} {:>10} messages {:>14} bytes{forsaken}", queue.name, queue.messages, queue.bytes)?;
+        write_escaped!(
+            out,
+            "  {:<40} {:>10} messages {:>14} bytes{forsaken}",
+            queue.name,
+            queue.messages,
+            queue.bytes
+        )?;
     }
     writeln!(out, "\nsessions")?;
     for session in &report.sessions {
-        writeln!(
+        write_escaped!(
             out,
             "  {:<24} {} {} open for {}, {} messages received",
             session.peer,
@@ -210,7 +257,7 @@ fn write_outgoing(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     }
     writeln!(out, "\ndestinations")?;
     for queue in &report.outgoing {
-        writeln!(
+        write_escaped!(
             out,
             "  {:<40} {:<10} {} sent, {} expired, {} waiting{}",
             queue.destination,
@@ -226,14 +273,16 @@ fn write_outgoing(report: &StatusReport, out: &mut String) -> std::fmt::Result {
         if queue.unacknowledged_messages > 0 || queue.final_acks_awaited > 0 {
             let resend =
                 queue.next_resend_s.map_or_else(String::new, |wait| format!(", next attempt in {}", span(wait)));
-            writeln!(
+            write_escaped!(
                 out,
                 "  {:<40} {} without order acknowledgment{resend}; {} without final acknowledgment",
-                "", queue.unacknowledged_messages, queue.final_acks_awaited,
+                "",
+                queue.unacknowledged_messages,
+                queue.final_acks_awaited,
             )?;
         }
         if let (Some(reason), Some(since)) = (&queue.reason, queue.failing_for_s) {
-            writeln!(out, "  {:<40} failing for {}, attempt {}: {reason}", "", span(since), queue.attempt)?;
+            write_escaped!(out, "  {:<40} failing for {}, attempt {}: {reason}", "", span(since), queue.attempt)?;
         }
     }
     Ok(())

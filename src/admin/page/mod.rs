@@ -5,8 +5,8 @@
 
 mod history;
 mod host;
-mod refusals;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -26,9 +26,8 @@ use serde::Serialize;
 
 pub use self::history::{EVERY, Excerpt, History, KEPT, MAX_SERIES, Sample, SeriesExcerpt, Subject};
 pub use self::host::Hosts;
-use self::refusals::{RecentRefusal, Refusals};
 use super::turn::Turn;
-use crate::bridge::{AsideQueue, Disclosure, StatusReport, View};
+use crate::bridge::{AsideQueue, Disclosure, FullStatus, Problem, RecentRefusal, StatusReport, View, explain_refusal};
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
@@ -65,7 +64,6 @@ pub struct Page {
     clock: Clock,
     options: PageOptions,
     history: Mutex<History>,
-    refusals: Mutex<Refusals>,
     /// What was set aside, as it was read last.
     set_aside: Mutex<Option<(Moment, Bytes)>>,
     /// Of each kind: what is read looks into the store, or is long.
@@ -91,13 +89,16 @@ pub struct PageStatus {
     pub report: StatusReport,
 }
 
-/// The same with what only the page asks for.
+/// The same with the fields that the released struct can't take.
 #[derive(Debug, Serialize)]
 struct Told {
     #[serde(flatten)]
     status: PageStatus,
+    problems: Vec<Problem>,
     /// What was refused in the last hour.
     refused_lately: Vec<RecentRefusal>,
+    /// The cause of each outcome in `refusals`, for their table.
+    refusal_causes: BTreeMap<String, &'static str>,
 }
 
 /// `set-aside.json`.
@@ -124,8 +125,7 @@ impl Page {
     pub fn new(view: Arc<View>, clock: Clock, options: PageOptions) -> Self {
         let history = Mutex::new(History::new(clock.now()));
         let turns = Turns { status: Turn::new(), history: Turn::new(), set_aside: Turn::new() };
-        let (refusals, set_aside) = (Mutex::default(), Mutex::default());
-        Self { view, clock, options, history, refusals, set_aside, turns }
+        Self { view, clock, options, history, set_aside: Mutex::default(), turns }
     }
 
     /// Takes the samples, until shutdown.
@@ -141,21 +141,19 @@ impl Page {
                 () = shutdown.requested() => return,
             };
             if let Ok(report) = report {
-                self.refused_lately(&report);
                 self.history.lock().unwrap_or_else(PoisonError::into_inner).record(self.clock.now(), &report);
             }
         }
     }
 
     fn status(&self) -> Told {
-        let report = self.view.report();
-        let refused_lately = self.refused_lately(&report);
+        let FullStatus { report, problems } = self.view.full_status();
+        let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
+        let refusal_causes =
+            outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
         let uptime_ms = millis(self.clock.now().since_start());
-        Told { status: PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report }, refused_lately }
-    }
-
-    fn refused_lately(&self, report: &StatusReport) -> Vec<RecentRefusal> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).see(self.clock.now(), &report.refusals)
+        let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
+        Told { status, problems, refused_lately: self.view.recent_refusals(), refusal_causes }
     }
 
     fn history(&self, since: u64) -> Excerpt {

@@ -13,6 +13,7 @@ const STALE_AFTER_MS = 7000;
 const RATE_WINDOW_MS = 10000;
 // Rows of a table before somebody asks for all of them.
 const FIRST_ROWS = 25;
+const FIRST_PROBLEMS = 12;
 
 const byId = (id) => document.getElementById(id);
 
@@ -113,30 +114,6 @@ const better0 = (number) => (number > 0 ? el('span', { class: 'state warn' }, el
 
 // A figure of the last seconds, and below it the one since the start.
 const flow = (now, total) => [perSecond(now), el('span', { class: 'sub' }, count(total))];
-
-// What a refusal means, and what to do about it. docs/troubleshooting.md has more.
-const REFUSED = {
-  'no-destination': ['they name no queue', 'name one where they are sent'],
-  'unknown-queue': ['no route has their queue', 'correct its name where they are sent, or add a route'],
-  'other-host': ['the machine in their queue\'s name is not this one', 'if it is, add the name to accept_as'],
-  'other-queue-manager': ['they are for another queue manager', 'if the bridge has lost its state, restore it, or run mqbridge init --id'],
-  'not-a-destination': ['nobody sends to a journal, dead-letter queue or sub-queue', 'send to the queue itself'],
-  'not-transactional-queue': ['they are transactional, and the route takes none', 'set from.transactional to true or "both"'],
-  'not-transactional-message': ['the route takes transactional ones only', 'send in a transaction, or set from.transactional = "both"'],
-  'hop-count': ['routing servers pass them in a circle', 'check the routing links'],
-  expired: ['their time was over when they came', 'compare the clocks, or give them more time to reach the queue'],
-  'too-large': ['they are larger than max_message', 'raise it, up to 4 MiB'],
-  'bad-signature': ['their signature proves nothing', 'message_refused in the log says why'],
-  'wrong-owner': ['the directory does not have this certificate for this sender', 'register it, if the sender is who it says'],
-  untrusted: ['from.trust rejects the certificate', 'renew it, or add its authority'],
-  unproven: ['they are not signed by anybody known', 'sign them, or set from.authenticate = "optional"'],
-  'access-denied': ['their sender may not send here', 'add the sender to from.senders, or to the queue\'s access list'],
-  unopened: ['their body can\'t be decrypted', 'compare the keys: mqbridge status --keys'],
-  'not-encrypted': ['the route takes encrypted ones only', 'encrypt them, or change from.privacy'],
-  privacy: ['the route takes no encrypted ones', 'send them in clear, or change from.privacy'],
-  'queue-full': ['the queue has reached from.quota', 'find out why it does not empty, or raise the quota'],
-  unsendable: ['they can\'t become MSMQ messages', 'delivery_refused in the log says why'],
-};
 
 // A word as a shell takes it.
 const quoted = (word) => `'${word.replaceAll('\'', '\'\\\'\'')}'`;
@@ -414,35 +391,19 @@ const asideTotals = () => {
   return { aside: of('sub-queue'), dead: of('dead-letter') };
 };
 
+// The bridge finds and words the problems, for mqbridge status too.
 function drawAttention() {
-  const items = status.not_ready.map((reason) => [reason]);
-  const isSaid = (of) => status.not_ready.some((reason) => reason.startsWith(`route ${of}: `));
-  for (const route of status.routes.concat(status.return_routes)) {
-    if (route.state === 'failing' && !isSaid(route.name)) items.push(['route ', name(route.name), `: ${route.reason || 'it fails'}`]);
-  }
-  for (const connector of status.connectors) {
-    if (connector.state !== 'up') items.push(['connector ', name(connector.name), ` is ${connector.state}${connector.reason ? `: ${connector.reason}` : ''}`]);
-  }
-  for (const queue of status.outgoing) {
-    if (queue.state === 'failing') items.push([plural(queue.queue_messages, 'message'), queue.queue_messages === 1 ? ' waits for ' : ' wait for ', name(queue.destination), `: ${queue.reason || 'it can\'t be reached'}`]);
-  }
-  if (status.directory && status.directory.state === 'unreachable') items.push([`the directory can't be asked: ${status.directory.reason || ''}`]);
-  for (const queue of status.queues) {
-    if (queue.kind === 'no-route' && queue.messages > 0) items.push([`${plural(queue.messages, 'message')} in `, name(queue.name), ', which no route has']);
-  }
-  for (const refusal of status.refused_lately || []) {
-    const [cause, remedy] = REFUSED[refusal.outcome] || [refusal.outcome, 'message_refused in the log says more'];
-    items.push([plural(refusal.messages, 'message'), ' refused', refusal.route ? [' by route ', name(refusal.route)] : '', `, the last ${span(refusal.ago_s)} ago: ${cause}`, el('span', { class: 'remedy' }, ` → ${remedy}`)]);
-  }
-  const { aside, dead } = asideTotals();
-  if (aside > 0) items.push([el('a', { href: '#set-aside' }, `${plural(aside, 'message')} set aside`), el('span', { class: 'remedy' }, ' → remove the cause, then replay them')]);
-  if (dead > 0) items.push([el('a', { href: '#set-aside' }, plural(dead, 'dead letter')), el('span', { class: 'remedy' }, ' → replay them, or remove them')]);
   const section = byId('attention');
-  const most = 12;
-  const lines = items.slice(0, most).map((item) => el('li', null, el('span', null, item)));
-  if (items.length > most) lines.push(el('li', null, el('span', null, `and ${items.length - most} more, below`)));
-  fill(section.querySelector('ul'), lines);
-  section.hidden = items.length === 0;
+  const { problems } = status;
+  const drawn = opened.has(section.id) ? problems : problems.slice(0, FIRST_PROBLEMS);
+  fill(section.querySelector('ul'), drawn.map((problem) => {
+    const text = el('bdi', { dir: 'ltr' }, problem.text);
+    const isLinked = problem.kind === 'set-aside' || problem.kind === 'dead-letters';
+    const remedy = problem.remedy ? el('span', { class: 'remedy' }, ` → ${problem.remedy}`) : null;
+    return el('li', null, el('span', null, isLinked ? el('a', { href: '#set-aside' }, text) : text, remedy));
+  }));
+  more(section, problems.length, drawn.length);
+  section.hidden = problems.length === 0;
 }
 
 function figure(label, value, unit, isBad, total) {
@@ -603,7 +564,7 @@ function drawSetAside() {
 
 function drawRefusals() {
   const columns = [
-    { head: 'Reason', cls: 'name', cell: (refusal) => [refusal.outcome, el('span', { class: 'sub' }, (REFUSED[refusal.outcome] || [refusal.class])[0])] },
+    { head: 'Reason', cls: 'name', cell: (refusal) => [refusal.outcome, el('span', { class: 'sub' }, status.refusal_causes[refusal.outcome] || refusal.class)] },
     { head: 'Route', cls: 'text', cell: (refusal) => (refusal.route ? name(refusal.route) : el('span', { class: 'quiet' }, 'none')) },
     { head: 'Messages', cls: 'num', cell: (refusal) => count(refusal.messages) },
   ];

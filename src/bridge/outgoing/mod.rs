@@ -11,6 +11,7 @@ mod locator;
 mod reachability;
 mod replay;
 pub(super) mod settlement;
+pub(super) mod stall;
 mod state;
 mod telling;
 pub(super) mod transmitter;
@@ -112,6 +113,7 @@ pub(super) struct OutgoingQueue {
     state: State,
     sent: AtomicU64,
     expired: AtomicU64,
+    stall: Mutex<stall::StallTimer>,
     sequence: Mutex<OutgoingSequence>,
     /// Whom transactional messages were sent to last, since the start.
     recipient: Mutex<Option<Peer>>,
@@ -318,6 +320,7 @@ impl Outgoing {
                 id,
                 sent: AtomicU64::new(0),
                 expired: AtomicU64::new(0),
+                stall: Mutex::default(),
                 sequence: Mutex::new(OutgoingSequence::new(Numbering::new(self.0.lives.clone(), id.number()))),
                 recipient: Mutex::default(),
                 open_lane: Mutex::default(),

@@ -236,6 +236,20 @@ impl View {
         roster.routes.entries().iter().map(|route| (route.config.name.clone(), route.counters.read_dropped())).collect()
     }
 
+    /// Seconds without progress for each row of outgoing queues in `rows`; for the shared row, the longest.
+    pub(crate) fn stalled_seconds(&self, rows: &[QueueFigures]) -> Vec<(String, u64)> {
+        let outgoing = rows.iter().filter(|row| row.name.starts_with(PREFIX));
+        let mut rows: BTreeMap<_, _> = outgoing.map(|row| (row.name.to_lowercase(), (row.name.clone(), 0))).collect();
+        for (destination, stall) in self.outgoing.sample_stalls() {
+            let own = format!("{PREFIX}{destination}").to_lowercase();
+            let key = if rows.contains_key(&own) { own } else { format!("{PREFIX}{OTHERS}") };
+            if let Some((_, seconds)) = rows.get_mut(&key) {
+                *seconds = stall.duration.as_secs().max(*seconds);
+            }
+        }
+        rows.into_values().collect()
+    }
+
     fn routes(&self, roster: &Roster, stored: &[QueueStatus]) -> Vec<RouteFigures> {
         let figures = roster.routes.entries().iter().map(|route| {
             let (config, path) = (&route.config, route.path());

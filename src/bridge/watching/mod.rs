@@ -2,16 +2,19 @@
 
 pub(super) mod figures;
 pub(super) mod heartbeat;
+pub(super) mod problems;
 pub(super) mod reconnects;
+pub(super) mod refusals;
 pub(super) mod state;
 pub(super) mod status;
 pub(super) mod summary;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use self::figures::Figures;
 use self::heartbeat::Heartbeat;
 use self::reconnects::Reconnects;
+use self::refusals::RefusalTimes;
 use self::status::{QueueStatus, StatusReport};
 use super::internal::Kind;
 use super::running::ground::Ground;
@@ -46,6 +49,7 @@ pub struct View {
     started_at: u64,
     reconnects: Reconnects,
     heartbeat: Heartbeat,
+    refusal_times: Mutex<RefusalTimes>,
 }
 
 /// What a view is made of.
@@ -80,6 +84,7 @@ impl View {
             started_at: clock.unix_now(),
             reconnects: reconnects.clone(),
             heartbeat: Heartbeat::new(clock.now()),
+            refusal_times: Mutex::default(),
             name,
             guid,
             ports,
@@ -138,6 +143,9 @@ impl View {
             self.sessions.open();
             self.outgoing.pass_locks();
             self.states.of("");
+            // Sampled even if no status is requested, to know when a problem began.
+            self.outgoing.sample_stalls();
+            self.recent_refusals();
         };
         self.heartbeat.clone().run(self.clock, look, stop).await;
     }

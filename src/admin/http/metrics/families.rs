@@ -4,14 +4,14 @@ use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
 /// All metrics.
-pub(super) fn write(figures: &Figures, dropped: &[(String, u64)]) -> String {
+pub(super) fn write(figures: &Figures, dropped: &[(String, u64)], stalled: &[(String, u64)]) -> String {
     let mut text = Text::default();
     process(&mut text, figures);
     routes(&mut text, figures);
     messages_in(&mut text, figures);
     messages_on(&mut text, &figures.routes, dropped);
     queues(&mut text, figures);
-    outward(&mut text, figures);
+    outward(&mut text, figures, stalled);
     sessions(&mut text, figures);
     security(&mut text, figures);
     surroundings(&mut text, figures);
@@ -116,10 +116,13 @@ fn queues(text: &mut Text, figures: &Figures) {
 }
 
 /// To other machines.
-fn outward(text: &mut Text, figures: &Figures) {
+fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
     let outward = &figures.outward;
     text.family("mqbridge_destinations", "Destinations that messages are sent to, by how the way there is.")
         .by("state", figures.destinations.iter().map(|(state, count)| (*state, *count)));
+    let help = "How long an outgoing queue has had messages without any being acknowledged; 0 when it is empty.";
+    text.family("mqbridge_outgoing_stalled_seconds", help)
+        .by("queue", stalled.iter().map(|(queue, seconds)| (queue, seconds)));
     text.counter(OutwardCounter::Sent.metric(), outward.sent);
     text.counter(OutwardCounter::Resent.metric(), outward.resent);
     let late = figures.refusals.iter().filter(|(refusal, _)| refusal.reason == Terms::EXPIRED.reason);

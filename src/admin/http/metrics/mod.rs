@@ -28,7 +28,11 @@ pub(super) fn router(view: Arc<View>) -> Router {
 }
 
 async fn metrics(State(Scrape { view, turn }): State<Scrape>) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
-    if let Ok(text) = turn.read(move || families::write(&view.figures(), &view.dropped())).await {
+    let write = move || {
+        let figures = view.figures();
+        families::write(&figures, &view.dropped(), &view.stalled_seconds(&figures.queues))
+    };
+    if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, Text::MEDIA_TYPE)], text);
     }
     let why = "the metrics could not be read; this is a defect, please report it\n".to_owned();

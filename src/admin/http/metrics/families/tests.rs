@@ -203,6 +203,7 @@ mqbridge_queue_oldest_seconds{queue="a"} 413
 mqbridge_queue_oldest_seconds{queue="b"} 417
 mqbridge_destinations{state="failing"} 421
 mqbridge_destinations{state="idle"} 422
+mqbridge_outgoing_stalled_seconds{queue="outgoing:*"} 423
 mqbridge_sent_messages_total 431
 mqbridge_resent_messages_total 432
 mqbridge_expired_total 1045
@@ -253,7 +254,7 @@ mqbridge_state_volume_reserve_bytes 546"#;
 
 #[test]
 fn every_number_is_under_its_name() {
-    let text = write(&figures(), &[("in".to_owned(), 299)]);
+    let text = write(&figures(), &[("in".to_owned(), 299)], &[("outgoing:*".to_owned(), 423)]);
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));

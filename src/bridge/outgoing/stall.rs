@@ -1,0 +1,116 @@
+//! Detects outgoing queues whose messages wait without any being acknowledged.
+//!
+//! The counters are sampled, so sending a message costs nothing more. The session's state is not consulted: a machine can
+//! acknowledge a session and still ignore every transactional message in it.
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{Outgoing, OutgoingQueue};
+use crate::mqqb::Moment;
+
+/// A queue that expiry has emptied continues its stall if the next message comes within this time. Otherwise messages with
+/// short time limits would hide a dead destination.
+const MAX_GAP: Duration = Duration::from_mins(5);
+
+/// A period in which a queue has had messages, and none was acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bridge) struct Stall {
+    pub(in crate::bridge) duration: Duration,
+    /// Its start, in seconds since 1970.
+    pub(in crate::bridge) since: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    waiting: u64,
+    acknowledged: u64,
+    expired: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StallTimer {
+    /// The start of the stall, by the monotonic clock and by the wall clock.
+    start: Option<(Moment, u64)>,
+    /// The last sample in which messages waited.
+    last: (Moment, Counts),
+}
+
+impl StallTimer {
+    /// Returns `None` while the queue is empty.
+    fn sample(&mut self, counts: Counts, now: Moment, unix_now: u64) -> Option<Stall> {
+        let (last_at, last) = self.last;
+        let is_empty = counts.waiting == 0;
+        // Purged or moved, or emptied by expiry long ago.
+        let is_over = is_empty && (counts.expired == last.expired || now.saturating_since(last_at) > MAX_GAP);
+        if is_over || counts.acknowledged != last.acknowledged {
+            self.start = None;
+        }
+        if is_empty {
+            return None;
+        }
+        self.last = (now, counts);
+        let (start, since) = *self.start.get_or_insert((now, unix_now));
+        Some(Stall { duration: now.saturating_since(start), since })
+    }
+}
+
+impl Outgoing {
+    /// Samples all queues, from memory. Returns the destinations that have messages waiting, however briefly.
+    pub(in crate::bridge) fn sample_stalls(&self) -> Vec<(String, Stall)> {
+        let queues: Vec<_> = self.locked().by_name.values().cloned().collect();
+        queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
+    }
+
+    fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
+        // The counters are read under the lock, so that concurrent samples apply in order.
+        let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = Counts {
+            waiting: self.0.store.depth(queue.id).messages,
+            acknowledged: queue.sent.load(Ordering::Relaxed),
+            expired: queue.expired.load(Ordering::Relaxed),
+        };
+        timer.sample(counts, self.0.clock.now(), self.0.clock.unix_now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The stall in seconds after these samples of (second, waiting, acknowledged, expired).
+    fn after(samples: &[(u64, u64, u64, u64)]) -> Option<u64> {
+        let mut timer = StallTimer::default();
+        let mut stall = None;
+        for &(second, waiting, acknowledged, expired) in samples {
+            let now = Moment::from_start(Duration::from_secs(second));
+            stall = timer.sample(Counts { waiting, acknowledged, expired }, now, 1000 + second);
+            assert!(stall.is_none_or(|stall| stall.since + stall.duration.as_secs() == 1000 + second));
+        }
+        stall.map(|stall| stall.duration.as_secs())
+    }
+
+    #[test]
+    fn a_stall_begins_with_the_first_waiting_message() {
+        assert_eq!(after(&[(0, 0, 0, 0), (900, 0, 0, 0)]), None);
+        assert_eq!(after(&[(0, 0, 7, 0), (900, 1, 7, 0), (1000, 5, 7, 0)]), Some(100));
+    }
+
+    #[test]
+    fn each_acknowledgment_restarts_the_timer() {
+        assert_eq!(after(&[(0, 9, 0, 0), (200, 9, 1, 0), (400, 9, 2, 0), (410, 9, 2, 0)]), Some(10));
+    }
+
+    #[test]
+    fn expiry_is_not_progress() {
+        assert_eq!(after(&[(0, 9, 0, 0), (200, 5, 0, 4), (400, 1, 0, 8)]), Some(400));
+        assert_eq!(after(&[(0, 1, 0, 0), (30, 1, 0, 0), (31, 0, 0, 1), (119, 0, 0, 1), (120, 1, 0, 1)]), Some(120));
+    }
+
+    #[test]
+    fn a_purge_or_a_long_gap_ends_the_stall() {
+        assert_eq!(after(&[(0, 9, 0, 0), (400, 9, 0, 0), (401, 0, 0, 0), (402, 1, 0, 0)]), Some(0));
+        assert_eq!(after(&[(0, 1, 0, 0), (31, 0, 0, 1), (400, 0, 0, 1), (401, 1, 0, 1)]), Some(0));
+    }
+}
