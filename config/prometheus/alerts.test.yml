@@ -228,6 +228,45 @@ tests:
         alertname: MqbridgeMessagesWait
         exp_alerts: []
 
+  - name: 'MqbridgeDestinationStalled fires after five minutes, until a message is acknowledged'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_outgoing_stalled_seconds{instance="bridge01:9180", job="mqbridge", queue="outgoing:DIRECT=OS:win01\\private$\\in"}'
+        values: '0+60x6 0'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: MqbridgeDestinationStalled
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: MqbridgeDestinationStalled
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              instance: 'bridge01:9180'
+              job: 'mqbridge'
+              queue: 'outgoing:DIRECT=OS:win01\private$\in'
+            exp_annotations:
+              summary: 'outgoing:DIRECT=OS:win01\private$\in on bridge01:9180 has made no progress for 5m 0s'
+              description: >-
+                Messages wait, and the machine acknowledges none of them, even if its session is open. mqbridge status
+                begins with the destination, the cause and what to do.
+              runbook_url: docs/monitoring.md#mqbridgedestinationstalled
+      - eval_time: 7m
+        alertname: MqbridgeDestinationStalled
+        exp_alerts: []
+
+  - name: 'MqbridgeDestinationStalled is quiet for an old backlog that moves'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_outgoing_stalled_seconds{instance="bridge01:9180", job="mqbridge", queue="outgoing:DIRECT=OS:win01\\private$\\in"}'
+        values: '0 60 120 5 65 125 10 70 130 15 75'
+      - series: 'mqbridge_queue_oldest_seconds{instance="bridge01:9180", job="mqbridge", queue="outgoing:DIRECT=OS:win01\\private$\\in"}'
+        values: '9000x10'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MqbridgeDestinationStalled
+        exp_alerts: []
+
   - name: 'MqbridgeMessagesSetAside fires'
     interval: 1m
     input_series:

@@ -87,6 +87,17 @@ groups:
             destinations.
           runbook_url: docs/monitoring.md#mqbridgemessageswait
 
+      - alert: MqbridgeDestinationStalled
+        expr: 'mqbridge_outgoing_stalled_seconds >= 300'
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.queue }} on {{ $labels.instance }} has made no progress for {{ $value | humanizeDuration }}'
+          description: >-
+            Messages wait, and the machine acknowledges none of them, even if its session is open. mqbridge status
+            begins with the destination, the cause and what to do.
+          runbook_url: docs/monitoring.md#mqbridgedestinationstalled
+
       - alert: MqbridgeMessagesSetAside
         expr: 'mqbridge_queue_messages{queue=~".*;.*", queue!~"system[$];.*|.*;journal|outgoing:.*|sent:.*"} > 0'
         for: 1m

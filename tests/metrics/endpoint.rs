@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use mqbridge::admin::http::Endpoint;
+use mqbridge::admin::page::Page;
 use mqbridge::net::StopSwitch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -27,17 +29,21 @@ pub(crate) struct Metrics {
 
 impl Served {
     pub(crate) async fn of(bridge: &Running) -> Self {
+        Self::with_page(bridge, None).await
+    }
+
+    pub(crate) async fn with_page(bridge: &Running, page: Option<Arc<Page>>) -> Self {
         let endpoint = Endpoint::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = endpoint.address();
         let (switch, stop) = StopSwitch::new();
-        tokio::spawn(endpoint.run(bridge.bridge.view(), None, stop));
+        tokio::spawn(endpoint.run(bridge.bridge.view(), page, stop));
         Self { address, _running: switch }
     }
 
     /// Status and headers, and the body.
     pub(crate) async fn ask(&self, path: &str) -> (String, String) {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
+        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).await.unwrap();
         let mut answer = String::new();
         timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("an answer to its end").unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();

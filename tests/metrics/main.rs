@@ -24,10 +24,13 @@ mod moving;
 #[path = "../support/patience.rs"]
 mod patience;
 mod prometheus;
+#[path = "../support/receiver/mod.rs"]
+mod receiver;
 #[path = "../support/sequenced_sender.rs"]
 mod sender;
 #[path = "../support/site.rs"]
 mod site;
+mod stalls;
 mod traffic;
 
 use patience::{PATIENCE, eventually};

@@ -1,0 +1,240 @@
+//! Destinations that make no progress, as `/metrics`, `/status.json` and `mqbridge status` show them. The tests move the
+//! bridge's clock.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use connector_api::Incoming;
+use jiff::Timestamp;
+use mqbridge::admin::commands::run_status;
+use mqbridge::admin::page::{Hosts, Page, PageOptions};
+use mqbridge::admin::socket::{ControlDesk, ControlSocket, ask_status};
+use mqbridge::bridge::{Disclosure, OutgoingStatus};
+use mqbridge::cli::{ConfigArgs, Exit, StatusArgs, Surroundings};
+use mqbridge::mqqb::wire::{
+    AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
+    WideText,
+};
+use mqbridge::net::{Clock, StopSwitch};
+use mqbridge::telemetry::log::{self, Record, Sink};
+use serde_json::{Value, json};
+
+use super::bridge::{send_as, settings};
+use super::endpoint::Served;
+use super::machine::Machine;
+use super::patience::{PATIENCE, pass, until};
+use super::receiver::{DESTINATION, OrderAcks, Receiver};
+use super::site::{Running, Site, incoming, inward, route};
+use super::traffic::{message, send};
+
+const TRANSACTIONAL: &str = "delivery = \"transactional\"";
+/// Long enough for the bridge to sample its queues.
+const SAMPLE: Duration = Duration::from_secs(2);
+
+/// A bridge with its control socket and its status page.
+struct Observed {
+    site: Site,
+    bridge: Running,
+    served: Served,
+    _socket: StopSwitch,
+}
+
+struct NoLog;
+
+impl Sink for NoLog {
+    fn put(&self, _: Record) -> bool {
+        true
+    }
+
+    fn flush(&self, _: Duration) {}
+}
+
+impl Observed {
+    async fn start(site: Site) -> Self {
+        let bridge = site.start().await;
+        let (view, config) = (bridge.bridge.view(), settings(site.path()).0);
+        std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
+        let (_, log) = log::layer(&config.log, &[], NoLog, Timestamp::now);
+        let desk = ControlDesk::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
+        let (switch, stop) = StopSwitch::new();
+        tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(desk, stop));
+        let options = PageOptions { disclosure: Disclosure::Nothing, hosts: Hosts::new(config.queue_manager, vec![]) };
+        let served = Served::with_page(&bridge, Some(Arc::new(Page::new(view, Clock::start(), options)))).await;
+        until("it is ready", || bridge.report().ready).await;
+        Self { site, bridge, served, _socket: switch }
+    }
+
+    async fn command(&self, json: bool) -> String {
+        let config = ConfigArgs { config: self.site.path().join("mqbridge.toml") };
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut surroundings =
+            Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
+        let exit = run_status(&StatusArgs { config, json, keys: false }, &mut surroundings).await;
+        assert_eq!(exit, Exit::Done, "{}", String::from_utf8_lossy(&err));
+        String::from_utf8(out).unwrap()
+    }
+
+    async fn problems(&self) -> Value {
+        serde_json::from_str::<Value>(&self.command(true).await).unwrap()["problems"].take()
+    }
+
+    /// Waits until the first problem has this text in it, and the page and both forms of the command agree on it.
+    async fn wait_for_problem(&self, wanted: &str) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let mut problems = self.problems().await;
+            let page: Value = serde_json::from_str(&self.served.ask("/status.json").await.1).unwrap();
+            let output = self.command(false).await;
+            let field = |name| problems[0][name].as_str().unwrap_or_default();
+            let lines = format!("problem: {}\n  -> {}\n", field("text"), field("remedy"));
+            if field("text").contains(wanted) && page["problems"] == problems && output.starts_with(&lines) {
+                return problems[0].take();
+            }
+            assert!(Instant::now() < deadline, "{problems}\n{}\n{output}", page["problems"]);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    async fn stalled_seconds(&self, destination: &str) -> f64 {
+        let queue = destination.replace('\\', r"\\");
+        self.served.scrape().await.of(&format!("mqbridge_outgoing_stalled_seconds{{queue=\"outgoing:{queue}\"}}"))
+    }
+
+    async fn wait_for_queue(&self, what: &str, holds: impl Fn(&OutgoingStatus) -> bool) {
+        until(what, || self.bridge.report().outgoing.first().is_some_and(&holds)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
+    let mut receiver = Receiver::start(OrderAcks::Withheld);
+    let site = Site::new("", &[("back", route(DESTINATION, "", TRANSACTIONAL))]);
+    std::fs::write(site.path().join("directory.toml"), receiver.directory()).unwrap();
+    let observed = Observed::start(site).await;
+    for number in 1..=3_u32 {
+        let body = Bytes::copy_from_slice(&number.to_be_bytes());
+        observed.site.system.put("out", Incoming::new(incoming("").address, body));
+    }
+    observed.wait_for_queue("all are sent", |queue| queue.unacknowledged_messages == 3).await;
+    observed.wait_for_queue("the session acknowledges", |queue| queue.state == "connected").await;
+
+    // Nothing has asked for problems yet: the bridge has to notice the start by itself.
+    pass(SAMPLE).await;
+    let began = Timestamp::now();
+    pass(Duration::from_mins(6)).await;
+    let problem = observed.wait_for_problem("3 messages waiting: transactional messages were sent, but no order").await;
+    assert_eq!((&problem["kind"], &problem["subject"]), (&json!("destination-stalled"), &json!(DESTINATION)));
+    let text = problem["text"].as_str().unwrap();
+    assert!(text.starts_with(&format!("destination {DESTINATION} has made no progress for ")), "{text}");
+    let since: Timestamp = text.split_once("(since ").unwrap().1.split_once(')').unwrap().0.parse().unwrap();
+    assert!(since <= began, "{text}");
+    assert!(problem["remedy"].as_str().unwrap().contains("can reach this bridge"), "{problem}");
+    assert!(observed.stalled_seconds(DESTINATION).await >= 360.0);
+    // An older command reads the answer as the released type.
+    let report = ask_status(&settings(observed.site.path()).0.admin.socket).await.unwrap();
+    assert!(report.ready && report.outgoing[0].queue_messages == 3);
+
+    // A new session has everything sent again at once.
+    receiver.switch_off();
+    receiver.state().order_acks = OrderAcks::AtOnce;
+    receiver.switch_on();
+    pass(Duration::from_mins(6)).await;
+    observed.wait_for_queue("all have left", |queue| queue.queue_messages == 0 && queue.state != "failing").await;
+    assert_eq!(observed.problems().await, json!([]));
+    assert_eq!(observed.stalled_seconds(DESTINATION).await, 0.0);
+    let output = observed.command(false).await;
+    assert!(output.starts_with("bridge01 ("), "without problems nothing is added: {output}");
+}
+
+#[tokio::test]
+async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
+    let machine = Machine::new("win01");
+    let destination = machine.queue("q");
+    let site = Site::new("", &[("back", route(&destination, "", ""))]);
+    site.know(&[&machine]);
+    let observed = Observed::start(site).await;
+    observed.site.system.put("out", Incoming { expiration: Some(3_600_000), ..incoming("expires") });
+    observed.site.system.put("out", incoming("stays"));
+    observed.wait_for_queue("both wait", |queue| queue.queue_messages == 2).await;
+    let problem = observed.wait_for_problem("is failing, 2 messages waiting: cannot connect").await;
+    assert_eq!(problem["kind"], "destination-failing");
+
+    pass(Duration::from_mins(4)).await;
+    observed.site.set_forward(7200);
+    observed.wait_for_queue("the first has expired", |queue| queue.expired_messages == 1).await;
+    pass(SAMPLE).await;
+    pass(Duration::from_mins(1)).await;
+    let seconds = observed.stalled_seconds(&destination).await;
+    assert!((300.0..3600.0).contains(&seconds), "{seconds}: neither expiry nor the wall clock counts");
+    let problem = observed.wait_for_problem("), 1 message waiting: cannot connect").await;
+    assert_eq!(problem["kind"], "destination-stalled");
+}
+
+#[tokio::test]
+async fn destinations_that_senders_name_share_one_series() {
+    let machine = Machine::new("win01");
+    let site = Site::new("", &[("in", inward("orders", "x", ""))]);
+    site.know(&[&machine]);
+    let observed = Observed::start(site).await;
+    let messages = [1, 2].map(|ordinal| {
+        let mut message = message("orders", ordinal);
+        let admin: FormatName = machine.queue(&format!("admin{ordinal}")).parse().unwrap();
+        message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
+        message.properties.ack_request = AckRequest(AckRequest::POSITIVE_ARRIVAL);
+        message.properties.label = Some(WideText::from_text("secret"));
+        message
+    });
+    assert!(send(observed.bridge.address, &messages).await);
+    until("both wait", || observed.bridge.report().outgoing.iter().map(|queue| queue.queue_messages).eq([1, 1])).await;
+    pass(SAMPLE).await;
+    pass(Duration::from_mins(6)).await;
+    assert!(observed.stalled_seconds("*").await >= 360.0);
+    let metrics = observed.served.scrape().await;
+    assert_eq!(metrics.series().filter(|series| series.starts_with("mqbridge_outgoing_stalled")).count(), 1);
+    let problems = observed.problems().await;
+    let kinds: Vec<_> = problems.as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
+    assert_eq!(kinds, ["destination-stalled"; 2]);
+    assert!(!problems.to_string().contains("secret"), "{problems}");
+}
+
+#[tokio::test]
+async fn a_queue_that_moves_is_no_stall_nor_is_waiting_for_final_acknowledgments() {
+    let mut machine = Machine::new("win01");
+    machine.switch_on().await;
+    let destination = machine.queue("q");
+    let site = Site::new("", &[("back", route(&destination, "", TRANSACTIONAL))]);
+    site.know(&[&machine]);
+    let observed = Observed::start(site).await;
+    for number in 0..8 {
+        observed.site.system.put("out", incoming(&number.to_string()));
+    }
+    // The last message waits for seven minutes.
+    for message in &machine.wait_for(8).await[..8] {
+        pass(SAMPLE).await;
+        pass(Duration::from_mins(1)).await;
+        assert!((60.0..300.0).contains(&observed.stalled_seconds(&destination).await));
+        assert!(!observed.problems().await.to_string().contains("destination-stalled"));
+        let acknowledgment = order_ack(machine.guid, observed.site.guid, message);
+        send_as(machine.guid, observed.bridge.address, [acknowledgment]).await;
+    }
+    observed.wait_for_queue("all await their final acknowledgment", |queue| queue.final_acks_awaited == 8).await;
+    pass(SAMPLE).await;
+    pass(Duration::from_mins(10)).await;
+    assert_eq!(observed.stalled_seconds(&destination).await, 0.0);
+    assert!(!observed.problems().await.to_string().contains("destination-stalled"));
+}
+
+fn order_ack(machine: Guid, bridge: Guid, about: &UserMessage) -> UserMessage {
+    let header = about.transaction().unwrap();
+    let (sequence_id, sequence_number) = (header.sequence_id, header.sequence_number);
+    let body =
+        OrderAckBody { sequence_id, sequence_number, previous_sequence_number: sequence_number - 1, reserved: [0; 20] };
+    let id = MessageId { source: machine, ordinal: sequence_number };
+    let mut message = UserMessage::new(id, 1, bridge, QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID));
+    message.delivery = DeliveryMode::Recoverable;
+    message.properties.class = MessageClass::ORDER_ACK;
+    message.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
+    message.properties.set_body(body.encode(), 0);
+    message
+}
