@@ -158,6 +158,50 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     if let Some(directory) = &report.directory {
         write_directory(directory, out)?;
     }
+    write_routes(report, out)?;
+    writeln!(out, "\nconnectors")?;
+    for connector in &report.connectors {
+        let detail = match (&connector.peer, &connector.reason) {
+            (Some(peer), Some(reason)) => format!("{peer}: {reason}"),
+            (Some(peer), None) => peer.clone(),
+            (None, Some(reason)) => format!("attempt {}: {reason}", connector.attempt),
+            (None, None) => String::new(),
+        };
+        write_escaped!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
+    }
+    write_outgoing(report, out)?;
+    writeln!(out, "\nqueues")?;
+    // What waits for other machines is among the destinations.
+    let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
+    for queue in report.queues.iter().filter(is_shown) {
+        let forsaken = if queue.has_no_route() { "  no route has this queue" } else { "" };
+        write_escaped!(
+            out,
+            "  {:<40} {:>10} messages {:>14} bytes{forsaken}",
+            queue.name,
+            queue.messages,
+            queue.bytes
+        )?;
+    }
+    writeln!(out, "\nsessions")?;
+    for session in &report.sessions {
+        write_escaped!(
+            out,
+            "  {:<24} {} {} open for {}, {} messages received",
+            session.peer,
+            session.source_machine,
+            session.role,
+            span(session.age_s),
+            session.received_messages
+        )?;
+    }
+    if report.sessions.is_empty() {
+        writeln!(out, "  none")?;
+    }
+    Ok(())
+}
+
+fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     writeln!(out, "\nroutes (since the start)")?;
     for route in &report.routes {
         write_escaped!(
@@ -208,45 +252,6 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     if report.final_acks_owed > 0 {
         let owed = counted(report.final_acks_owed, "acknowledgment");
         write_escaped!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
-    }
-    writeln!(out, "\nconnectors")?;
-    for connector in &report.connectors {
-        let detail = match (&connector.peer, &connector.reason) {
-            (Some(peer), Some(reason)) => format!("{peer}: {reason}"),
-            (Some(peer), None) => peer.clone(),
-            (None, Some(reason)) => format!("attempt {}: {reason}", connector.attempt),
-            (None, None) => String::new(),
-        };
-        write_escaped!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
-    }
-    write_outgoing(report, out)?;
-    writeln!(out, "\nqueues")?;
-    // What waits for other machines is among the destinations.
-    let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
-    for queue in report.queues.iter().filter(is_shown) {
-        let forsaken = if queue.has_no_route() { "  no route has this queue" } else { "" };
-        write_escaped!(
-            out,
-            "  {:<40} {:>10} messages {:>14} bytes{forsaken}",
-            queue.name,
-            queue.messages,
-            queue.bytes
-        )?;
-    }
-    writeln!(out, "\nsessions")?;
-    for session in &report.sessions {
-        write_escaped!(
-            out,
-            "  {:<24} {} {} open for {}, {} messages received",
-            session.peer,
-            session.source_machine,
-            session.role,
-            span(session.age_s),
-            session.received_messages
-        )?;
-    }
-    if report.sessions.is_empty() {
-        writeln!(out, "  none")?;
     }
     Ok(())
 }

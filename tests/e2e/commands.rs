@@ -1,9 +1,10 @@
 //! The command line and the operator's view, and what the bridge does when the broker is not as it should be.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::net::UnixListener;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::{PrivateBroker, SharedBroker};
 
 use crate::broker::{Application, Publisher, unique};
@@ -14,6 +15,60 @@ fn run(arguments: &[&str]) -> (i32, String, String) {
     let output = mqbridge(arguments).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+#[test]
+fn status_begins_with_the_problems_without_an_http_port() {
+    let site = Site::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = site.start();
+    deliver(bridge.address, &[message("nowhere", 1)]);
+    eventually("the refusal is counted", || (status(&site)["rejected_without_route"] == 1).then_some(()));
+    let (code, text, errors) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    assert_eq!((code, errors.as_str()), (0, ""));
+    assert!(text.starts_with("problem: route orders: connector rabbit is not connected\n"), "{text}");
+    assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: route orders: "), "{text}");
+    let report = status(&site);
+    let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
+    assert_eq!(kinds, ["not-ready", "connector", "refused"]);
+}
+
+/// The text of `status` for a bridge that sends this answer.
+fn status_text(answer: &Value) -> String {
+    let site = Site::new(NO_BROKER, "", &[]);
+    let listener = UnixListener::bind(site.path().join("admin.sock")).unwrap();
+    let line = json!({ "ok": answer }).to_string();
+    let bridge = std::thread::spawn(move || {
+        let (mut stream, mut request) = (listener.accept().unwrap().0, String::new());
+        BufReader::new(&stream).read_line(&mut request).unwrap();
+        assert_eq!(request, "{\"command\":\"status\"}\n", "the request that every version knows");
+        writeln!(stream, "{line}").unwrap();
+    });
+    let (code, text, errors) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    assert_eq!(code, 0, "{errors}");
+    bridge.join().unwrap();
+    text
+}
+
+#[test]
+fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
+    let forged = "a\u{1b}[2J\nproblem: b\u{202e}";
+    let escaped = r"a\u{1b}[2J\nproblem: b\u{202e}";
+    let mut answer = json!({
+        "queue_manager": { "name": "bridge01", "guid": "", "version": "0.1.0", "listen": [], "uptime_s": 0 },
+        "rejected_without_route": 0, "routes": [], "sessions": [],
+        "queues": [{ "name": forged, "kind": "dead-letter", "messages": 2, "bytes": 9 }],
+        "connectors": [{ "name": "rabbit", "state": "blocked", "reason": forged, "attempt": 0 }]
+    });
+    let older = status_text(&answer);
+    let problems = format!("problem: connector rabbit is blocked: {escaped}\nproblem: 2 dead letters\n");
+    assert!(older.starts_with(&problems), "{older}");
+
+    answer["problems"] = json!([{ "kind": "not-known-yet", "text": forged, "remedy": forged, "more": 1 }]);
+    let newer = status_text(&answer);
+    assert!(newer.starts_with(&format!("problem: {escaped}\n  -> {escaped}\n\nbridge01 (")), "{newer}");
+    for text in [older, newer] {
+        assert!(!text.contains(['\u{1b}', '\u{202e}']) && !text.contains("\nproblem: b"), "{text:?}");
+    }
 }
 
 #[test]

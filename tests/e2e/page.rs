@@ -56,8 +56,8 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
     }
     // What to do stands beside what is wrong.
     let attention = text(&mut browser, "#attention");
-    let refused = "12 messages refused, the last 5 min ago: no route has their queue → correct its name where they are sent, or add \
-                   a route";
+    let refused = "12 messages refused, the last 5 min ago: no route has the queue → correct the queue name in the \
+                   sending program, or add a route";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
     for command in [
@@ -76,6 +76,17 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
         let height = browser.evaluate(bottom).unwrap().as_u64().unwrap();
         std::fs::write(path, browser.picture(DESK.width, u32::try_from(height).unwrap()).unwrap()).unwrap();
     }
+}
+
+#[test]
+fn a_long_list_of_problems_is_shown_in_full_on_request() {
+    let Some(mut browser) = browser() else { return };
+    let stage = Stage::open(Scene::Crowded);
+    browser.open(&format!("http://{}/", stage.address), DESK).unwrap();
+    wait(&mut browser, "document.querySelectorAll('#attention li').length === 12");
+    assert_eq!(text(&mut browser, "#attention button"), "Show all 20");
+    browser.evaluate("document.querySelector('#attention button').click() ?? true").unwrap();
+    wait(&mut browser, "document.querySelectorAll('#attention li').length === 20");
 }
 
 #[test]

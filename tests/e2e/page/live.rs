@@ -10,7 +10,7 @@ use testkit::{PortBlock, SharedBroker};
 use super::stage::HOSTILE;
 use super::{DESK, browser, text, wait};
 use crate::broker::{Application, unique};
-use crate::process::{Bridge, PATIENCE, Site, eventually, route};
+use crate::process::{Bridge, PATIENCE, Site, eventually, mqbridge, route};
 use crate::sender::{deliver, message, runtime};
 
 /// A bridge with the routes `orders`, behind which there is a queue, and `aside`, behind which there is none.
@@ -84,7 +84,8 @@ fn it_shows_what_happens() {
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     wait(&mut browser, "document.getElementById('refusals').innerText.includes('unknown-queue')");
     let attention = text(&mut browser, "#attention");
-    assert!(attention.contains("1 dead letter") && attention.contains("no route has their queue"), "{attention}");
+    assert!(attention.contains("1 dead letter") && attention.contains("no route has the queue"), "{attention}");
+    assert!(text(&mut browser, "#refusals").contains("no route has the queue"));
 
     // There is a sample every ten seconds, and so a curve.
     wait(&mut browser, "document.querySelector('#routes .area') !== null");
@@ -106,6 +107,32 @@ fn it_shows_what_happens() {
     let _bridge = site.start();
     wait(&mut browser, "document.getElementById('stale').hidden");
     wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
+}
+
+#[test]
+fn the_page_and_the_command_show_the_same_problems() {
+    let Some(mut browser) = browser() else { return };
+    let running = start("");
+    send_aside(&running, 100);
+    deliver(running.bridge.address, &[message("nowhere", 101)]);
+    browser.hurry(10);
+    browser.open(&format!("http://{}/", running.http), DESK).unwrap();
+    wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
+    let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
+
+    let output = mqbridge(&["status", "--config", running.site.config().to_str().unwrap()]).output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    let command = output.split_once("\n\nbridge01 (").unwrap().0.replace("problem: ", "").replace("\n  -> ", " → ");
+    // The two were asked at different times.
+    let without_age = |text: &str| {
+        let (before, rest) = text.split_once(", the last ").unwrap();
+        before.to_owned() + rest.split_once(" ago").unwrap().1
+    };
+    let expected = "1 message refused: no route has the queue → correct the queue name in the sending program, or add a \
+                    route\n1 dead letter → replay or purge the messages";
+    assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);
+    assert_eq!(without_age(&command), expected);
+    assert!(!output.contains("onerror"), "the label stays hidden: {output}");
 }
 
 #[test]

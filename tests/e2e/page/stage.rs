@@ -32,6 +32,8 @@ pub(crate) enum Scene {
     Garbled,
     /// The night, when one more message is set aside, and none of its queue can be shown any more.
     Unreadable,
+    /// The night, with more problems than the page shows at first.
+    Crowded,
 }
 
 impl Stage {
@@ -77,8 +79,9 @@ fn answer(mut stream: TcpStream, scene: &Mutex<Scene>, passed: Duration) {
         "/icon.svg" => ("image/svg+xml", ICON.to_owned()),
         "/status.json" => {
             let mut status = serde_json::to_value(status(scene, passed)).unwrap();
-            let route = if scene == Scene::Hostile { HOSTILE } else { "" };
-            status["refused_lately"] = json!([{ "route": route, "outcome": "unknown-queue", "messages": 12, "ago_s": 301 + passed.as_secs() }]);
+            status["problems"] = problems(scene, &status);
+            status["refusal_causes"] =
+                json!({ "unknown-queue": "no route has the queue", "expired": "expired before arrival" });
             if scene == Scene::Garbled {
                 status.as_object_mut().unwrap().remove("sessions").unwrap();
             }
@@ -296,6 +299,36 @@ fn status(scene: Scene, passed: Duration) -> PageStatus {
         uptime_ms: UPTIME * 1000 + passed.as_millis() as u64,
         report,
     }
+}
+
+fn problems(scene: Scene, status: &Value) -> Value {
+    let problem =
+        |kind: &str, text: &str, remedy: Option<&str>| json!({ "kind": kind, "text": text, "remedy": remedy });
+    let stock = &status["outgoing"][2];
+    let stalled = format!(
+        "destination {} has made no progress for 7 min (since 2026-11-30T03:05:41Z), {} messages waiting: {}",
+        stock["destination"].as_str().unwrap(),
+        stock["queue_messages"],
+        stock["reason"].as_str().unwrap()
+    );
+    let check = "check the machine, its Message Queuing service and TCP port 1801; if it is gone for good, purge the outgoing queue";
+    let mut problems = vec![
+        problem("not-ready", status["not_ready"][0].as_str().unwrap(), None),
+        problem("destination-stalled", &stalled, Some(check)),
+        problem(
+            "refused",
+            "12 messages refused, the last 5 min ago: no route has the queue",
+            Some("correct the queue name in the sending program, or add a route"),
+        ),
+        problem("set-aside", "3 messages set aside", Some("remove the cause, then replay the messages")),
+        problem("dead-letters", "2 dead letters", Some("replay or purge the messages")),
+    ];
+    match scene {
+        Scene::Hostile => problems.push(problem("dead-letters", HOSTILE, Some(HOSTILE))),
+        Scene::Crowded => problems.resize(20, problem("connector", "connector rabbit is closed", None)),
+        _ => {}
+    }
+    problems.into()
 }
 
 fn set_aside(scene: Scene) -> SetAside {
