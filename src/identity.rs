@@ -9,6 +9,7 @@ mod card;
 mod certificate;
 mod files;
 mod inspection;
+mod modes;
 mod private_keys;
 mod rotation;
 
@@ -26,6 +27,7 @@ use crate::security::{KeyError, Keyring, PrivateKey, Provider};
 
 pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
 pub use inspection::inspect_state;
+pub(crate) use modes::{configured_keys, repair_modes};
 pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
 pub use rotation::{Alone, Former, Retired, Rotated, RotationError, new_key_file};
 
@@ -161,6 +163,7 @@ struct IdentityFile {
 impl Identity {
     /// Opens the identity in the state directory, making what is absent: the directory (0700), the GUID, and the key
     /// unless `private_key_file` is given, which has to be there. `now` is written down as the time of making.
+    /// Repairs the modes of the bridge's files there, and logs that.
     pub fn open_or_create<R: CryptoRng + ?Sized>(
         state_dir: &Path,
         private_key_file: Option<&Path>,
@@ -168,6 +171,7 @@ impl Identity {
         now: Timestamp,
     ) -> Result<(Self, Made), IdentityError> {
         make_state_dir(state_dir).map_err(|why| IdentityError::StateDirectory { path: state_dir.to_owned(), why })?;
+        repair_modes(state_dir, private_key_file.as_slice()).log();
         let mut made = Made::default();
         let key_file = state_dir.join(KEY_FILE);
         if private_key_file.is_none() && is_absent(&key_file)? {
@@ -205,9 +209,14 @@ impl Identity {
         };
         let (guid, created) = parse_file(&text).map_err(|why| IdentityError::Damaged { path, why })?;
         let key_file = private_key_file.map_or_else(|| state_dir.join(KEY_FILE), Path::to_owned);
-        let key = private_keys::read(&key_file, Provider::Aes.min_key_bits())?;
+        let key = private_keys::read(state_dir, &key_file, Provider::Aes.min_key_bits())?;
         Ok(Self { guid, created, key, key_file })
     }
+}
+
+/// Whether a file of the state directory is the identity, a key or the certificate.
+pub(crate) fn is_own_file(name: &str) -> bool {
+    [IDENTITY_FILE, KEY_FILE, CERTIFICATE_FILE].contains(&name) || private_keys::former_number(name).is_some()
 }
 
 fn make_state_dir(path: &Path) -> io::Result<()> {

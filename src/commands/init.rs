@@ -9,7 +9,7 @@ use super::said::{Said, counted};
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::config::Config;
 use crate::daemon::{STORE_FILE, store_options};
-use crate::identity::{Alone, Identity, Made};
+use crate::identity::{Alone, Identity, Made, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
 use crate::store::Store;
 
@@ -34,6 +34,12 @@ pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
         Ok(config) => config,
         Err(exit) => return exit,
     };
+    let repairs = repair_modes(&config.queue_manager.state_dir, &configured_keys(&config.keys));
+    let changed = repairs.done.iter().map(|change| format!("changed the mode of {change}"));
+    for line in changed.chain(repairs.errors) {
+        // There is nowhere left to report a closed stderr.
+        let _ = writeln!(surroundings.err, "{line}");
+    }
     let Said { mut text, mut json } = match make(&config, surroundings.now) {
         Ok(said) => said,
         Err(why) => return complain(surroundings, &why),

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read};
 use std::mem;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
+use super::access::Access;
 use super::connector;
 use super::problem::{Problem, Severity};
 use crate::security::{Keyring, PrivateKey, Trust};
@@ -23,7 +24,7 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 pub enum FileUse {
     /// Anybody may read it: a certificate.
     Public,
-    /// Only its owner may read it: a private key, a password.
+    /// Only its owner may read it, or its group if root owns it: a private key, a password.
     Secret,
     /// Like a secret; holds AMQP URIs, one a line.
     Uris,
@@ -56,12 +57,17 @@ pub struct NamedFile {
 impl NamedFile {
     /// Looks whether the file is there and fit for its use. `None` when it is.
     pub fn inspect(&self) -> Option<Problem> {
+        self.inspect_with(None)
+    }
+
+    /// Like [`inspect`](Self::inspect); a private key in `state_dir` counts as the bridge's own.
+    pub(super) fn inspect_with(&self, state_dir: Option<&Path>) -> Option<Problem> {
         let fault = match self.used_as {
             FileUse::OurOwn => return None,
             FileUse::Public => about(&self.path, Opened::file(&self.path)),
-            FileUse::Secret => about(&self.path, Opened::secret(&self.path)),
+            FileUse::Secret => about(&self.path, Opened::secret(&self.path, None)),
             FileUse::Authorities => add_authorities(&mut Trust::default(), &self.path).err(),
-            FileUse::PrivateKey { min_bits } => private_key(&self.path, min_bits).err(),
+            FileUse::PrivateKey { min_bits } => private_key_with(&self.path, min_bits, state_dir).err(),
             FileUse::Uris => {
                 let found = connector::inspect_file(&self.path);
                 return found.map(|(severity, text)| Problem { severity, ..self.problem(text) });
@@ -137,8 +143,13 @@ fn add_authorities(trust: &mut Trust, path: &Path) -> Result<(), String> {
 /// # Errors
 /// A sentence about the file.
 pub fn private_key(path: &Path, min_bits: usize) -> Result<PrivateKey, String> {
+    private_key_with(path, min_bits, None)
+}
+
+/// Like [`private_key`]; a key in `state_dir` counts as the bridge's own.
+pub(crate) fn private_key_with(path: &Path, min_bits: usize, state_dir: Option<&Path>) -> Result<PrivateKey, String> {
     let shown = path.display();
-    let bytes = Opened::secret(path).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
+    let bytes = Opened::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
     let bytes = bytes.map_err(|why| format!("{shown} {why}"))?;
     let key = PrivateKey::from_file(&bytes).map_err(|why| format!("{shown} is of no use: {why}"))?;
     match key.public().bits() {
@@ -172,13 +183,13 @@ pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, String> {
     Opened::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
 }
 
-/// Reads a text that nobody but its owner may read. No other copy of it stays in memory.
+/// Reads a secret text. No other copy of it stays in memory.
 ///
 /// # Errors
 /// A sentence about the file, with the command that puts it right.
 pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
     let read = || {
-        let mut bytes = Opened::secret(path)?.bytes(MAX_FILE_SIZE)?;
+        let mut bytes = Opened::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
         match String::from_utf8(mem::take(&mut *bytes)) {
             Ok(text) => Ok(Zeroizing::new(text)),
             Err(error) => Err(why_no_text(&Zeroizing::new(error.into_bytes()))),
@@ -205,11 +216,12 @@ struct Opened {
 }
 
 impl Opened {
-    /// Opens a regular file. Others are not waited for: opening a pipe would otherwise last until somebody writes to it.
+    /// Opens a regular file.
     fn file(path: &Path) -> Result<Self, String> {
-        let flags = OFlags::NONBLOCK.union(OFlags::NOCTTY).bits();
-        let file = OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path);
-        let file = file.map_err(|error| why(&error))?;
+        Self::regular(open(path).map_err(|error| why(&error))?)
+    }
+
+    fn regular(file: File) -> Result<Self, String> {
         let metadata = file.metadata().map_err(|error| why(&error))?;
         match metadata.file_type() {
             kind if kind.is_file() => Ok(Self { file, metadata }),
@@ -218,23 +230,18 @@ impl Opened {
         }
     }
 
-    /// The same of one that nobody but its owner may read, and that belongs to the right one.
-    fn secret(path: &Path) -> Result<Self, String> {
-        let opened = Self::file(path)?;
-        let shown = path.display();
-        let mode = opened.metadata.permissions().mode() & 0o7777;
-        if mode & 0o077 != 0 {
-            return Err(format!(
-                "holds a secret and has mode {mode:04o}; let only its owner read it: chmod 600 {shown}"
-            ));
-        }
-        let (owner, user) = (opened.metadata.uid(), rustix::process::geteuid().as_raw());
-        if !may_keep_secrets(owner, user) {
-            return Err(format!(
-                "holds a secret and belongs to the user with the number {owner}, who can change it; make it this user's or \
-                 root's: chown {user} {shown}"
-            ));
-        }
+    /// Opens a secret, if its owner and mode are safe. `state_dir` is given for private keys, which may be the bridge's own.
+    fn secret(path: &Path, state_dir: Option<&Path>) -> Result<Self, String> {
+        let user = rustix::process::geteuid().as_raw();
+        let file = open(path).map_err(|error| match fs::metadata(path) {
+            Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
+                format!("{}; {}", why(&error), Access::of(&metadata).explain_denial(user, path))
+            }
+            _ => why(&error),
+        })?;
+        let opened = Self::regular(file)?;
+        let in_state_dir = state_dir.is_some_and(|state_dir| resolve_within(state_dir, path).is_some());
+        Access::of(&opened.metadata).check(user, in_state_dir, path)?;
         Ok(opened)
     }
 
@@ -262,10 +269,16 @@ impl Opened {
     }
 }
 
-/// Whether a file of `owner` may hold what `user` keeps secret: it is that user's own, or root's, who can read everything
-/// anyway. Root itself may look at the files of everybody: as when its commands rotate the keys of the bridge's user.
-const fn may_keep_secrets(owner: u32, user: u32) -> bool {
-    owner == user || owner == 0 || user == 0
+/// Does not block: opening a pipe would otherwise wait for a writer.
+fn open(path: &Path) -> io::Result<File> {
+    let flags = OFlags::NONBLOCK.union(OFlags::NOCTTY).bits();
+    OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path)
+}
+
+/// The path without symbolic links, if it exists and is `directory` or lies below it.
+pub(crate) fn resolve_within(directory: &Path, path: &Path) -> Option<PathBuf> {
+    let directory = fs::canonicalize(directory).ok()?;
+    fs::canonicalize(path).ok().filter(|path| path.starts_with(directory))
 }
 
 /// Who besides the owner may do what with a file.
@@ -338,17 +351,5 @@ pub(crate) fn why(error: &io::Error) -> String {
         io::ErrorKind::IsADirectory => "is a directory".to_owned(),
         io::ErrorKind::NotADirectory => "is not a directory".to_owned(),
         _ => format!("can't be read: {error}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::may_keep_secrets;
-
-    #[test]
-    fn secrets_belong_to_their_user_or_to_root() {
-        let (bridge, other) = (998, 1000);
-        assert!(may_keep_secrets(bridge, bridge) && may_keep_secrets(0, bridge) && may_keep_secrets(bridge, 0));
-        assert!(!may_keep_secrets(other, bridge));
     }
 }

@@ -7,6 +7,7 @@
 //! Only names of MSMQ and of ciphers are known here besides; no socket is opened, no name resolved, no named file looked into but
 //! by [`NamedFile::inspect`] and [`Contents::read`], which only tells whether it is another one.
 
+mod access;
 mod address;
 mod body;
 mod comparison;
@@ -137,7 +138,8 @@ impl Config {
     /// Looks at the files that the configuration names: what is not there, or can be read by others, keeps the bridge
     /// from running. The warnings are among what is given.
     pub fn inspect(&self) -> Problems {
-        let mut found: Vec<_> = self.named_files.iter().filter_map(NamedFile::inspect).collect();
+        let state_dir = Some(self.queue_manager.state_dir.as_path());
+        let mut found: Vec<_> = self.named_files.iter().filter_map(|file| file.inspect_with(state_dir)).collect();
         found.append(&mut files::without_root(self.named_files.iter()));
         found.extend_from_slice(&self.warnings);
         Problems::sorted(found, &self.source_files)

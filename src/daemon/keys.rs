@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::bridge::Credentials;
 use crate::config::{Config, KeysConfig, QueueManagerConfig, ReturnRoute};
-use crate::identity::{Alone, Identity, IdentityError, PrivateKeys};
+use crate::identity::{Alone, Identity, IdentityError, PrivateKeys, configured_keys, repair_modes};
 use crate::security::Keyring;
 
 /// Where the keys of a bridge come from.
@@ -34,6 +34,7 @@ impl KeySource {
         let Self { state_dir, .. } = self;
         // A new key whose certificate is still being made would get another one here.
         let _alone = Alone::wait(state_dir, Alone::BRIDGE)?;
+        repair_modes(state_dir, &configured_keys(config)).log();
         let identity = Identity::open(state_dir, config.private_key_file.as_deref())?;
         let keys = PrivateKeys::open(&identity, state_dir, config)?;
         let credentials = self.credentials(&identity, &keys)?;

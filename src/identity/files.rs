@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng;
 
+use super::IDENTITY_FILE;
+
 /// How the names of files end that are not in their place yet.
 pub(super) const LEFTOVER: &str = ".new";
 
@@ -61,8 +63,20 @@ pub(super) fn write_beside<R: Rng + ?Sized>(
 
 /// What root makes in a directory of the bridge's user is that user's: the bridge could not read it otherwise.
 fn follow_owner(dir: &Path, file: &File) -> io::Result<()> {
-    let (owner, of_file) = (fs::metadata(dir)?, file.metadata()?);
-    if of_file.uid() == 0 && owner.uid() != 0 {
+    if file.metadata()?.uid() != 0 {
+        return Ok(());
+    }
+    let mut owner = fs::metadata(dir)?;
+    // A volume with `fsGroup` belongs to root; there the identity file shows the bridge's user. In a sticky directory
+    // such as /tmp it could be any user's file.
+    if owner.uid() == 0 && owner.mode() & 0o1020 == 0o020 {
+        match fs::symlink_metadata(dir.join(IDENTITY_FILE)) {
+            Ok(identity) if identity.is_file() => owner = identity,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    if owner.uid() != 0 {
         fchown(file, Some(owner.uid()), Some(owner.gid()))?;
     }
     Ok(())

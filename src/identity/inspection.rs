@@ -4,6 +4,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 
+use super::modes::{configured_keys, keys_open_to_group};
 use super::private_keys::{former_file, numbers_in, read};
 use super::{Identity, IdentityError, KEY_FILE, PrivateKeys, is_absent};
 use crate::config::{Config, Problem, ReturnRoute, Severity};
@@ -46,7 +47,8 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
         Vec::new()
     });
     // Each of them, so that all that is wrong is said at once.
-    let formers = numbers.iter().map(|number| read(&state_dir.join(former_file(*number)), PublicKey::MIN_BITS));
+    let formers =
+        numbers.iter().map(|number| read(state_dir, &state_dir.join(former_file(*number)), PublicKey::MIN_BITS));
     let faults: Vec<_> = formers.filter_map(Result::err).collect();
     let are_readable = faults.is_empty();
     faults.into_iter().for_each(&mut fault);
@@ -63,10 +65,17 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
         fault(error);
     }
     if config.keys.private_key_file.is_some()
-        && let Some(text) = idle_key(&keys, &state_dir.join(KEY_FILE))
+        && let Some(text) = idle_key(&keys, state_dir)
     {
         found.push(problem(Severity::Warning, "keys.private_key_file", text));
     }
+    let warnings = match keys_open_to_group(state_dir, &configured_keys(&config.keys)) {
+        Ok(keys) => {
+            keys.iter().map(|key| format!("a key is open to its group; the next start changes {key}")).collect()
+        }
+        Err(error) => vec![format!("can't check the modes in {}: {error}", state_dir.display())],
+    };
+    found.extend(warnings.into_iter().map(|text| problem(Severity::Warning, "queue_manager.state_dir", text)));
     found
 }
 
@@ -82,13 +91,14 @@ fn open(config: &Config) -> Result<Option<Identity>, IdentityError> {
     if is_absent(&key_file)? {
         return Ok(None);
     }
-    let key = read(&key_file, Provider::Aes.min_key_bits())?;
+    let key = read(state_dir, &key_file, Provider::Aes.min_key_bits())?;
     Ok(Some(Identity { guid: Guid::NULL, created: Timestamp::UNIX_EPOCH, key, key_file }))
 }
 
 /// What to do with a key in the state directory that another one has replaced.
-fn idle_key(keys: &PrivateKeys, file: &Path) -> Option<String> {
-    let key = read(file, PublicKey::MIN_BITS).ok()?;
+fn idle_key(keys: &PrivateKeys, state_dir: &Path) -> Option<String> {
+    let file = state_dir.join(KEY_FILE);
+    let key = read(state_dir, &file, PublicKey::MIN_BITS).ok()?;
     let is_held = keys.published.iter().any(|held| held.key.public() == key.public())
         || keys.former.iter().any(|held| held.key.public() == key.public());
     (!is_held).then(|| {

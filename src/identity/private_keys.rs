@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{Identity, IdentityError};
-use crate::config::{KeysConfig, private_key};
+use crate::config::KeysConfig;
+use crate::config::files::private_key_with;
 use crate::security::{Keyring, PrivateKey, Provider, PublicKey};
 
 /// Everything that opens bodies which were encrypted for this queue manager.
@@ -59,7 +60,7 @@ impl PrivateKeys {
         let mut published: Vec<PublishedKey> = Vec::new();
         for provider in Provider::ALL {
             let (key, file) = match config.of_providers.get(&provider) {
-                Some(file) => (read(file, provider.min_key_bits())?, file),
+                Some(file) => (read(state_dir, file, provider.min_key_bits())?, file),
                 None => (identity.key.clone(), &identity.key_file),
             };
             match published.iter_mut().find(|held| held.key.public() == key.public()) {
@@ -72,12 +73,12 @@ impl PrivateKeys {
         for number in numbers_in(state_dir)? {
             let file = state_dir.join(former_file(number));
             if !is_left_out(&file) {
-                keys.add_former(file, Some(number))?;
+                keys.add_former(state_dir, file, Some(number))?;
             }
         }
         for file in &config.former_key_files {
             if !is_left_out(file) {
-                keys.add_former(file.clone(), None)?;
+                keys.add_former(state_dir, file.clone(), None)?;
             }
         }
         Ok(keys)
@@ -91,8 +92,8 @@ impl PrivateKeys {
         held.find(|(held, _)| held.public() == key).map(|(_, file)| file.as_path())
     }
 
-    fn add_former(&mut self, file: PathBuf, number: Option<u32>) -> Result<(), IdentityError> {
-        let key = read(&file, PublicKey::MIN_BITS)?;
+    fn add_former(&mut self, state_dir: &Path, file: PathBuf, number: Option<u32>) -> Result<(), IdentityError> {
+        let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
         // A rotation that was cut short leaves a key in both places.
         let is_published =
             |held: &PublishedKey| held.key.public() == key.public() && held.providers.len() == Provider::ALL.len();
@@ -130,16 +131,20 @@ pub(super) fn former_file(number: u32) -> String {
 const FORMER_BEGIN: &str = "qm-key.former-";
 const FORMER_END: &str = ".pem";
 
+/// The inverse of [`former_file`].
+pub(super) fn former_number(name: &str) -> Option<u32> {
+    let text = name.strip_prefix(FORMER_BEGIN)?.strip_suffix(FORMER_END)?;
+    // A number written differently, such as 01, names a file of the operator.
+    text.parse().ok().filter(|number: &u32| number.to_string() == text)
+}
+
 /// The numbers of the former keys in the state directory, the newest first.
 pub(super) fn numbers_in(state_dir: &Path) -> Result<Vec<u32>, IdentityError> {
     let unreadable = |why| IdentityError::Read { path: state_dir.to_owned(), why };
     let mut numbers = Vec::new();
     for entry in fs::read_dir(state_dir).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();
-        let number = name.to_str().and_then(|name| name.strip_prefix(FORMER_BEGIN)?.strip_suffix(FORMER_END));
-        // Written in another way, such as 01, it is somebody's own file.
-        let number = number.and_then(|text| text.parse().ok().filter(|number: &u32| number.to_string() == text));
-        numbers.extend(number);
+        numbers.extend(name.to_str().and_then(former_number));
     }
     numbers.sort_unstable_by(|one, other| other.cmp(one));
     Ok(numbers)
@@ -150,6 +155,6 @@ pub(super) fn are_one(one: &Path, other: &Path) -> bool {
     fs::canonicalize(one).is_ok_and(|one| fs::canonicalize(other).is_ok_and(|other| one == other))
 }
 
-pub(super) fn read(path: &Path, min_bits: usize) -> Result<PrivateKey, IdentityError> {
-    private_key(path, min_bits).map_err(IdentityError::PrivateKey)
+pub(super) fn read(state_dir: &Path, path: &Path, min_bits: usize) -> Result<PrivateKey, IdentityError> {
+    private_key_with(path, min_bits, Some(state_dir)).map_err(IdentityError::PrivateKey)
 }

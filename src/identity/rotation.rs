@@ -183,7 +183,7 @@ impl Identity {
         let _alone = Alone::wait(state_dir, Alone::COMMAND)?;
         let identity = Self::open(state_dir, config.private_key_file.as_deref())?;
         let file = find_former(&identity, state_dir, config, former)?;
-        let key = read(&file, PublicKey::MIN_BITS)?;
+        let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
         let rest = PrivateKeys::open_without(Some(&file), &identity, state_dir, config)?;
         let remains_in = rest.place_of(key.public()).map(Path::to_owned);
         fs::remove_file(&file)
@@ -229,7 +229,7 @@ fn keep_former(
     let moved = || {
         // Where a rotation was cut short here, the key has its second name.
         let is_kept = |number: &&u32| {
-            let kept = read(&state_dir.join(former_file(**number)), PublicKey::MIN_BITS);
+            let kept = read(state_dir, &state_dir.join(former_file(**number)), PublicKey::MIN_BITS);
             kept.is_ok_and(|kept| kept.public() == key.public())
         };
         let kept = numbers.iter().find(is_kept).copied();

@@ -164,7 +164,7 @@ fn a_key_that_others_can_read_or_that_is_none_is_refused() {
     let state_dir = dir.path().join("state");
     let key = key_file(dir.path(), "qm-local-2048.pem");
     let open = |key: &Path| Identity::open_or_create(&state_dir, Some(key), &mut rand::rng(), NOW).map(drop);
-    for exposed in [0o640, 0o604, 0o660] {
+    for exposed in [0o650, 0o604, 0o660] {
         set_mode(&key, exposed);
         let sentence = open(&key).unwrap_err().to_string();
         let shown = key.display();

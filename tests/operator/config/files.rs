@@ -173,13 +173,13 @@ tls.ca_file = \"ca.pem\"
         fs::write(&path, text).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
     };
-    write("qm.pem", "x", 0o640);
+    write("qm.pem", "x", 0o660);
     write("rabbit.uri", "# no uri\n\namqp://mqbridge:s3cret@rabbit:port/\n", 0o600);
     write("ca.pem", "x", 0o644);
     assert_eq!(
         files.inspected(),
         [
-            "mqbridge.toml:5: keys.private_key_file: qm.pem holds a secret and has mode 0640; let only its owner read it: \
+            "mqbridge.toml:5: keys.private_key_file: qm.pem holds a secret and has mode 0660; let only its owner read it: \
          chmod 600 qm.pem",
             "mqbridge.toml:8: connectors.rabbit.uri_file: rabbit.uri:3: an AMQP URI with a port that is not a number from 1 to \
          65535; amqp://user:password@host:5672/%2f is expected (a \"/\" in a password is written %2F)",

@@ -1,0 +1,97 @@
+//! Which owners and modes a secret file may have. The rule is the one that Postgres has for its TLS key.
+
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+const ROOT: u32 = 0;
+
+/// Owner and mode of a file. The texts continue a sentence that begins with the file's name.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Access {
+    owner: u32,
+    group: u32,
+    mode: u32,
+}
+
+impl Access {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        Self { owner: metadata.uid(), group: metadata.gid(), mode: metadata.mode() & 0o7777 }
+    }
+
+    /// Checks that `user` may trust the file with a secret. Root may use the files of any user, as when it rotates the
+    /// bridge's keys.
+    pub(super) fn check(self, user: u32, in_state_dir: bool, path: &Path) -> Result<(), String> {
+        let (Self { owner, mode, .. }, path) = (self, path.display());
+        let is_own = owner == user || user == ROOT;
+        if !is_own && owner != ROOT {
+            return Err(format!(
+                "holds a secret and belongs to the user with the number {owner}, who can change it; make it this user's or \
+                 root's: chown {user} {path}"
+            ));
+        }
+        let forbidden = match owner {
+            // `fsGroup` grants group access, and the next start removes it. Commands that only read must work until then.
+            _ if is_own && in_state_dir => 0o007,
+            ROOT => 0o037,
+            _ => 0o077,
+        };
+        if mode & forbidden == 0 {
+            return Ok(());
+        }
+        let remedy = if is_own {
+            format!("let only its owner read it: chmod 600 {path}")
+        } else if in_state_dir {
+            format!("it belongs to root, so the bridge can't repair it: chown {user} {path}")
+        } else {
+            format!(
+                "let only root and the bridge's group read it: chmod 640 {path}, or in Kubernetes set defaultMode: 0440 on \
+                 the volume and fsGroup on the pod"
+            )
+        };
+        Err(format!("holds a secret and has mode {mode:04o}; {remedy}"))
+    }
+
+    /// Says why `user` could not open the file.
+    pub(super) fn explain_denial(self, user: u32, path: &Path) -> String {
+        let (Self { owner, group, mode }, path) = (self, path.display());
+        let remedy = match owner {
+            _ if owner == user => format!("chmod 600 {path}"),
+            ROOT => "give it the bridge's group and mode 0640, or in Kubernetes set fsGroup on the pod and \
+                     defaultMode: 0440 on the volume"
+                .to_owned(),
+            _ => format!("run the command as its owner, or chown {user} {path}"),
+        };
+        format!("it belongs to {owner}:{group} with mode {mode:04o}, and this is user {user}: {remedy}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BRIDGE: u32 = 10001;
+    const OTHER: u32 = 1000;
+
+    #[test]
+    fn owner_and_mode_decide() {
+        // Owner, user, in the state directory, the widest accepted mode.
+        for (owner, user, in_state_dir, widest) in [
+            (BRIDGE, BRIDGE, false, Some(0o700)),
+            (BRIDGE, BRIDGE, true, Some(0o770)),
+            (BRIDGE, ROOT, false, Some(0o700)),
+            (BRIDGE, ROOT, true, Some(0o770)),
+            (ROOT, BRIDGE, false, Some(0o740)),
+            (ROOT, BRIDGE, true, Some(0o740)),
+            (ROOT, ROOT, false, Some(0o740)),
+            (OTHER, BRIDGE, false, None),
+            (OTHER, BRIDGE, true, None),
+        ] {
+            for mode in 0..=0o777 {
+                let access = Access { owner, group: BRIDGE, mode };
+                let accepted = access.check(user, in_state_dir, Path::new("secret")).is_ok();
+                assert_eq!(accepted, widest.is_some_and(|widest| mode & !widest == 0), "{access:?}, user {user}");
+            }
+        }
+    }
+}
