@@ -65,7 +65,8 @@ pub type Amqp091Config = BrokerConfig<UriSource>;
 pub enum UriSource {
     /// In the configuration. Never empty.
     Given(Vec<AmqpUri>),
-    /// In a file of their own, read at the start: one a line; empty lines and those that begin with `#` don't count.
+    /// In a file of their own, read at the start and after a failed attempt to connect: one a line; empty lines
+    /// and those that begin with `#` don't count.
     File(PathBuf),
 }
 

@@ -46,7 +46,7 @@ pub struct LdapConfig {
 pub enum PasswordSource {
     /// In the configuration, or in the environment.
     Given(Password),
-    /// In a file of its own, which is read at each login.
+    /// In a file of its own, which is read again at least after a failed login.
     File(PathBuf),
 }
 

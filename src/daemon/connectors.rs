@@ -3,24 +3,48 @@
 use std::sync::Arc;
 
 use connector_amqp10::{Amqp10Connector, Login, Settings};
-use connector_api::{Connector, Secret};
+use connector_api::{Connector, CredentialSource, Credentials, Secret};
 
 use super::MakeConnector;
-use crate::config::{Amqp10Config, AnyConnector, ConnectorConfig, UriSource};
+use crate::config::{Amqp10Config, AnyConnector, ConnectorConfig, PasswordSource, UriSource};
 
 /// Makes a connector. Those of AMQP 0-9-1 come from the program that runs the daemon.
 pub(crate) fn make(name: &str, config: AnyConnector, amqp091: MakeConnector) -> Result<Arc<dyn Connector>, String> {
-    match config {
-        AnyConnector::Amqp091(config) => amqp091(name, &ConnectorConfig::Amqp091(config)),
-        AnyConnector::Amqp10(Amqp10Config { broker, login }) => {
-            let login = match login {
-                Some((user, password)) => Some(Login { user, password: Secret::new(password.read()?.expose()) }),
-                None => None,
-            };
-            let broker = broker.with_uris(UriSource::brokers)?;
-            let clock = || jiff::Timestamp::now().as_millisecond();
-            let connector = Amqp10Connector::new(Settings { name: name.to_owned(), broker, login, clock });
-            Ok(Arc::new(connector.map_err(|error| error.to_string())?))
-        }
+    let source = credential_source(&config);
+    let connector = match config {
+        AnyConnector::Amqp091(config) => amqp091(name, &ConnectorConfig::Amqp091(config))?,
+        AnyConnector::Amqp10(config) => amqp10(name, config)?,
+    };
+    if let Some(source) = source {
+        connector.set_credential_source(source);
     }
+    Ok(connector)
+}
+
+fn amqp10(name: &str, Amqp10Config { broker, login }: Amqp10Config) -> Result<Arc<dyn Connector>, String> {
+    let login = match login {
+        Some((user, password)) => Some(Login { user, password: read_password(&password)? }),
+        None => None,
+    };
+    let broker = broker.with_uris(UriSource::brokers)?;
+    let clock = || jiff::Timestamp::now().as_millisecond();
+    let connector = Amqp10Connector::new(Settings { name: name.to_owned(), broker, login, clock });
+    Ok(Arc::new(connector.map_err(|error| error.to_string())?))
+}
+
+/// Reads `uri_file` and `password_file`. `None` if the connector has neither.
+fn credential_source(config: &AnyConnector) -> Option<CredentialSource> {
+    let uris = config.broker().uris.clone();
+    let password = match config {
+        AnyConnector::Amqp091(_) => None,
+        AnyConnector::Amqp10(config) => config.login.as_ref().map(|(_, password)| password.clone()),
+    };
+    if !matches!(uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
+        return None;
+    }
+    Some(Box::new(move || Ok(Credentials::new(uris.brokers()?, password.as_ref().map(read_password).transpose()?))))
+}
+
+fn read_password(source: &PasswordSource) -> Result<Secret, String> {
+    Ok(Secret::new(source.read()?.expose()))
 }

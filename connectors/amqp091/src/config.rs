@@ -62,6 +62,6 @@ impl Amqp091Config {
         };
         let tls = connector_api::TlsFiles { ca_file: tls.ca_file, client };
         let broker = BrokerConfig { uris, tls, heartbeat, confirm_timeout, connection_name };
-        Ok(Settings { name, broker, connect_timeout })
+        Ok(Settings::new(name, broker, connect_timeout))
     }
 }

@@ -49,7 +49,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{BrokerConfig, Connector, Inlet, InletOptions, Outlet, OutletOptions, Place, Status};
+use connector_api::{
+    BrokerConfig, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, Status,
+};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
 use tokio::sync::watch;
@@ -86,7 +88,7 @@ pub struct Amqp091Connector {
 impl Amqp091Connector {
     /// Checks what can be checked without a file or a broker. The name is the one in the configuration. Nothing is started.
     pub fn for_broker(name: impl Into<String>, broker: BrokerConfig) -> Result<Self, ConfigError> {
-        Self::checked(Settings { name: name.into(), broker, connect_timeout: CONNECT_TIMEOUT })
+        Self::checked(Settings::new(name.into(), broker, CONNECT_TIMEOUT))
     }
 
     /// Like [`for_broker`](Self::for_broker), with all settings in one struct.
@@ -95,17 +97,7 @@ impl Amqp091Connector {
     }
 
     fn checked(settings: Settings) -> Result<Self, ConfigError> {
-        let BrokerConfig { uris, tls, .. } = &settings.broker;
-        let has_identity = tls.client.is_some();
-        if uris.is_empty() {
-            return Err(ConfigError::NoUri);
-        }
-        if uris.iter().any(|uri| login::is_by_certificate(uri) && !(uri.is_tls() && has_identity)) {
-            return Err(ConfigError::NoCertificateForLogin);
-        }
-        if (tls.ca_file.is_some() || has_identity) && !uris.iter().any(BrokerUri::is_tls) {
-            return Err(ConfigError::UnusedTls);
-        }
+        check_uris(&settings.broker.uris.current().uris, &settings.broker.tls)?;
         let settings = Arc::new(settings);
         let [publishing, consuming] =
             [Purpose::Publishing, Purpose::Consuming].map(|purpose| Lanes::new(purpose, &settings));
@@ -114,7 +106,7 @@ impl Amqp091Connector {
 
     /// Connects and logs in at the first address that lets it.
     async fn visit(&self, limit: Duration) -> Result<Link, String> {
-        let uris = &self.settings.broker.uris;
+        let uris = &self.settings.broker.uris.current().uris;
         let share = limit / u32::try_from(uris.len()).unwrap_or(u32::MAX);
         let mut reasons = Vec::new();
         for uri in uris {
@@ -140,6 +132,20 @@ impl Amqp091Connector {
     }
 }
 
+fn check_uris(uris: &[BrokerUri], tls: &connector_api::TlsFiles) -> Result<(), ConfigError> {
+    let has_identity = tls.client.is_some();
+    if uris.is_empty() {
+        return Err(ConfigError::NoUri);
+    }
+    if uris.iter().any(|uri| login::is_by_certificate(uri) && !(uri.is_tls() && has_identity)) {
+        return Err(ConfigError::NoCertificateForLogin);
+    }
+    if (tls.ca_file.is_some() || has_identity) && !uris.iter().any(BrokerUri::is_tls) {
+        return Err(ConfigError::UnusedTls);
+    }
+    Ok(())
+}
+
 /// The methods that start a connection need a tokio runtime around them.
 impl Connector for Amqp091Connector {
     fn name(&self) -> &str {
@@ -152,6 +158,17 @@ impl Connector for Amqp091Connector {
 
     fn inlet_status(&self) -> watch::Receiver<Status> {
         self.consuming.status()
+    }
+
+    fn set_credential_source(&self, source: CredentialSource) {
+        let (connector, tls) = (self.settings.name.clone(), self.settings.broker.tls.clone());
+        let checked = move || {
+            let credentials = source()?;
+            check_uris(&credentials.uris, &tls).map_err(|error| error.to_string())?;
+            Ok(credentials)
+        };
+        let log = move || tracing::info!(event = "credentials_reloaded", connector, "new credentials read");
+        self.settings.broker.uris.set_source(Box::new(checked), log);
     }
 
     fn begin(&self, route: &str) {
@@ -214,7 +231,7 @@ impl fmt::Debug for Amqp091Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Amqp091Connector")
             .field("name", &self.settings.name)
-            .field("uris", &self.settings.broker.uris)
+            .field("uris", &self.settings.broker.uris.current().uris)
             .field("status", &self.publishing.present_status())
             .field("inlet_status", &self.consuming.present_status())
             .finish_non_exhaustive()

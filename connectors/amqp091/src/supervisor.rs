@@ -98,14 +98,10 @@ impl Supervisor {
             self.log_retry(&failed);
             self.show(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
         };
+        let open = |uri, _| async move { Link::open(&uri, settings, self.purpose, settings.connect_timeout).await };
         let mut stop = self.stop.clone();
         tokio::select! {
-            link = reconnect::in_turn(
-                &settings.broker.uris,
-                failures,
-                |uri| Link::open(uri, settings, self.purpose, settings.connect_timeout),
-                tell,
-            ) => Some(link),
+            link = settings.broker.uris.connect(failures, open, tell) => Some(link),
             _ = stop.changed() => None,
         }
     }

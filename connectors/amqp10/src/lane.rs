@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 use connector_api::reconnect::{self, Attempt};
-use connector_api::{BrokerUri, Status};
-use futures_util::TryFutureExt;
+use connector_api::{BrokerUri, Credentials, SharedCredentials, Status};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::{Duration, sleep, timeout};
@@ -15,6 +14,7 @@ use crate::connection::Connection;
 use crate::fault::{FORCED, Fault};
 
 pub(crate) const CLOSED: &str = "the connector is closed";
+const REMOVED: &str = "the broker is no longer among the URIs";
 /// A broker that closes a younger connection does not do so for idleness.
 const LEAST_IDLE: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,9 @@ pub(crate) struct Hold {
 }
 
 pub(crate) struct Lane {
+    /// Its URIs and password are the initial ones; `credentials` has the current ones.
     pub(crate) settings: Arc<Settings>,
+    credentials: Arc<SharedCredentials>,
     purpose: &'static str,
     started: Once,
     status: watch::Sender<Status>,
@@ -52,10 +54,15 @@ struct State {
 }
 
 impl Lane {
-    pub(crate) fn new(purpose: &'static str, settings: &Arc<Settings>) -> Arc<Self> {
+    pub(crate) fn new(
+        purpose: &'static str,
+        settings: &Arc<Settings>,
+        credentials: &Arc<SharedCredentials>,
+    ) -> Arc<Self> {
         let status = watch::Sender::new(Status::Connecting { attempt: 0, reason: None });
         Arc::new(Self {
             settings: Arc::clone(settings),
+            credentials: Arc::clone(credentials),
             purpose,
             started: Once::new(),
             status,
@@ -71,7 +78,25 @@ impl Lane {
     /// A connection for a route.
     pub(crate) async fn connect(&self, route: &str) -> Result<Connection, Fault> {
         let uri = self.state().uri.clone().ok_or_else(|| Fault::new("no broker has answered"))?;
-        Connection::open(&uri, &self.settings, route).await
+        self.open_another(&uri, route).await
+    }
+
+    /// Opens a further connection to a broker. The first one may outlive its password, so a failure reloads the credentials.
+    async fn open_another(&self, broker: &BrokerUri, purpose: &str) -> Result<Connection, Fault> {
+        let credentials = self.credentials.current();
+        let uri = credentials.uri_for(broker).ok_or_else(|| Fault::new(REMOVED))?;
+        let fault = match self.open(uri, &credentials, purpose).await {
+            Ok(connection) => return Ok(connection),
+            Err(fault) => fault,
+        };
+        Err(match self.credentials.reload().await {
+            Ok(()) => fault,
+            Err(why) => Fault::new(format!("{fault}; {why}")),
+        })
+    }
+
+    async fn open(&self, uri: &BrokerUri, credentials: &Credentials, purpose: &str) -> Result<Connection, Fault> {
+        Connection::open(uri, &self.settings.with_credentials(credentials), purpose).await
     }
 
     pub(crate) async fn pause(&self, route: &str) {
@@ -172,15 +197,22 @@ impl Lane {
     async fn keep(&self, slot: &mut Option<Connection>) {
         let ((connector, purpose), mut failures) = (self.subject(), 0);
         loop {
-            let open = |uri| Connection::open(uri, &self.settings, purpose).map_ok(move |opened| (uri, opened));
+            let open = |uri, credentials: Arc<Credentials>| async move {
+                self.open(&uri, &credentials, purpose).await.map(|opened| (uri, opened))
+            };
             let tell = |failed| self.show_attempt(failed);
-            let (uri, opened) = reconnect::in_turn(&self.settings.broker.uris, &mut failures, open, tell).await;
+            let (uri, opened) = self.credentials.connect(&mut failures, open, tell).await;
             let peer = uri.to_string();
             self.state().uri = Some(uri.clone());
             tracing::info!(event = "connector_up", connector, purpose, peer, "connected");
             self.show(Status::Up { peer: peer.clone() });
             self.show_holds();
-            let mut watching = Box::pin(self.watch(slot.insert(opened), uri));
+            let mut watching = Box::pin(async {
+                tokio::select! {
+                    fault = self.watch(slot.insert(opened), &uri) => fault,
+                    () = self.credentials.removed(&uri) => Fault::new(REMOVED),
+                }
+            });
             failures = failures.saturating_add(1);
             let reason = if let Ok(fault) = timeout(reconnect::STEADY, &mut watching).await {
                 fault.text
@@ -205,7 +237,7 @@ impl Lane {
             if fault.condition != FORCED {
                 return fault;
             }
-            let Ok(next) = Connection::open(uri, &self.settings, self.purpose).await else { return fault };
+            let Ok(next) = self.open_another(uri, self.purpose).await else { return fault };
             *connection = next;
         }
     }

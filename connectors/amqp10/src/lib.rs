@@ -28,7 +28,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{Connector, Inlet, InletOptions, Outlet, OutletOptions, Place, Status};
+use connector_api::{
+    Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, SharedCredentials, Status,
+};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -45,6 +47,7 @@ const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 /// One configured broker. The methods that start a connection need a tokio runtime around them.
 pub struct Amqp10Connector {
     settings: Arc<Settings>,
+    credentials: Arc<SharedCredentials>,
     publishing: Arc<Lane>,
     consuming: Arc<Lane>,
     inlets: Inlets,
@@ -57,8 +60,15 @@ impl Amqp10Connector {
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
         settings.check()?;
         let settings = Arc::new(settings);
-        let [publishing, consuming] = ["publishing", "consuming"].map(|purpose| Lane::new(purpose, &settings));
-        Ok(Self { settings, publishing, consuming, inlets: Inlets::default(), stop: watch::Sender::new(false) })
+        let credentials = Arc::new(SharedCredentials::new(settings.to_credentials()));
+        let [publishing, consuming] =
+            ["publishing", "consuming"].map(|purpose| Lane::new(purpose, &settings, &credentials));
+        let (inlets, stop) = (Inlets::default(), watch::Sender::new(false));
+        Ok(Self { settings, credentials, publishing, consuming, inlets, stop })
+    }
+
+    async fn ask(&self, questions: Vec<Question<'_>>, limit: Duration) -> Result<Vec<String>, String> {
+        places::ask(&self.settings.with_credentials(&self.credentials.current()), questions, limit).await
     }
 
     fn stop(&self) -> Stop {
@@ -85,6 +95,17 @@ impl Connector for Amqp10Connector {
 
     fn inlet_status(&self) -> watch::Receiver<Status> {
         self.consuming.start(self.stop())
+    }
+
+    fn set_credential_source(&self, source: CredentialSource) {
+        let (connector, settings) = (self.settings.name.clone(), Arc::clone(&self.settings));
+        let checked = move || {
+            let credentials = source()?;
+            settings.with_credentials(&credentials).check().map_err(|error| error.to_string())?;
+            Ok(credentials)
+        };
+        let log = move || tracing::info!(event = "credentials_reloaded", connector, "new credentials read");
+        self.credentials.set_source(Box::new(checked), log);
     }
 
     fn begin(&self, route: &str) {
@@ -114,7 +135,7 @@ impl Connector for Amqp10Connector {
     }
 
     fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {
-        places::ask(&self.settings, Vec::new(), limit).map(|answer| answer.map(drop)).boxed()
+        self.ask(Vec::new(), limit).map(|answer| answer.map(drop)).boxed()
     }
 
     fn missing<'a>(&'a self, wanted: &'a [Place], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
@@ -123,15 +144,15 @@ impl Connector for Amqp10Connector {
             Place::Exchange(name) => Some(Question::Exchange(name)),
             Place::Queue(name) => Some(Question::Source(name)),
         });
-        places::ask(&self.settings, questions.collect(), limit).boxed()
+        self.ask(questions.collect(), limit).boxed()
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        places::ask(&self.settings, sources.iter().map(|name| Question::Kind(name)).collect(), limit).boxed()
+        self.ask(sources.iter().map(|name| Question::Kind(name)).collect(), limit).boxed()
     }
 
     fn unwritable<'a>(&'a self, targets: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        places::ask(&self.settings, targets.iter().map(|name| Question::Target(name)).collect(), limit).boxed()
+        self.ask(targets.iter().map(|name| Question::Target(name)).collect(), limit).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -144,8 +165,8 @@ impl Connector for Amqp10Connector {
 
 impl fmt::Debug for Amqp10Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { name, broker, .. } = &*self.settings;
-        f.debug_struct("Amqp10Connector").field("name", name).field("uris", &broker.uris).finish_non_exhaustive()
+        let (name, credentials) = (&self.settings.name, self.credentials.current());
+        f.debug_struct("Amqp10Connector").field("name", name).field("uris", &credentials.uris).finish_non_exhaustive()
     }
 }
 

@@ -1,4 +1,4 @@
-use connector_api::{BrokerConfig, BrokerUri, Mechanism, Secret};
+use connector_api::{BrokerConfig, BrokerUri, Credentials, Mechanism, Secret};
 
 /// What a connector is made of.
 #[derive(Clone, Debug)]
@@ -55,6 +55,20 @@ impl Settings {
             _ if uri.user().is_some() && self.login.is_some() => Err(ConfigError::TwoLogins),
             _ => Ok(()),
         })
+    }
+
+    /// The part of the settings that can be rotated.
+    pub(crate) fn to_credentials(&self) -> Credentials {
+        Credentials::new(self.broker.uris.clone(), self.login.as_ref().map(|login| login.password.clone()))
+    }
+
+    pub(crate) fn with_credentials(&self, credentials: &Credentials) -> Self {
+        let mut settings = self.clone();
+        settings.broker.uris.clone_from(&credentials.uris);
+        if let (Some(login), Some(password)) = (&mut settings.login, &credentials.password) {
+            login.password = password.clone();
+        }
+        settings
     }
 
     /// User and password for this URI.

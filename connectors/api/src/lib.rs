@@ -9,10 +9,11 @@
 //! [`conformance`] checks any connector against this contract; `connectors/README.md` says how to write one.
 //!
 //! Connectors to brokers share their addresses ([`BrokerUri`]), their settings ([`BrokerConfig`]), and when they try again
-//! ([`reconnect`]).
+//! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password.
 
 mod broker;
 pub mod conformance;
+mod credentials;
 mod incoming;
 pub mod memory;
 mod message;
@@ -27,6 +28,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
+pub use credentials::{CredentialSource, Credentials, SharedCredentials};
 pub use incoming::{Delivery, Disposition, Incoming, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, Message, Value};
 pub use secret::Secret;
@@ -46,6 +48,12 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// bridge that takes nothing in costs the foreign system no second connection. Up says that the system is there,
     /// not that a queue is: what is wrong with one queue is told by its inlet.
     fn inlet_status(&self) -> watch::Receiver<Status>;
+
+    /// Gives the connector a way to read its credentials again after a failed attempt to connect. Called at most once,
+    /// before the first connection. By default the source is ignored.
+    fn set_credential_source(&self, source: CredentialSource) {
+        drop(source);
+    }
 
     /// A route begins, or begins anew: its configuration may be another one, and how often outlets and inlets of its name
     /// have failed before counts no more. A connector that lets nobody wait for that has nothing to do.

@@ -1,0 +1,200 @@
+//! Credentials that can be rotated while a connector runs.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::reconnect::{self, Attempt};
+use crate::{BrokerUri, Secret};
+
+/// A file on a network volume may block for much longer.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A broker's addresses and the secrets to log in with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Credentials {
+    /// Tried in turn. Each may contain a login.
+    pub uris: Vec<BrokerUri>,
+    /// The password of a user that is configured outside the URIs.
+    pub password: Option<Secret>,
+}
+
+impl Credentials {
+    /// From its parts.
+    pub const fn new(uris: Vec<BrokerUri>, password: Option<Secret>) -> Self {
+        Self { uris, password }
+    }
+
+    /// The URI for the same node and virtual host as `uri`, whose login may be outdated.
+    pub fn uri_for(&self, uri: &BrokerUri) -> Option<&BrokerUri> {
+        let peer = uri.to_string();
+        self.uris.iter().find(|own| *own == uri).or_else(|| self.uris.iter().find(|own| own.to_string() == peer))
+    }
+}
+
+/// Reads the latest credentials. May block. The error is logged, so it must not contain a secret.
+pub type CredentialSource = Box<dyn Fn() -> Result<Credentials, String> + Send + Sync>;
+
+/// The credentials that all connections of one connector share.
+pub struct SharedCredentials {
+    current: watch::Sender<Arc<Credentials>>,
+    reloader: OnceLock<Arc<Mutex<Reloader>>>,
+}
+
+struct Reloader {
+    source: CredentialSource,
+    on_change: Box<dyn Fn() + Send + Sync>,
+}
+
+impl SharedCredentials {
+    /// They stay the same until there is a [source](Self::set_source).
+    pub fn new(initial: Credentials) -> Self {
+        Self { current: watch::Sender::new(Arc::new(initial)), reloader: OnceLock::new() }
+    }
+
+    /// Sets where [`reload`](Self::reload) reads, and what it calls after a change. Only the first call has an effect.
+    pub fn set_source(&self, source: CredentialSource, on_change: impl Fn() + Send + Sync + 'static) {
+        self.reloader.get_or_init(|| Arc::new(Mutex::new(Reloader { source, on_change: Box::new(on_change) })));
+    }
+
+    /// The credentials for the next attempt.
+    pub fn current(&self) -> Arc<Credentials> {
+        Arc::clone(&self.current.borrow())
+    }
+
+    /// Reads the source again. After an error the credentials are unchanged. Cancel safe.
+    pub async fn reload(&self) -> Result<(), String> {
+        let Some(reloader) = self.reloader.get() else { return Ok(()) };
+        let read = async {
+            // The thread keeps the lock, so a blocked read occupies one thread however often it is retried.
+            let (reloader, current) = (Arc::clone(reloader).lock_owned().await, self.current.clone());
+            spawn_blocking(move || reloader.update(&current)).await.map_err(|error| error.to_string())?
+        };
+        let result = timeout(READ_TIMEOUT, read).await;
+        result
+            .unwrap_or_else(|_| Err(format!("reading took more than {READ_TIMEOUT:?}")))
+            .map_err(|why| format!("the previous credentials stay in use: {why}"))
+    }
+
+    /// Waits until a reload has removed the node of `uri`.
+    pub async fn removed(&self, uri: &BrokerUri) {
+        let mut changes = self.current.subscribe();
+        // Waiting can't fail while `self` holds the sender.
+        while changes.borrow_and_update().uri_for(uri).is_some() && changes.changed().await.is_ok() {}
+    }
+
+    /// Like [`reconnect::in_turn`], but reloads the credentials before each retry. A reload adds no attempt and shortens
+    /// no delay, because brokers may lock an account after failed logins. Cancel safe.
+    pub async fn connect<C, E, F>(
+        &self,
+        failures: &mut u32,
+        open: impl Fn(BrokerUri, Arc<Credentials>) -> F,
+        mut report: impl FnMut(Attempt),
+    ) -> C
+    where
+        E: ToString,
+        F: Future<Output = Result<C, E>>,
+    {
+        let (mut reported, mut number) = (Vec::new(), 0_u32);
+        loop {
+            if *failures > 0 {
+                sleep(reconnect::delay(*failures)).await;
+            }
+            let mut reload_error = if number > 0 { self.reload().await.err() } else { None };
+            let credentials = self.current();
+            reported.resize(credentials.uris.len(), None);
+            for (index, (uri, reported)) in credentials.uris.iter().zip(&mut reported).enumerate() {
+                if index > 0 {
+                    reload_error = self.reload().await.err();
+                    // Don't try an outdated password on the remaining nodes.
+                    if self.current() != credentials {
+                        break;
+                    }
+                }
+                let error = match open(uri.clone(), Arc::clone(&credentials)).await {
+                    Ok(connection) => return connection,
+                    Err(error) => error.to_string(),
+                };
+                let reason = match &reload_error {
+                    Some(why) => format!("{error}; {why}"),
+                    None => error,
+                };
+                number = number.saturating_add(1);
+                let is_news = reported.replace(reason.clone()).as_ref() != Some(&reason);
+                report(Attempt { number, reason, is_news });
+            }
+            *failures = failures.saturating_add(1);
+        }
+    }
+}
+
+impl Reloader {
+    fn update(&self, current: &watch::Sender<Arc<Credentials>>) -> Result<(), String> {
+        let latest = (self.source)()?;
+        if latest.uris.is_empty() {
+            return Err("there is no URI".to_owned());
+        }
+        if **current.borrow() != latest {
+            (self.on_change)();
+            current.send_replace(Arc::new(latest));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for SharedCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharedCredentials").field("current", &self.current()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::future::ready;
+
+    use super::*;
+
+    fn cluster(password: &str) -> Credentials {
+        let uris = ["a", "b"].map(|node| format!("amqp://user:{password}@{node}").parse().unwrap());
+        Credentials::new(uris.to_vec(), None)
+    }
+
+    /// Connects, starting with the password "old", to a broker that accepts "new". Each reload yields the next of `reads`.
+    async fn connect(reads: Vec<Result<Credentials, String>>) -> (Vec<String>, Vec<Attempt>) {
+        let shared = SharedCredentials::new(cluster("old"));
+        let reads = std::sync::Mutex::new(reads.into_iter());
+        shared.set_source(Box::new(move || reads.lock().unwrap().next().unwrap_or(Ok(cluster("new")))), || ());
+        let (logins, mut attempts) = (RefCell::new(Vec::new()), Vec::new());
+        let open = |uri: BrokerUri, _| {
+            let password = uri.password().unwrap().expose();
+            logins.borrow_mut().push(format!("{password}@{}", uri.host()));
+            ready(if password == "new" { Ok(()) } else { Err("refused") })
+        };
+        let mut failures = 0;
+        let connecting = shared.connect(&mut failures, open, |attempt| attempts.push(attempt));
+        timeout(Duration::from_mins(1), connecting).await.unwrap();
+        (logins.into_inner(), attempts)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outdated_password_fails_once() {
+        assert_eq!(connect(Vec::new()).await.0, ["old@a", "new@a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_reload_keeps_the_credentials_and_is_reported_once_for_each_node() {
+        let missing = || Err("no file".to_owned());
+        let empty = Ok(Credentials::new(Vec::new(), None));
+        let (logins, attempts) = connect(vec![missing(), missing(), missing(), empty]).await;
+        assert_eq!(logins, ["old@a", "old@b", "old@a", "old@b", "old@a", "new@a"]);
+        let news: Vec<_> = attempts.iter().filter(|it| it.is_news).map(|it| it.reason.as_str()).collect();
+        let kept = |why| format!("refused; the previous credentials stay in use: {why}");
+        assert_eq!(news, ["refused", &kept("no file"), &kept("no file"), &kept("there is no URI")]);
+    }
+}
