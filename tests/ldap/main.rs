@@ -36,6 +36,9 @@ mod patience;
 mod pki;
 #[path = "../support/process.rs"]
 mod process;
+#[path = "../support/projected.rs"]
+mod projected;
 mod queues;
+mod rotation;
 mod server;
 mod world;

@@ -26,6 +26,15 @@ pub(super) struct Servers {
     /// The login that was refused last. Held during each attempt: the accounts are those of all servers, and what one of
     /// them refuses no other one is asked. Whoever needs `state` as well takes that first.
     logins: Mutex<Option<RefusedLogin>>,
+    last_read: std::sync::Mutex<LastRead>,
+}
+
+/// Covers the time in which the password file is missing or invalid, as during a rotation.
+#[derive(Debug)]
+struct LastRead {
+    password: Option<Password>,
+    /// The read error that was logged last.
+    error: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +87,10 @@ const REST_AFTER_LOGIN: Duration = Duration::from_mins(5);
 impl Servers {
     pub(super) fn new(config: LdapConfig, clock: Clock) -> Self {
         let state = State { passed_over: vec![Moment::ZERO; config.uris.len()], ..State::default() };
+        // The first login may be much later. It reads the file again and reports any error.
+        let last_read = LastRead { password: config.password.read().ok(), error: None };
         Self {
+            last_read: std::sync::Mutex::new(last_read),
             config: Arc::new(config),
             clock,
             state: Mutex::new(state),
@@ -267,8 +279,31 @@ impl Servers {
         }
     }
 
-    /// What is in the file now, within the time that a connection may take.
+    /// The password in the file, or the previous one while the file is unusable.
     async fn password(&self) -> Result<Password, String> {
+        let read = self.read_password().await;
+        let mut last = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let reason = match read {
+            Ok(password) => {
+                *last = LastRead { password: Some(password.clone()), error: None };
+                return Ok(password);
+            }
+            Err(reason) => reason,
+        };
+        let Some(password) = last.password.clone() else { return Err(reason) };
+        if last.error.as_ref() != Some(&reason) {
+            tracing::warn!(
+                event = "directory_password_kept",
+                reason,
+                "the password file is unusable; the previous password stays in use"
+            );
+            last.error = Some(reason);
+        }
+        Ok(password)
+    }
+
+    /// What is in the file now, within the time that a connection may take.
+    async fn read_password(&self) -> Result<Password, String> {
         let config = Arc::clone(&self.config);
         let read = tokio::task::spawn_blocking(move || config.password.read());
         match tokio::time::timeout(self.config.connect_timeout, read).await {
