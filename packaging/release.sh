@@ -111,7 +111,7 @@ cp -r target/package/{man,completions,THIRD-PARTY} "$tree"
 # Laid out as they are here, so that their links lead somewhere.
 cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
 cp -r msmq/README.md msmq/examples "$tree/msmq"
-cp -r packaging/compose.yaml packaging/compose "$tree/packaging"
+cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
 cp packaging/README-packaged.md "$tree/README.md"
 cp packaging/mqbridge.service "$tree/systemd"
 tar --create --directory target/package --sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner \

@@ -72,6 +72,20 @@ fn the_compose_file_and_the_document_give_the_bridge_no_more_than_it_needs() {
     }
 }
 
+/// `tests/e2e/kubernetes.rs` runs the example's configuration.
+#[test]
+fn the_kubernetes_example_has_the_settings_that_the_document_explains() {
+    let manifest = fs::read_to_string("packaging/kubernetes/mqbridge.yaml").unwrap();
+    let document = fs::read_to_string("docs/installing.md").unwrap();
+    let section = document.split("\n## Kubernetes\n").nth(1).unwrap().split("\n## ").next().unwrap();
+    let settings: Vec<_> = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    assert!(settings.len() >= 5, "{settings:?}");
+    for setting in settings {
+        assert!(manifest.lines().any(|line| line.trim() == setting), "the example has no {setting}");
+    }
+    assert!(section.contains("No cluster has run it") && manifest.contains("No Kubernetes cluster has run"));
+}
+
 /// The instructions that make the image itself, with what is behind them, in one line each.
 fn last_stage(file: &str) -> Vec<(String, String)> {
     let lines: Vec<&str> = file.lines().filter(|line| !line.trim_start().starts_with('#')).collect();

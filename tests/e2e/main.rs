@@ -18,6 +18,7 @@ mod captured;
 mod chaos;
 mod commands;
 mod copies;
+mod credentials;
 mod forms;
 mod frameworks;
 mod full_disk;
@@ -26,6 +27,7 @@ mod full_queue;
 mod json_table;
 #[path = "../support/kept.rs"]
 mod kept;
+mod kubernetes;
 mod machine;
 mod operating;
 mod page;
@@ -37,6 +39,8 @@ mod pilot;
 mod prefetch;
 #[path = "../support/process.rs"]
 mod process;
+#[path = "../support/projected.rs"]
+mod projected;
 mod read_only;
 #[path = "../support/receiver/mod.rs"]
 mod receiver;
