@@ -165,13 +165,13 @@ impl Books {
     }
 
     /// 0 is left out, and no run of numbers goes over the end.
-    fn take_ordinals(&mut self, count: u32) -> u32 {
-        let first = self.ordinals.next.max(1);
+    fn take_ordinals(&mut self, from: Option<u32>, count: u32) -> u32 {
+        let first = from.unwrap_or(self.ordinals.next).max(1);
         let (first, next) = match first.checked_add(count) {
             Some(next) => (first, next),
             None => (1, count.saturating_add(1)),
         };
-        self.ordinals = Ordinals { next, changed: true };
+        self.ordinals = Ordinals { next, changed: self.ordinals.changed || count > 0 };
         first
     }
 }
@@ -330,7 +330,9 @@ pub(super) fn apply(
             Request::Transfer { transfer, .. } => Outcome::Transferred(batch.transfer(transfer)?),
             Request::Shift { from, position, to, .. } => Outcome::Shifted(batch.shift(*from, *position, *to)?),
             Request::BeginLife { now, .. } => Outcome::Lives(batch.begin_life(*now)?),
-            Request::TakeOrdinals { count, .. } => Outcome::TakeOrdinals(batch.books.take_ordinals(*count)),
+            Request::TakeOrdinals { from, count, .. } => {
+                Outcome::TakeOrdinals(batch.books.take_ordinals(*from, *count))
+            }
             Request::OpenQueue { name, .. } => Outcome::OpenQueue(batch.open_queue(name)),
             Request::DropQueues { queues, unused, .. } => {
                 let ledger = &mut batch.books.ledger;

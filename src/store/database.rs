@@ -14,6 +14,7 @@ use super::StoreError;
 use super::batch::Volume;
 use super::condition::VolumeSpace;
 use super::fault::{Fault, describe, guarded};
+use super::recovery::pin::Pins;
 use super::spare::{Lent, Spare, WithSpare};
 
 /// The engine's cache: half of it may hold what a transaction has written.
@@ -62,24 +63,29 @@ impl StorageBackend for Mounted {
 
 /// An open database. Closing a damaged one may make the engine give up, which is no error any more.
 #[derive(Debug)]
-pub(super) struct Engine(Option<Database>);
+pub(super) struct Engine {
+    database: Option<Database>,
+    pub(super) pins: Pins,
+}
 
 impl Engine {
     /// The database; absent only while it is being closed.
     pub(super) fn get(&self) -> Result<&Database, Fault> {
-        self.0.as_ref().ok_or_else(|| Fault::new("the database is not open"))
+        self.database.as_ref().ok_or_else(|| Fault::new("the database is not open"))
     }
 
     pub(super) fn close(mut self) -> Result<(), Fault> {
-        let database = self.0.take().ok_or_else(|| Fault::new("the database is not open"))?;
+        let database = self.database.take().ok_or_else(|| Fault::new("the database is not open"))?;
+        self.pins.release();
         guarded(|| Ok(database.close()?))
     }
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        let database = self.0.take();
+        let database = self.database.take();
         let _ = guarded(|| {
+            self.pins.release();
             drop(database);
             Ok(())
         });
@@ -217,7 +223,7 @@ impl Place {
         }
     }
 
-    fn in_use(&self) -> StoreError {
+    pub(super) fn in_use(&self) -> StoreError {
         let noted = match self {
             Self::File { path, .. } => fs::read_to_string(owner(path)).ok(),
             Self::Medium(_) => None,
@@ -258,14 +264,16 @@ impl Place {
     fn build(&self, backend: impl StorageBackend) -> Result<Engine, StoreError> {
         let opened = guarded(|| Ok(Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend)));
         let opened = opened.map_err(|fault| self.failed(&fault.why))?;
-        opened.map(|database| Engine(Some(database))).map_err(|error| self.refused(error))
+        opened
+            .map(|database| Engine { database: Some(database), pins: Pins::default() })
+            .map_err(|error| self.refused(error))
     }
 
     fn refused(&self, error: DatabaseError) -> StoreError {
         match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
             DatabaseError::UpgradeRequired(version) => {
-                self.failed(&format_args!("its file format {version} is not one of this version"))
+                self.failed(&Fault::damage(&format!("its header names the file format {version}")).why)
             }
             error => self.failed(&describe(error)),
         }
@@ -289,7 +297,7 @@ fn owner(path: &Path) -> PathBuf {
 }
 
 /// A new file is safe when its directory's entry is.
-fn sync_directory(file: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(file: &Path) -> io::Result<()> {
     match file.parent() {
         Some(directory) if !directory.as_os_str().is_empty() => File::open(directory)?.sync_all(),
         _ => File::open(".")?.sync_all(),

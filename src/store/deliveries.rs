@@ -165,6 +165,12 @@ fn key(number: u64) -> [u8; 9] {
     key
 }
 
+/// The key of the message that a note refers to, if the note is a delivery record.
+pub(super) fn row_of(key: &[u8], value: &[u8]) -> Option<schema::MessageKey> {
+    let (_, (queue, position)) = DeliveryRecord::decode(key, value).filter(|_| key.first() == Some(&SUBJECT))?;
+    Some(schema::message_key(queue, position))
+}
+
 pub(super) fn find(notes: &Notes<'_>, number: u64) -> Result<Option<(DeliveryRecord, RowKey)>, Fault> {
     let key = key(number);
     Ok(notes.get(&key[..])?.and_then(|value| DeliveryRecord::decode(&key, value.value())))

@@ -6,11 +6,10 @@ use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
-/// What somebody can do whose database is damaged.
-const AFTER_DAMAGE: &str = "Stop mqbridge, look at the disk, and keep a copy of the file. Then restore the state \
-                            directory from a backup, or move this file alone aside: an empty one is made at the next \
-                            start, the identity stays, and senders send again what was not acknowledged; what was \
-                            acknowledged and not forwarded is in the copy only";
+/// The remedy for a damaged store.
+pub(super) const AFTER_DAMAGE: &str = "Run \"mqbridge store verify\" to see what is affected. Then stop mqbridge, check the \
+                                       disk, and run \"mqbridge store salvage\" to rebuild the store and keep a copy of the \
+                                       damaged file";
 
 /// Why the engine could not do something.
 #[derive(Debug)]
@@ -21,6 +20,10 @@ pub(super) struct Fault {
 impl Fault {
     pub(super) fn new(why: impl Into<String>) -> Self {
         Self { why: why.into() }
+    }
+
+    pub(super) fn damage(what: &str) -> Self {
+        Self::new(format!("the file is damaged: {what}. {AFTER_DAMAGE}"))
     }
 }
 
@@ -78,6 +81,11 @@ pub(super) fn describe(error: impl Into<redb::Error>) -> String {
         redb::Error::Io(error) => error.to_string(),
         redb::Error::PreviousIo => "an earlier error of the disk has not been overcome yet".to_owned(),
         redb::Error::Corrupted(what) => format!("the file is damaged: {what}. {AFTER_DAMAGE}"),
+        // Only this program writes the tables, so a wrong type or a missing table is damage too.
+        error @ (redb::Error::TableTypeMismatch { .. }
+        | redb::Error::TypeDefinitionChanged { .. }
+        | redb::Error::TableIsMultimap(_)
+        | redb::Error::TableDoesNotExist(_)) => format!("the file is damaged: {error}. {AFTER_DAMAGE}"),
         error => error.to_string(),
     }
 }

@@ -104,6 +104,7 @@ pub(super) enum Request {
         done: Done<Vec<(u64, u32)>>,
     },
     TakeOrdinals {
+        from: Option<u32>,
         count: u32,
         done: Done<u32>,
     },

@@ -12,6 +12,7 @@
 //! * `transfer` — from one queue into another; `registry` — which queues there are.
 //! * `condition` — what it holds and may hold, and whether it can write.
 //! * `depth` — how full the queues are; `history` — which messages were seen.
+//! * `watermark` — how far ids had come at a known time; `recovery` — verify, backup and salvage.
 //! * `database` — where the file is, and what goes in its place in tests.
 //!
 //! What [`Store::submit`] promises: once `done` is told [`Enqueued::Stored`], the message is read until it is removed,
@@ -33,12 +34,14 @@ mod line;
 mod notes;
 mod pulse;
 mod reader;
+pub(crate) mod recovery;
 mod registry;
 mod schema;
 mod sequences;
 mod spare;
 mod stream;
 mod transfer;
+pub(crate) mod watermark;
 mod writer;
 
 use std::fmt;
@@ -60,6 +63,7 @@ use self::late::head::Heads;
 use self::line::{Closing, Done, Line, Request};
 use self::pulse::Beat;
 use self::reader::Damage;
+use self::watermark::Provenance;
 use crate::mqqb::sequence::{IncomingSequence, Turn};
 use crate::mqqb::wire::MessageId;
 
@@ -76,6 +80,7 @@ pub use self::registry::queues_in;
 pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
 pub use self::stream::Stream;
 pub use self::transfer::{IfFull, Instead, Keep, Reason, SetAside, Transfer, TransferItem, Transferred};
+pub(crate) use self::watermark::Watermark;
 
 /// The durable queues. Cheap to clone.
 ///
@@ -355,7 +360,7 @@ impl Store {
 
     fn open_place(place: Place, options: StoreOptions) -> Result<Self, StoreError> {
         let (engine, is_new) = guarded(|| Ok(place.open())).map_err(|fault| place.failed(&fault.why))??;
-        let books = writer::prepare(&engine, &place, &options)?;
+        let (books, provenance) = writer::prepare(&engine, &place, &options)?;
         if is_new {
             place.settle()?;
         }
@@ -371,6 +376,7 @@ impl Store {
             engine: RwLock::new(Some(engine)),
             queues: Queues::default(),
             repeated_below: books.repeated_below,
+            provenance,
             suspect: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             record: Record::new(options.quota),
@@ -483,8 +489,17 @@ impl Store {
     /// Takes `count` numbers that were never taken before and never will be again, whatever happens to the process;
     /// resolves to the first. They count modulo 2^32 and leave out 0.
     pub fn take_ordinals(&self, count: u32) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        self.take_ordinals_from(None, count)
+    }
+
+    /// The same, and first moves the counter to `from`. The caller answers for numbers that this gives out again.
+    pub(crate) fn take_ordinals_from(
+        &self,
+        from: Option<u32>,
+        count: u32,
+    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::TakeOrdinals { count, done });
+        self.writer.shared.push(Request::TakeOrdinals { from, count, done });
         outcome
     }
 
@@ -577,6 +592,7 @@ struct Shared {
     queues: Queues,
     /// Messages that arrived before may have been published before.
     repeated_below: u64,
+    provenance: Provenance,
     /// A reader has met an error of the engine: the writer opens the database anew.
     suspect: AtomicBool,
     closed: AtomicBool,
@@ -623,7 +639,7 @@ impl Shared {
 
     fn unreadable(&self, position: Position, damage: Damage) -> StoreError {
         let why = match damage {
-            Damage::Row(why) => why.to_owned(),
+            Damage::Row(why) => format!("{why}. {}", fault::AFTER_DAMAGE),
             Damage::Engine(fault) => fault.why,
         };
         StoreError::Unreadable { position, reason: format!("{}: {why}", self.place) }

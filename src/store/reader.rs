@@ -240,7 +240,7 @@ impl Reading {
                     // Messages of this priority were given and wait for their removal: go past them. That happens
                     // once for each priority, in a file that is not damaged.
                     if next <= from {
-                        return Err(Fault::new("the file is damaged: messages are out of order"));
+                        return Err(Fault::damage("messages are out of order"));
                     }
                     from = next;
                     continue 'seek;

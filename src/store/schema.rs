@@ -72,7 +72,15 @@ use super::{Position, QueueId, SetAside};
 /// The format this program writes, and the latest it reads.
 pub(super) const VERSION: u64 = 3;
 /// The earliest it reads.
-pub(super) const FIRST_VERSION: u64 = 1;
+const FIRST_VERSION: u64 = 1;
+
+/// Checks that this program reads a format. What an earlier one lacks is made when the store is opened.
+pub(super) fn check_format(version: u64) -> Result<(), String> {
+    if (FIRST_VERSION..=VERSION).contains(&version) {
+        return Ok(());
+    }
+    Err(format!("it was written by a later version of mqbridge, in format {version}; this one reads format {VERSION}"))
+}
 
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("meta");
 pub(super) const QUEUES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("queues");
@@ -321,6 +329,7 @@ pub(super) mod cut {
     const PAGE: usize = 4096;
     /// The largest page used. Larger ones would save nothing and be hard to find room for in a used file.
     const LARGEST: u32 = 4; // 64 KiB
+    pub(crate) const LARGEST_PAGE: usize = PAGE << LARGEST;
     /// What the engine needs for a single entry of a table with keys of fixed length.
     const ENTRY: usize = 4 /* kind of page and number of entries */ + 4 /* end of the value */;
 

@@ -28,6 +28,7 @@ use super::late::reservations::{self, Reservations};
 use super::line::{Closing, Request, Work};
 use super::schema::{self, QueueRow};
 use super::sequences::Sequences;
+use super::watermark::Provenance;
 use super::{Shared, StoreError, StoreOptions};
 
 /// How often a writer that backs off looks at what waits.
@@ -49,11 +50,15 @@ pub(super) fn fill_spare(place: &Place) {
 }
 
 /// Makes the database ready to be served: makes its tables when it is new, and notes durably that it is open.
-pub(super) fn prepare(engine: &Engine, place: &Place, options: &StoreOptions) -> Result<Books, StoreError> {
-    guarded(|| prepare_or_refuse(engine, options)).map_err(|fault| place.failed(&fault.why))
+pub(super) fn prepare(
+    engine: &Engine,
+    place: &Place,
+    options: &StoreOptions,
+) -> Result<(Books, Provenance), StoreError> {
+    guarded(|| prepare_or_refuse(engine, place, options)).map_err(|fault| place.failed(&fault.why))
 }
 
-fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, Fault> {
+fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> Result<(Books, Provenance), Fault> {
     let transaction = begin(engine)?;
     let is_ours = transaction.list_tables()?.any(|table| table.name() == schema::META.name());
     if !is_ours && transaction.list_tables()?.next().is_some() {
@@ -62,19 +67,25 @@ fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, F
     let ledger;
     let repeated_below;
     let ordinals;
+    let lives;
+    let provenance;
     {
         let mut meta = transaction.open_table(schema::META)?;
         let number = |value: Option<redb::AccessGuard<'_, u64>>| value.map(|value| value.value());
         let version = number(meta.get(schema::META_VERSION)?);
-        if let Some(version) = version.filter(|version| !is_read(*version)) {
-            return Err(Fault::new(format!(
-                "it was written by a later version of mqbridge, in format {version}; this one reads format {}",
-                schema::VERSION
-            )));
-        }
+        version.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
         ledger = read_ledger(&transaction.open_table(schema::QUEUES)?)?;
+        if let Some(from) = version.filter(|version| *version < schema::VERSION) {
+            tracing::warn!(
+                event = "store_converting", file = %place, from, to = schema::VERSION,
+                "converting the store to the format of this version; older versions can't open it afterwards"
+            );
+        }
+        lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
+        let life = lives.begun.last_key_value().map_or(0, |(_, stamp)| *stamp);
+        provenance = Provenance::of(place, life, ledger.next_arrival());
         let is_new = version.is_none();
-        let is_clean = number(meta.get(schema::META_CLEAN)?) == Some(1);
+        let is_clean = number(meta.get(schema::META_CLEAN)?) == Some(1) && !provenance.is_restored;
         repeated_below = if is_new || is_clean {
             number(meta.get(schema::META_REPEATED_BELOW)?).unwrap_or(0)
         } else {
@@ -90,12 +101,11 @@ fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, F
     let history = read_history(&transaction.open_table(schema::HISTORY)?, options)?;
     let foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
     let sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
-    let lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
     let reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
     let notes = redb::ReadableTableMetadata::len(&transaction.open_table(schema::NOTES)?)?;
     transaction.commit()?;
     let quota = options.quota;
-    Ok(Books {
+    let books = Books {
         ledger,
         history,
         foreign,
@@ -110,15 +120,11 @@ fn prepare_or_refuse(engine: &Engine, options: &StoreOptions) -> Result<Books, F
         pending: Pending::default(),
         parked: Parked::default(),
         is_stale: false,
-    })
+    };
+    Ok((books, provenance))
 }
 
-/// A format that this program reads; what it lacks is made.
-const fn is_read(version: u64) -> bool {
-    schema::FIRST_VERSION <= version && version <= schema::VERSION
-}
-
-fn begin(engine: &Engine) -> Result<WriteTransaction, Fault> {
+pub(super) fn begin(engine: &Engine) -> Result<WriteTransaction, Fault> {
     let mut transaction = engine.get()?.begin_write()?;
     transaction.set_durability(Durability::Immediate)?;
     // Opening after a crash then takes milliseconds however much is stored, and a commit is two-phase: when the first
@@ -146,7 +152,7 @@ fn read_ledger(queues: &impl ReadableTable<u32, &'static [u8]>) -> Result<Ledger
     for entry in queues.iter()? {
         let (queue, row) = entry?;
         let row = QueueRow::decode(row.value())
-            .map_err(|why| Fault::new(format!("the row of queue {} can't be read: {why}", queue.value())))?;
+            .map_err(|why| Fault::damage(&format!("the row of queue {} can't be read: {why}", queue.value())))?;
         rows.push((queue.value(), row));
     }
     Ok(Ledger::from_rows(rows))
@@ -188,7 +194,7 @@ fn read_reservations(notes: &impl ReadableTable<&'static [u8], &'static [u8]>) -
     let mut reservations = Reservations::default();
     for entry in notes.range::<&[u8]>(reservations::KEYS)? {
         let (key, value) = entry?;
-        reservations.load(key.value(), value.value()).ok_or_else(|| Fault::new("a reservation can't be read"))?;
+        reservations.load(key.value(), value.value()).ok_or_else(|| Fault::damage("a reservation can't be read"))?;
     }
     Ok(reservations)
 }

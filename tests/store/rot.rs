@@ -21,7 +21,7 @@ fn child(test: &str, first_seed: u64) -> Output {
 
 fn assert_exits_with_the_remedy(output: &Output) {
     let said = String::from_utf8_lossy(&output.stderr);
-    let has_remedy = said.lines().last().is_some_and(|line| line.contains("damaged") && line.contains("keep a copy"));
+    let has_remedy = said.lines().last().is_some_and(|line| line.contains("damaged") && line.contains("store salvage"));
     assert!(output.status.code() == Some(1) && has_remedy, "{}: {said}", output.status);
 }
 

@@ -10,7 +10,7 @@ use mqbridge::store::{Enqueued, Foreign, NewMessage, SequenceKey, Store, StoreOp
 use sha2::{Digest, Sha256};
 
 use crate::kept::{STATES, manifest, unpack};
-use crate::media::{block_on, message, options, read_all, submit};
+use crate::media::{Disk, Random, block_on, message, options, read_all, submit};
 
 /// The store in a copy of the state of that name.
 fn unpacked(name: &str) -> (tempfile::TempDir, PathBuf) {
@@ -88,6 +88,29 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
             let stored = read_all(&store, store.queue(queue).unwrap());
             assert_eq!(&stored.iter().map(described).collect::<Vec<_>>(), messages, "{name}");
         }
+    }
+}
+
+#[test]
+fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
+    for name in ["format-1", "format-2"] {
+        let (_directory, path) = unpacked(name);
+        let (original, expected) = (Disk::with(fs::read(path).unwrap()), manifest(name));
+        let is_converted = |operations: u64| {
+            let disk = original.copy();
+            disk.die_in(operations);
+            let is_converted = Store::open_on(disk.clone(), patient()).is_ok();
+            for found in [disk.copy(), disk.after_power_loss(&mut Random(operations))] {
+                let store = Store::open_on(found, patient()).unwrap();
+                for (queue, messages) in &expected {
+                    let stored = read_all(&store, store.find(queue).unwrap());
+                    assert_eq!(&stored.iter().map(described).collect::<Vec<_>>(), messages, "{name}, {operations}");
+                }
+            }
+            is_converted
+        };
+        let operations = (0..500).position(is_converted);
+        assert!(operations > Some(4), "{name}: the conversion took {operations:?} operations");
     }
 }
 

@@ -108,7 +108,7 @@ impl Disk {
         Self::with(live)
     }
 
-    fn with(live: Vec<u8>) -> Arc<Self> {
+    pub(crate) fn with(live: Vec<u8>) -> Arc<Self> {
         let state = Mutex::new(State { synced: live.clone(), live, ..State::default() });
         Arc::new(Self { state, gate: RwLock::default() })
     }

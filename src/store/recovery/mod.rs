@@ -1,0 +1,177 @@
+//! Verifies, copies and salvages the file of a store. All three read it in the same way, and never change it:
+//!
+//! 1. `root` chooses the commit, and `survey` checks every page of its trees against the checksum in its parent.
+//! 2. If pages are damaged, `scan` searches the file for the rows below them. `free_pages` tells current rows from old ones.
+//! 3. `copy` checks every message against its own checksums, and hands the valid rows to `rebuild`.
+//!
+//! Memory does not grow with the store, apart from two bytes for each 4 KiB and an index of the rows that step 2 finds.
+
+mod copy;
+mod free_pages;
+mod header;
+mod pages;
+pub(super) mod pin;
+mod rebuild;
+mod report;
+mod root;
+mod scan;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
+
+use self::copy::Purpose;
+use self::header::Header;
+use self::pages::PageFile;
+use self::rebuild::Rebuild;
+use self::root::Root;
+use self::survey::{Survey, read_meta};
+use super::database::{Place, sync_directory};
+use super::fault::Fault;
+use super::{StoreError, schema, watermark};
+
+pub(crate) use self::report::{QueueReport, Report};
+
+/// How far the work has come. Another thread may watch it.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    /// Grows as long as there is any progress.
+    pub(crate) reads: AtomicU64,
+    /// Messages.
+    pub(crate) done: AtomicU64,
+    pub(crate) total: AtomicU64,
+}
+
+/// Why the file does not change while it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    Locked,
+    Pinned,
+}
+
+/// The file of a store, open for reading.
+#[derive(Debug)]
+pub(crate) struct StoreFile {
+    path: PathBuf,
+    file: File,
+    access: Access,
+}
+
+impl StoreFile {
+    /// Keeps bridges from opening the file until this is dropped. Fails with [`StoreError::InUse`] if one has it.
+    pub(crate) fn lock(path: &Path) -> Result<Self, StoreError> {
+        let this = Self::open(path, Access::Locked)?;
+        match this.file.try_lock() {
+            Ok(()) => Ok(this),
+            Err(TryLockError::WouldBlock) => Err(Place::at(path).in_use()),
+            Err(TryLockError::Error(error)) => Err(this.failed(&error)),
+        }
+    }
+
+    /// For the file of a running bridge that holds a [`Pin`](pin::Pin).
+    pub(crate) fn pinned(path: &Path) -> Result<Self, StoreError> {
+        Self::open(path, Access::Pinned)
+    }
+
+    fn open(path: &Path, access: Access) -> Result<Self, StoreError> {
+        // An exclusive lock on NFS needs write access, which a read-only mount does not give.
+        let opened = OpenOptions::new().read(true).write(true).open(path).or_else(|_| File::open(path));
+        let file = opened.map_err(|error| Place::at(path).failed(&error))?;
+        Ok(Self { path: path.to_owned(), file, access })
+    }
+
+    /// Checks every page and row. The report says what [`Self::salvage`] would recover.
+    pub(crate) fn verify(&self, meter: &Meter) -> Result<Report, StoreError> {
+        self.survey(meter).and_then(|survey| copy::run(&survey, None)).map_err(|fault| self.failed(&fault.why))
+    }
+
+    /// Appends a copy of the store to `target`, in the same format. The copy is of no use if the report shows damage.
+    pub(crate) fn append_to(&self, target: &File, meter: &Meter) -> Result<Report, StoreError> {
+        let survey = self.survey(meter).map_err(|fault| self.failed(&fault.why))?;
+        if survey.report.is_damaged() {
+            return Ok(survey.report);
+        }
+        rebuild(&survey, target, Purpose::Backup).map_err(|fault| StoreError::Disk(fault.why))
+    }
+
+    /// Replaces the store with one of all its valid rows, and keeps the old file as `kept`. A kill at any point leaves one of
+    /// the two under the store's name. `now` is in seconds since 1970.
+    pub(crate) fn salvage(self, kept: &Path, now: u32, meter: &Meter) -> Result<Report, StoreError> {
+        let unfinished = self.path.with_extension("salvage");
+        let salvaged = self.survey(meter).and_then(|survey| {
+            let target = self.create_like(&unfinished)?;
+            let report = rebuild(&survey, &target, Purpose::Salvage(now))?;
+            target.sync_all()?;
+            if !survey.root.is_exact {
+                watermark::mark_as_restored(&self.path)?;
+            }
+            fs::hard_link(&self.path, kept)?;
+            fs::rename(&unfinished, &self.path)?;
+            sync_directory(&self.path)?;
+            Ok(report)
+        });
+        salvaged.map_err(|fault| {
+            // The next salvage replaces a leftover.
+            let _ = fs::remove_file(&unfinished);
+            self.failed(&format_args!("salvage has failed: {}", fault.why))
+        })
+    }
+
+    /// Creates an empty file with the store's owner.
+    fn create_like(&self, path: &Path) -> io::Result<File> {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        let original = self.file.metadata()?;
+        if file.metadata()?.uid() == 0 {
+            fchown(&file, Some(original.uid()), Some(original.gid()))?;
+        }
+        Ok(file)
+    }
+
+    fn survey<'a>(&'a self, meter: &'a Meter) -> Result<Survey<'a>, Fault> {
+        Survey::new(PageFile::new(&self.file, meter)?, self.access)
+    }
+
+    fn failed(&self, why: &dyn std::fmt::Display) -> StoreError {
+        Place::at(&self.path).failed(why)
+    }
+}
+
+fn rebuild(survey: &Survey<'_>, target: &File, purpose: Purpose) -> Result<Report, Fault> {
+    let mut store = Rebuild::new(target, target.metadata()?.len(), survey.root.catalog.keys())?;
+    let report = copy::run(survey, Some((&mut store, purpose)))?;
+    store.finish()?;
+    Ok(report)
+}
+
+/// Whether this version opens a store as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Compatibility {
+    Current,
+    /// The next start converts it from the first format to the second.
+    Converts(u64, u64),
+    /// Why not.
+    Unsupported(String),
+}
+
+/// Reads the format of a store that may be open. `None` if it is absent or can't be read.
+pub(crate) fn compatibility(path: &Path) -> Option<Compatibility> {
+    let (file, meter) = (path.is_file().then(|| File::open(path).ok())??, Meter::default());
+    let file = PageFile::new(&file, &meter).ok()?;
+    let (catalog, _) = tree::read_catalog(&file, Header::read(&file).primary?.user_root);
+    let format = *read_meta(&file, &Root { catalog, is_exact: true, free: None }).get(schema::META_VERSION)?;
+    Some(match schema::check_format(format) {
+        Err(why) => Compatibility::Unsupported(why),
+        Ok(()) if format < schema::VERSION => Compatibility::Converts(format, schema::VERSION),
+        Ok(()) => Compatibility::Current,
+    })
+}

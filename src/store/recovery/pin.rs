@@ -1,0 +1,51 @@
+//! Lets another process read the file of an open store.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use redb::{ReadTransaction, ReadableDatabase};
+
+use crate::store::fault::guarded;
+use crate::store::{Store, StoreError};
+
+type Slot = Mutex<Option<ReadTransaction>>;
+
+/// While this is held, no page of the current or a later commit is overwritten. The file grows instead.
+#[derive(Debug)]
+pub(crate) struct Pin(Arc<Slot>);
+
+impl Pin {
+    /// A pin ends early when the store is closed, or reopened after an error.
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+}
+
+/// The pins of one open database.
+#[derive(Debug, Default)]
+pub(in crate::store) struct Pins(Mutex<Vec<Weak<Slot>>>);
+
+impl Pins {
+    /// A transaction that outlived its database would keep the file locked.
+    pub(in crate::store) fn release(&self) {
+        for slot in self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).filter_map(|slot| slot.upgrade()) {
+            slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
+    }
+}
+
+impl Store {
+    /// Blocks while the store is being reopened.
+    pub(crate) fn pin(&self) -> Result<Pin, StoreError> {
+        let shared = &self.writer.shared;
+        shared.look_for_file()?;
+        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
+        let transaction =
+            guarded(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.place.failed(&fault.why))?;
+        let slot = Arc::new(Mutex::new(Some(transaction)));
+        let mut pins = engine.pins.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pins.retain(|pin| pin.strong_count() > 0);
+        pins.push(Arc::downgrade(&slot));
+        Ok(Pin(slot))
+    }
+}

@@ -1,0 +1,186 @@
+//! Checks every page, and decides which rows outside the intact trees belong to the store.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+
+use redb::TableHandle;
+
+use super::Access;
+use super::pages::{Blocks, PageFile, array};
+use super::report::Report;
+use super::root::{Root, next_arrival, read_queues};
+use super::scan::{Found, Orphan, Scan, Usage};
+use super::tree::Damage;
+use crate::store::fault::Fault;
+use crate::store::schema::{self, LIVES, MESSAGES, META, MessageKey, QUEUES, QueueRow, Row, SLICES, SliceKey};
+
+pub(super) struct Survey<'a> {
+    pub(super) file: PageFile<'a>,
+    pub(super) root: Root,
+    pub(super) report: Report,
+    /// By table.
+    damage: BTreeMap<String, Damage>,
+    pub(super) meta: BTreeMap<String, u64>,
+    /// The queues of the chosen commit.
+    pub(super) queues: BTreeMap<u32, QueueRow>,
+    /// Its `messages` are the accepted ones, sorted by key.
+    pub(super) found: Found,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(file: PageFile<'a>, access: Access) -> Result<Self, Fault> {
+        let mut report = Report::default();
+        let root = Root::find(&file, access, &mut report);
+        let meta = read_meta(&file, &root);
+        report.format = meta.get(schema::META_VERSION).copied();
+        if !root.catalog.is_empty() && !root.catalog.contains_key(META.name()) {
+            return Err(Fault::new("it is a database of another program"));
+        }
+        report.format.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
+        let mut intact = Blocks::new(&file);
+        let mut damage = BTreeMap::new();
+        for (name, tree) in &root.catalog {
+            let found = tree.walk(&file, Some(&mut intact), |_| ());
+            report.add_pages(&format!("table {name}"), &found);
+            damage.insert(name.clone(), found);
+        }
+        let (queues, _) = read_queues(&file, root.table(&QUEUES));
+        let mut survey = Self { file, root, report, damage, meta, queues, found: Found::default() };
+        survey.report.is_exact = survey.is_whole(&QUEUES);
+        if !(survey.is_whole(&QUEUES) && survey.is_whole(&MESSAGES) && survey.is_whole(&SLICES)) {
+            survey.found = survey.scan(&intact);
+            let candidates = std::mem::take(&mut survey.found.messages);
+            survey.found.messages = survey.select(candidates);
+        }
+        Ok(survey)
+    }
+
+    /// Whether all rows that a table had in the last commit are reachable.
+    pub(super) fn is_whole(&self, table: &impl TableHandle) -> bool {
+        self.root.is_exact && !self.has_gaps(table)
+    }
+
+    pub(super) fn has_gaps(&self, table: &impl TableHandle) -> bool {
+        self.damage.get(table.name()).map_or(self.root.catalog.is_empty(), |damage| !damage.gaps.is_empty())
+    }
+
+    /// Whether a key was below a damaged page.
+    pub(super) fn is_in_gap(&self, table: &impl TableHandle, key: &[u8]) -> bool {
+        self.damage.get(table.name()).is_none_or(|damage| damage.covers(key))
+    }
+
+    fn scan(&self, intact: &Blocks) -> Found {
+        // Bodies are numbered when they are written, so these are of commits after the chosen one.
+        let first_later = if self.root.is_exact { u64::MAX } else { next_arrival(&self.queues) };
+        let gaps = self.damage.get(MESSAGES.name()).into_iter().flat_map(|damage| &damage.gaps);
+        let mut damaged: Vec<_> = gaps.map(|gap| gap.offset).collect();
+        damaged.sort_unstable();
+        let wants_slice = |key: &SliceKey| {
+            self.is_in_gap(&SLICES, key) || array(key, 0).is_some_and(|body| u64::from_be_bytes(body) >= first_later)
+        };
+        let wants_message = |key: &MessageKey, body| self.is_in_gap(&MESSAGES, key) || body >= first_later;
+        let (free, damaged) = (self.root.free.as_ref(), &damaged);
+        Scan { intact, free, damaged, wants_message: &wants_message, wants_slice: &wants_slice }.run(&self.file)
+    }
+
+    /// Rows on used pages are certain. The others may have been removed, so a queue takes them only if it lacks messages.
+    fn select(&self, mut candidates: Vec<Orphan>) -> Vec<Orphan> {
+        let first_life = self.first_life();
+        candidates.retain(|orphan| {
+            (orphan.usage == Usage::Used || !self.predates(orphan, first_life))
+                && self.check_frame(&orphan.key, &orphan.extent.read(&self.file)).is_some()
+        });
+        // A message that was moved has the same body in each of its rows.
+        candidates.sort_unstable_by_key(|orphan| (orphan.body, orphan.usage, Reverse(arrival(orphan))));
+        candidates.dedup_by_key(|orphan| orphan.body);
+        let mut missing: BTreeMap<u32, u64> = self.queues.iter().map(|(number, row)| (*number, row.messages)).collect();
+        let mut reachable = HashSet::new();
+        self.root.table(&MESSAGES).walk(&self.file, None, |row| {
+            let Some(key) = array(row.key, 0) else { return };
+            missing.entry(queue_of(&key)).and_modify(|missing| *missing = missing.saturating_sub(1));
+            if let Ok(Row { head, .. }) = Row::decode(&key, row.value)
+                && candidates.binary_search_by_key(&head.body, |orphan| orphan.body).is_ok()
+            {
+                reachable.insert(head.body);
+            }
+        });
+        // Queues drain from their head, so the latest rows are the most likely to be waiting.
+        candidates.sort_unstable_by_key(|orphan| (orphan.usage, Reverse(arrival(orphan))));
+        let complete: HashSet<u32> = missing.iter().filter(|(_, it)| **it == 0).map(|(queue, _)| *queue).collect();
+        candidates.retain(|orphan| {
+            let missing = missing.entry(queue_of(&orphan.key)).or_default();
+            let is_taken = match orphan.usage {
+                _ if reachable.contains(&orphan.body) => false,
+                Usage::Used => true,
+                Usage::Unknown => !self.root.is_exact || !complete.contains(&queue_of(&orphan.key)),
+                Usage::Free => *missing > 0,
+            };
+            *missing = missing.saturating_sub(is_taken.into());
+            is_taken
+        });
+        candidates.sort_unstable_by_key(|orphan| (orphan.key, orphan.usage));
+        candidates.dedup_by_key(|orphan| orphan.key);
+        candidates
+    }
+
+    fn first_life(&self) -> u64 {
+        let mut first = None;
+        self.root.table(&LIVES).walk(&self.file, None, |row| first = first.or(array(row.key, 0)));
+        first.filter(|_| !self.has_gaps(&LIVES)).map_or(0, u64::from_le_bytes)
+    }
+
+    /// A life is forgotten only after its last message of the lowest priority has left. An outgoing one that came back would
+    /// take the sequence number of another.
+    fn predates(&self, orphan: &Orphan, first_life: u64) -> bool {
+        let is_outgoing =
+            self.queues.get(&queue_of(&orphan.key)).is_some_and(|queue| queue.name.starts_with("outgoing:"));
+        is_outgoing && schema::position_of(&orphan.key).priority() == 0 && arrival(orphan) < first_life
+    }
+
+    /// Checks a message's head and frame. Returns its slices, and whether any was behind a damaged or repaired page.
+    pub(super) fn check_frame(&self, key: &MessageKey, value: &[u8]) -> Option<(Vec<Vec<u8>>, bool)> {
+        /// Copies of a slice that are tried.
+        const MAX_COPIES: usize = 4;
+        let row = Row::decode(key, value).ok()?;
+        let tree = self.root.table(&SLICES);
+        for attempt in 0..MAX_COPIES {
+            let (mut slices, mut is_recovered, mut has_more) = (Vec::new(), false, false);
+            for key in (0..row.head.slices).map(|number| schema::slice_key(row.head.body, number)) {
+                let (slice, is_repaired) = tree.get(&self.file, &key).or_else(|| {
+                    let copies = self.found.slices.get(self.found.slices.partition_point(|copy| copy.0 < key)..)?;
+                    let copies = copies.get(..copies.partition_point(|copy| copy.0 == key))?;
+                    has_more |= copies.len() > attempt + 1;
+                    Some((copies.get(attempt).or(copies.last())?.2.read(&self.file), true))
+                })?;
+                is_recovered |= is_repaired;
+                slices.push(slice);
+            }
+            let (mut hasher, mut length) = (crc32fast::Hasher::new(), 0);
+            for part in slices.iter().map(Vec::as_slice).chain([row.inline]) {
+                hasher.update(part);
+                length += part.len();
+            }
+            if (length, hasher.finalize()) == (row.head.length as usize, row.head.checksum) {
+                return Some((slices, is_recovered));
+            }
+            has_more.then_some(())?;
+        }
+        None
+    }
+}
+
+pub(super) fn read_meta(file: &PageFile<'_>, root: &Root) -> BTreeMap<String, u64> {
+    let mut meta = BTreeMap::new();
+    root.table(&META).walk(file, None, |row| {
+        meta.extend(String::from_utf8(row.key.to_vec()).ok().zip(array(row.value, 0).map(u64::from_le_bytes)));
+    });
+    meta
+}
+
+pub(super) const fn queue_of(key: &MessageKey) -> u32 {
+    u32::from_be_bytes([key[0], key[1], key[2], key[3]])
+}
+
+fn arrival(orphan: &Orphan) -> u64 {
+    schema::position_of(&orphan.key).arrival
+}

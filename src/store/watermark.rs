@@ -1,0 +1,123 @@
+//! `store.watermark`: how far message ids and sequences had come at a known time.
+//!
+//! It is a file of its own, so that it survives the loss of the store. Any older watermark is valid too. It records which
+//! file it was written to, so that a restored copy is recognised.
+
+use std::fs::{self, Metadata, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+use super::Store;
+use super::database::Place;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Watermark {
+    /// Since 1970.
+    pub(crate) time: Duration,
+    /// The next message id at that time.
+    pub(crate) next_id: u32,
+    /// Written at a stop.
+    pub(crate) is_final: bool,
+    /// The time stamp of the latest sequences.
+    pub(crate) life: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Contents {
+    watermark: Watermark,
+    restored_below: u64,
+    /// See [`birth`].
+    birth: Option<u64>,
+}
+
+/// What the watermark said when the store was opened.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Provenance {
+    pub(super) watermark: Option<Watermark>,
+    /// The store is certainly a copy that no bridge has used yet.
+    pub(super) is_restored: bool,
+    /// See [`Store::restored_below`].
+    pub(super) restored_below: u64,
+}
+
+impl Provenance {
+    /// `life` and `next_arrival` are the store's.
+    pub(super) fn of(place: &Place, life: u32, next_arrival: u64) -> Self {
+        let Place::File { path, .. } = place else { return Self::default() };
+        // Without a watermark, a store of an older version can't be told from a copy.
+        let Some((contents, is_original)) = read(&path_beside(path)) else {
+            return Self { restored_below: next_arrival, ..Self::default() };
+        };
+        let is_restored = !is_original || contents.watermark.life > life;
+        let restored_below = if is_restored { next_arrival } else { contents.restored_below };
+        Self { watermark: Some(contents.watermark), is_restored, restored_below }
+    }
+}
+
+impl Store {
+    /// The watermark that was found when the store was opened.
+    pub(crate) fn watermark(&self) -> Option<Watermark> {
+        self.writer.shared.provenance.watermark
+    }
+
+    /// Whether this is the first use of a restored copy. A snapshot of the whole disk is not recognised.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.writer.shared.provenance.is_restored
+    }
+
+    /// Messages that arrived before this may come from a copy of the store.
+    pub(crate) fn restored_below(&self) -> u64 {
+        self.writer.shared.provenance.restored_below
+    }
+
+    /// Replaces the watermark. Blocks.
+    pub(crate) fn write_watermark(&self, watermark: Watermark) -> io::Result<()> {
+        let Place::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
+        let restored_below = self.restored_below();
+        write(&path_beside(path), |file| Contents { watermark, restored_below, birth: Some(birth(file)) })
+    }
+}
+
+/// The watermark of the store in the file `store`.
+pub(crate) fn path_beside(store: &Path) -> PathBuf {
+    store.with_extension("watermark")
+}
+
+/// Makes the next start treat the store in the file `store` as restored.
+pub(super) fn mark_as_restored(store: &Path) -> io::Result<()> {
+    let path = path_beside(store);
+    read(&path).map_or(Ok(()), |(contents, _)| write(&path, |_| Contents { birth: None, ..contents }))
+}
+
+/// Also returns whether the file is the one that was written. A damaged file counts as absent.
+fn read(path: &Path) -> Option<(Contents, bool)> {
+    let metadata = fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 4096)?;
+    let text = fs::read_to_string(path).ok()?;
+    let (json, checksum) = text.trim_end().split_once('\n')?;
+    let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()));
+    let contents: Contents = serde_json::from_str(json).ok().filter(|_| is_intact)?;
+    Some((contents, contents.birth == Some(birth(&metadata))))
+}
+
+fn write(path: &Path, contents: impl FnOnce(&Metadata) -> Contents) -> io::Result<()> {
+    let unfinished = path.with_extension("watermark.new");
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
+    let metadata = file.metadata()?;
+    if let Some(former) = fs::metadata(path).ok().filter(|former| metadata.uid() == 0 && former.uid() != 0) {
+        std::os::unix::fs::fchown(&file, Some(former.uid()), Some(former.gid()))?;
+    }
+    let json = serde_json::to_string(&contents(&metadata))?;
+    file.write_all(format!("{json}\n{:08x}\n", crc32fast::hash(json.as_bytes())).as_bytes())?;
+    file.sync_data()?;
+    fs::rename(unfinished, path)
+}
+
+/// What no copy of a file shares with it: its creation time, or else its inode number.
+fn birth(file: &Metadata) -> u64 {
+    let created = file.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
+    created.map_or(file.ino(), |created| created.as_nanos() as u64)
+}
