@@ -6,6 +6,7 @@
 
 mod outgoing;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -191,6 +192,16 @@ impl Lives {
         Self(lives.into())
     }
 
+    /// These and the `later` ones, which replace those with the same first running number.
+    fn merged(&self, later: &Self) -> Self {
+        Self::new(self.0.iter().chain(&*later.0).copied().collect::<BTreeMap<_, _>>())
+    }
+
+    /// The time stamp of the current one.
+    fn current(&self) -> u32 {
+        self.0.last().map_or(0, |(_, stamp)| *stamp)
+    }
+
     /// The one in which a message came.
     fn of(&self, arrival: u64) -> (u64, u32) {
         let behind = self.0.partition_point(|(first, _)| *first <= arrival);
@@ -228,7 +239,12 @@ impl Numbering {
 
     /// The queue that a sequence is of, when it is one of the store's.
     pub fn queue(lives: &Lives, id: TxSequenceId) -> Option<u32> {
-        lives.begun(id.timestamp).map(|_| id.ordinal & (Self::QUEUES - 1))
+        lives.begun(id.timestamp).map(|_| Self::queue_of(id))
+    }
+
+    /// The queue that a sequence is of, even if it began in a life that a restore has removed.
+    pub const fn queue_of(id: TxSequenceId) -> u32 {
+        id.ordinal & (Self::QUEUES - 1)
     }
 
     /// The sequence of the message with this running number.

@@ -15,6 +15,7 @@ mod internal;
 mod outgoing;
 mod queue_names;
 mod returning;
+mod rollback;
 mod routes;
 mod running;
 #[cfg(test)]

@@ -28,10 +28,13 @@ mod outage;
 mod pair;
 #[path = "../support/patience.rs"]
 mod patience;
+#[path = "../support/receiver/mod.rs"]
+mod receiver;
 mod redelivery;
 #[path = "../support/relay.rs"]
 mod relay;
 mod replay;
+mod restore;
 mod sending;
 #[path = "../support/site.rs"]
 mod site;

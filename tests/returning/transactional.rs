@@ -434,8 +434,6 @@ async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
     bridge.crash().await;
     eventually("the store is closed", is_free).await;
     std::fs::copy(&copy, &store).unwrap();
-    // Nobody puts a directory back within the second in which the last life began.
-    site.set_forward(2);
     let bridge = site.start().await;
     put(&site, 4..6);
     let messages = machine.wait_for(6).await;

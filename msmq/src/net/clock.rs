@@ -47,9 +47,15 @@ impl Clock {
     }
 
     /// Wall clock time: seconds since 1970 (UTC). Zero for a clock before that.
-    #[expect(clippy::disallowed_methods, reason = "this is where time comes in")]
     pub fn unix_now(&self) -> u64 {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        self.off_by.map_or(now, |seconds| now.saturating_add_signed(seconds.load(Ordering::Relaxed)))
+        self.since_epoch().as_secs()
+    }
+
+    /// [`Self::unix_now`] with fractions of a second.
+    #[expect(clippy::disallowed_methods, reason = "this is where time comes in")]
+    pub fn since_epoch(&self) -> Duration {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let offset = self.off_by.map_or(0, |seconds| seconds.load(Ordering::Relaxed));
+        Duration::new(now.as_secs().saturating_add_signed(offset), now.subsec_nanos())
     }
 }

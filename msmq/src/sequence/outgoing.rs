@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Numbering, Place, ResendSchedule};
+use super::{Lives, Numbering, Place, ResendSchedule};
 use crate::Moment;
 use crate::wire::TxSequenceId;
 
@@ -25,6 +25,8 @@ pub struct OutgoingSequence {
     pass: u64,
     /// The last one sent in this life of the process.
     furthest: Option<u64>,
+    /// Messages before this sequence and number are in doubt.
+    in_doubt_before: (TxSequenceId, u32),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +72,36 @@ impl OutgoingSequence {
             previous: None,
             pass: 0,
             furthest: None,
+            in_doubt_before: Default::default(),
         }
+    }
+
+    /// The store has begun another life. To be called before any message of that life is read.
+    pub fn add_lives(&mut self, lives: &Lives) {
+        self.numbering.lives = self.numbering.lives.merged(lives);
+    }
+
+    /// Whether a message can no longer be acknowledged, and may or may not have arrived. It must not be sent.
+    pub fn is_in_doubt(&self, arrival: u64) -> bool {
+        let Place { id, number, .. } = self.numbering.place(arrival, None);
+        (id, number) < self.in_doubt_before && !self.is_done(arrival)
+    }
+
+    /// The oldest message that was sent and has no acknowledgment.
+    pub fn first_unacknowledged(&self) -> Option<u64> {
+        self.sent.first_key_value().map(|(arrival, _)| *arrival)
+    }
+
+    /// Stops waiting for acknowledgments: all messages that were sent are [in doubt](Self::is_in_doubt).
+    pub fn abandon_unacknowledged(&mut self) {
+        if let Some((last, _)) = self.sent.last_key_value() {
+            let Place { id, number, .. } = self.numbering.place(*last, None);
+            self.in_doubt_before = self.in_doubt_before.max((id, number.saturating_add(1)));
+        }
+    }
+
+    fn is_done(&self, arrival: u64) -> bool {
+        self.acknowledged.is_some_and(|acknowledged| arrival <= acknowledged) || self.finished.contains(&arrival)
     }
 
     /// The queue is read from its head again: what was sent is sent again.
@@ -88,7 +119,7 @@ impl OutgoingSequence {
         {
             first.remove();
         }
-        if self.acknowledged.is_some_and(|acknowledged| arrival <= acknowledged) || self.finished.contains(&arrival) {
+        if self.is_done(arrival) {
             return Step::Skip;
         }
         if self.sent.len() >= MOST_SENT && !self.sent.contains_key(&arrival) {
@@ -129,8 +160,17 @@ impl OutgoingSequence {
     }
 
     /// An order acknowledgment has come (3.1.5.6): what it takes out of the queue, in order. Nothing that was not sent.
+    ///
+    /// One for an unknown sequence or number shows that the store was restored from a copy. The receiver ignores all messages
+    /// before that one (3.1.5.8.6), and they may have been skipped instead of sent: they are [in doubt](Self::is_in_doubt).
     pub fn on_order_ack(&mut self, id: TxSequenceId, number: u32, now: Moment) -> Vec<Acknowledged> {
-        let Some(arrival) = self.numbering.arrival(id, number) else { return Vec::new() };
+        let Some(arrival) = self.numbering.arrival(id, number) else {
+            if Numbering::queue_of(id) == self.numbering.queue && !self.sent.is_empty() {
+                let current = TxSequenceId { timestamp: self.numbering.lives.current(), ordinal: 0 };
+                self.in_doubt_before = self.in_doubt_before.max((id, number).min((current, 0)));
+            }
+            return Vec::new();
+        };
         let rest = self.sent.split_off(&arrival.saturating_add(1));
         let done = std::mem::replace(&mut self.sent, rest);
         let before = self.acknowledged;
@@ -200,7 +240,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::sequence::Lives;
 
     const STAMP: u32 = 1_700_000_000;
 
@@ -249,6 +288,45 @@ mod tests {
         assert_eq!(order_ack(&mut sequence, 30, 4), [21, 30]);
         assert_eq!(pass(&mut sequence, &[31], 5), [(0, 32)]);
         assert_eq!(sequence.last_acknowledged(), Some(31));
+    }
+
+    /// The copy has messages 1 to 3 of its life; 4 is the first one after the restore.
+    fn restored() -> OutgoingSequence {
+        let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(1, STAMP), (4, STAMP + 100)]), 5));
+        assert_eq!(pass(&mut sequence, &[1, 2, 4], 0), [(0, 1), (1, 2)]);
+        sequence
+    }
+
+    fn in_doubt(sequence: &OutgoingSequence) -> Vec<u64> {
+        (1..=4).filter(|arrival| sequence.is_in_doubt(*arrival)).collect()
+    }
+
+    #[test]
+    fn an_acknowledgment_beyond_a_restored_life_puts_all_of_it_in_doubt() {
+        let (mut sequence, id) = (restored(), TxSequenceId { timestamp: STAMP, ordinal: 5 });
+        assert_eq!((sequence.on_order_ack(id, 0, at(1)), in_doubt(&sequence)), (vec![], vec![]));
+        assert_eq!((sequence.on_order_ack(id, 4, at(1)), in_doubt(&sequence)), (vec![], vec![1, 2, 3]));
+    }
+
+    #[test]
+    fn an_acknowledgment_for_a_lost_life_puts_only_earlier_lives_in_doubt() {
+        for (timestamp, ordinal, expected) in [
+            (STAMP + 50, 5, vec![1, 2, 3]),
+            (STAMP + 200, 5, vec![1, 2, 3]),
+            (STAMP - 1, 5, vec![]),
+            (STAMP + 50, 6, vec![]),
+        ] {
+            let mut sequence = restored();
+            assert_eq!(sequence.on_order_ack(TxSequenceId { timestamp, ordinal }, 7, at(1)), []);
+            assert_eq!(in_doubt(&sequence), expected, "{timestamp} {ordinal}");
+        }
+    }
+
+    #[test]
+    fn abandoning_concerns_only_what_was_sent() {
+        let mut sequence = restored();
+        sequence.abandon_unacknowledged();
+        assert_eq!(in_doubt(&sequence), [1, 2]);
     }
 
     #[test]

@@ -1,10 +1,15 @@
+//! Ids for the bridge's own messages.
+
 use std::collections::VecDeque;
+use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::mqqb::wire::{Guid, MessageId};
+use crate::net::Clock;
 use crate::store::{Store, StoreError};
 
 /// Identifiers for messages of our own: none is given out twice, whatever happens to the process. They are taken from
@@ -22,28 +27,65 @@ struct Shared {
     filled: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
     blocks: VecDeque<Range<u32>>,
+    /// Where the last block ends.
+    end: u32,
     filling: bool,
+    /// Absent if the store alone decides where blocks begin.
+    gaps: Option<GapWatch>,
+}
+
+/// Detects that the wall clock has moved on without the process.
+pub(in crate::bridge) struct GapWatch {
+    clock: Clock,
+    last_seen: Duration,
+    on_gap: Box<dyn Fn() + Send>,
 }
 
 /// Numbers taken at once; what is left of them at a stop is never used.
 /// Taken anew when half are left: far more than can wait for the store at a time.
 const BLOCK: u32 = 65_536;
+/// More ids than a bridge uses in a second, on average.
+const MAX_RATE: u128 = 65_536;
+/// A shorter gap is a busy machine.
+const MIN_GAP: Duration = Duration::from_secs(10);
+
+/// At least as many ids as can be used in this time, up to 2^30. A skip never comes round to the ids that were used last,
+/// and two that differ by less than four hours end at different ids.
+pub(in crate::bridge) fn ids_to_skip(elapsed: Duration) -> u32 {
+    let ids = elapsed.as_micros() * MAX_RATE / 1_000_000;
+    (if ids < 1 << 31 { ids } else { (1 << 30) + ids % (1 << 30) }) as u32
+}
 
 impl Ordinals {
     /// Of the queue manager `own`, beginning with a first block.
     pub async fn new(own: Guid, store: Store) -> Result<Self, StoreError> {
         let first = store.take_ordinals(BLOCK).await?;
-        let state = State { blocks: std::iter::once(first..first.saturating_add(BLOCK)).collect(), filling: false };
-        let shared = Shared { own, store, state: Mutex::new(state), filled: Notify::new() };
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self::with_block(own, store, first, None))
+    }
+
+    /// Begins at `first`, and skips ids after each gap. Call [`Self::peek`] about once a second.
+    pub(in crate::bridge) async fn starting_at(
+        own: Guid,
+        store: Store,
+        first: u32,
+        gaps: GapWatch,
+    ) -> Result<Self, StoreError> {
+        let first = store.take_ordinals_from(Some(first), BLOCK).await?;
+        Ok(Self::with_block(own, store, first, Some(gaps)))
+    }
+
+    fn with_block(own: Guid, store: Store, first: u32, gaps: Option<GapWatch>) -> Self {
+        let mut state = State { blocks: VecDeque::new(), end: first, filling: false, gaps };
+        state.add_block(first);
+        Self { shared: Arc::new(Shared { own, store, state: Mutex::new(state), filled: Notify::new() }) }
     }
 
     /// The next identifier; `None` when there is none at hand because the store does not write.
     pub fn try_next(&self) -> Option<MessageId> {
-        let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         let mut ordinal = None;
         while let Some(block) = state.blocks.front_mut() {
             ordinal = block.next();
@@ -55,7 +97,7 @@ impl Ordinals {
         let left: usize = state.blocks.iter().map(ExactSizeIterator::len).sum();
         if left < BLOCK as usize / 2 && !state.filling {
             state.filling = true;
-            self.fill();
+            self.fill(state.gaps.is_some().then_some(state.end));
         }
         drop(state);
         ordinal.map(|ordinal| MessageId { source: self.shared.own, ordinal })
@@ -73,14 +115,32 @@ impl Ordinals {
         }
     }
 
-    fn fill(&self) {
+    /// The next number, without taking it.
+    pub(in crate::bridge) fn peek(&self) -> u32 {
+        self.state().next()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::check) {
+            // This block needs no reservation: a start after a crash would skip it because of the time.
+            let first = state.next().wrapping_add(ids_to_skip(gap));
+            state.blocks.clear();
+            state.add_block(first.max(1));
+        }
+        state
+    }
+
+    fn fill(&self, from: Option<u32>) {
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
-            let taken = shared.store.take_ordinals(BLOCK).await;
+            let taken = shared.store.take_ordinals_from(from, BLOCK).await;
             let mut state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
             state.filling = false;
             match taken {
-                Ok(first) => state.blocks.push_back(first..first.saturating_add(BLOCK)),
+                // A gap has made it obsolete.
+                Ok(_) if from.is_some_and(|from| from != state.end) => {}
+                Ok(first) => state.add_block(first),
                 // Whoever wants a number asks again; the store says what is the matter with it.
                 Err(error) => {
                     tracing::debug!(event = "ordinals_not_taken", reason = %error, "no numbers for messages of our own");
@@ -89,5 +149,43 @@ impl Ordinals {
             drop(state);
             shared.filled.notify_waiters();
         });
+    }
+}
+
+impl State {
+    fn add_block(&mut self, first: u32) {
+        self.end = first.saturating_add(BLOCK);
+        self.blocks.push_back(first..self.end);
+    }
+
+    fn next(&self) -> u32 {
+        self.blocks.front().map_or(self.end, |block| block.start)
+    }
+}
+
+impl GapWatch {
+    /// `on_gap` is called before the first id after a gap is given out.
+    pub(in crate::bridge) fn new(clock: Clock, on_gap: impl Fn() + Send + 'static) -> Self {
+        Self { clock, last_seen: clock.since_epoch(), on_gap: Box::new(on_gap) }
+    }
+
+    fn check(&mut self) -> Option<Duration> {
+        let now = self.clock.since_epoch();
+        let gap = now.saturating_sub(std::mem::replace(&mut self.last_seen, now));
+        (gap >= MIN_GAP).then(|| {
+            tracing::info!(
+                event = "time_gap",
+                gap_s = gap.as_secs(),
+                "the process was suspended or the clock was set forward; skipping message ids and starting new sequences"
+            );
+            (self.on_gap)();
+            gap
+        })
+    }
+}
+
+impl fmt::Debug for GapWatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GapWatch").field("last_seen", &self.last_seen).finish_non_exhaustive()
     }
 }

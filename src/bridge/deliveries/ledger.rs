@@ -8,6 +8,7 @@
 //! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries.
 //! 4. After a restart, unsettled rows may have been sent. Each waits for its redelivery, and then goes out under its old id
 //!    and sequence number, so that the destination drops the repeat.
+//! 5. Rule 2 does not hold for a restored copy of the store. On a route with `settle_after`, its rows wait for no redelivery.
 
 mod matching;
 mod retention;
@@ -73,6 +74,8 @@ pub(crate) struct Ledger {
     not_redelivered: BTreeMap<QueueId, usize>,
     channels: BTreeMap<ChannelId, Channel>,
     sources: BTreeMap<u64, Source>,
+    /// Rows that arrived before this come from a restored copy of the store.
+    restored_below: u64,
     next_number: Number,
     next_channel: u64,
     next_expiry: Moment,
@@ -185,6 +188,11 @@ impl Ledger {
         ledger
     }
 
+    /// Declares that rows before this arrival come from a restored copy of the store.
+    pub(crate) fn restored_below(self, restored_below: u64) -> Self {
+        Self { restored_below, ..self }
+    }
+
     pub(crate) fn poll(&mut self) -> Option<Action> {
         if self.update != DeliveryUpdate::default() {
             return Some(Action::Commit(std::mem::take(&mut self.update)));
@@ -205,6 +213,9 @@ impl Ledger {
         let source = self.touch(options.source, now);
         source.channels += 1;
         source.prefetch = source.prefetch.max(options.prefetch);
+        if options.settle_after.is_some() {
+            self.resume_restored_rows(options.source);
+        }
         self.next_channel += 1;
         let id = ChannelId(self.next_channel);
         let channel = Channel {

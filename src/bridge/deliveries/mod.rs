@@ -46,7 +46,7 @@ impl Deliveries {
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
-        let ledger = Mutex::new(Ledger::recover(records, clock.now()));
+        let ledger = Mutex::new(Ledger::recover(records, clock.now()).restored_below(store.restored_below()));
         let this =
             Self(Arc::new(Shared { ledger, store: store.clone(), clock, commits, wake: watch::Sender::new(()) }));
         Ok((this.clone(), async move {

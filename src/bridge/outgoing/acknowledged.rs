@@ -24,8 +24,7 @@ impl Outgoing {
     /// Only the machine that the messages were sent to is believed: a stranger must not be able to make them disappear.
     pub(super) fn take_acknowledgment(&self, message: &UserMessage, peer: Peer, verdict: Verdict) {
         let found = Acknowledgment::read(message).and_then(|acknowledgment| {
-            let number = Numbering::queue(&self.0.lives, acknowledgment.sequence())?;
-            self.by_number(number).map(|queue| (acknowledgment, queue))
+            self.by_number(Numbering::queue_of(acknowledgment.sequence())).map(|queue| (acknowledgment, queue))
         });
         let Some((acknowledgment, queue)) = found else {
             ignore(peer, message.properties.class, "it is for nothing that was sent from here");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 
 use super::addressing::addressed;
@@ -14,6 +15,7 @@ use super::transmitter::{Action, Context, Disposal, MAX_IN_FLIGHT, Transmission,
 use super::{Outgoing, OutgoingQueue};
 use crate::bridge::deliveries::ledger::Outcome;
 use crate::bridge::forwarding::removals::Removals;
+use crate::bridge::rollback::LivesWatch;
 use crate::bridge::routes::floor::asked_for;
 use crate::mqqb::wire::UserKind;
 use crate::net::{Consignment, Lane, Stop, Unreachable};
@@ -36,6 +38,7 @@ pub(super) struct Courier {
     pub(super) sweeps: Sweeps,
     removals: Removals,
     wakeups: watch::Receiver<()>,
+    lives: LivesWatch,
     stop: Stop,
 }
 
@@ -70,12 +73,13 @@ impl Courier {
         let shared = &outgoing.0;
         Self {
             key: machine_key(&queue.name),
-            transmitter: Transmitter::new(queue.id),
+            transmitter: Transmitter::new(queue.id, shared.store.restored_below()),
             reader: shared.store.reader(queue.id),
             watcher: shared.store.reader(queue.id),
             sweeps: Sweeps::default(),
             removals: Removals::new(shared.store.clone(), shared.clock, queue.id, queue.name.to_string()),
             wakeups: shared.deliveries.wakeups(),
+            lives: shared.lives.clone(),
             stop: shared.drain.clone(),
             outgoing,
             queue,
@@ -182,7 +186,10 @@ impl Courier {
                 (Some(Action::Read { from_start }), _) => self.read(from_start).await,
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
                 (Some(Action::Connect | Action::Send(_)), _) => return true,
-                (Some(Action::GiveUp(undeliverable)), _) => self.give_up(undeliverable).await,
+                (Some(Action::GiveUp(rows)), _) => {
+                    let (outgoing, queue) = (&self.outgoing, &self.queue);
+                    join_all(rows.into_iter().map(|row| outgoing.give_up(queue, row))).await;
+                }
                 (Some(Action::ReportResend(count)), _) => {
                     self.outgoing.0.counters.outward.resent(count as u64);
                     tracing::warn!(
@@ -197,19 +204,24 @@ impl Courier {
 
     fn poll(&mut self, depth: u64) -> Option<Action> {
         let (unix_now, sequence) = (self.outgoing.0.clock.unix_now(), &mut *self.queue.sequence());
+        if !self.lives.update(sequence) {
+            return None;
+        }
         let poll = |ledger: &mut _, now| self.transmitter.poll(&mut Context { ledger, sequence, depth, now, unix_now });
         self.outgoing.0.deliveries.with(poll)
     }
 
     /// Waits for a reason to poll, other than the session. Cancel safe.
     async fn wait_for_work(&mut self, can_send: bool) {
-        let deadline = self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send);
+        let deadline =
+            self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.lives.is_current());
         let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
         tokio::select! {
             biased;
             positions = self.removals.next() => self.on_removed(&positions),
             () = self.reader.wait(), if self.transmitter.waits_for_arrival() => self.transmitter.on_arrival(),
             _ = self.wakeups.changed(), if self.transmitter.waits_for_ledger() => {}
+            () = self.lives.committed() => {}
             () = self.queue.progress.notified() => {}
             () = self.outgoing.0.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
             () = self.stop.requested() => {}
@@ -248,7 +260,8 @@ impl Courier {
             Ok(packet) => packet,
             Err(reason) => {
                 self.transmitter.cancel(token);
-                return self.give_up(Undeliverable::invalid(stored.position, Some(message), reason)).await;
+                let invalid = Undeliverable::invalid(stored.position, Some(message), reason);
+                return self.outgoing.give_up(&self.queue, invalid).await;
             }
         };
         if place.is_some() {

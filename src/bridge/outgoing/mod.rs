@@ -33,12 +33,13 @@ use self::kept::Keepsakes;
 use super::Admission;
 use super::acknowledging::AcknowledgerCell;
 use super::deliveries::Deliveries;
+use super::rollback::LivesWatch;
 use super::routes::floor::{Floor, Taken};
 use super::watching::status::OutgoingStatus;
 use crate::bridge::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::config::check_sendable;
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::{Lives, Numbering, OutgoingSequence};
+use crate::mqqb::sequence::{Numbering, OutgoingSequence};
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{Clock, Lanes, Peer, Stop, Verdict};
 use crate::store::{NewMessage, QueueId, Store, StoreError};
@@ -63,8 +64,7 @@ struct Shared {
     locator: Locator,
     clock: Clock,
     keepsakes: Keepsakes,
-    /// The lives of the store.
-    lives: Lives,
+    lives: LivesWatch,
     deliveries: Deliveries,
     /// Acknowledgments are sent through outgoing queues themselves.
     acknowledger: AcknowledgerCell,
@@ -93,8 +93,7 @@ pub(super) struct OutgoingParts {
     pub(super) locator: Locator,
     pub(super) clock: Clock,
     pub(super) keepsakes: Keepsakes,
-    /// The lives of the store.
-    pub(super) lives: Lives,
+    pub(super) lives: LivesWatch,
     pub(super) deliveries: Deliveries,
     /// Tells senders of ours what expires.
     pub(super) acknowledger: AcknowledgerCell,
@@ -321,7 +320,7 @@ impl Outgoing {
                 sent: AtomicU64::new(0),
                 expired: AtomicU64::new(0),
                 stall: Mutex::default(),
-                sequence: Mutex::new(OutgoingSequence::new(Numbering::new(self.0.lives.clone(), id.number()))),
+                sequence: Mutex::new(OutgoingSequence::new(Numbering::new(self.0.lives.latest(), id.number()))),
                 recipient: Mutex::default(),
                 open_lane: Mutex::default(),
                 inbox: Mutex::default(),

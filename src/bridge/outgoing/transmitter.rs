@@ -21,6 +21,11 @@ pub(super) const MAX_IN_FLIGHT: usize = 128;
 const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
 /// How often a suspended row is checked for delaying others.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long restored messages may delay later ones for lack of an order acknowledgment.
+const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Seconds that a sequence waits for the clock to reach its time stamp. A larger lead means that the clock was set back.
+const MAX_STAMP_LEAD: u64 = 5;
+const STAMP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that a transmitter shares with others, borrowed for one poll.
 pub(crate) struct Context<'a> {
@@ -43,7 +48,8 @@ pub(crate) enum Action {
     /// Open a session.
     Connect,
     Send(Transmission),
-    GiveUp(Undeliverable),
+    /// Take all these out of the queue before polling again.
+    GiveUp(Vec<Undeliverable>),
     /// So many transactional messages are sent again for lack of an order acknowledgment (3.1.6.5).
     ReportResend(usize),
 }
@@ -66,6 +72,8 @@ pub(crate) struct Undeliverable {
     pub(crate) message: Option<Box<UserMessage>>,
     /// Whether it becomes a dead letter.
     pub(crate) keep: bool,
+    /// The destination may have it.
+    pub(crate) is_in_doubt: bool,
 }
 
 /// A message in flight.
@@ -113,6 +121,16 @@ pub(crate) struct Transmitter {
     skip: HashSet<Position>,
     /// Set while the first pending row waits for the ledger.
     recheck_at: Option<Moment>,
+    /// Set while it waits for a timer of its sequence.
+    resume_at: Option<Moment>,
+    /// The last time stamp that was waited for, and when the wait ends at the latest.
+    stamp_due: (u32, Moment),
+    /// Rows that arrived before this come from a restored copy of the store.
+    restored_below: u64,
+    /// The restored row whose order acknowledgment later rows wait for, and since when.
+    blocked_by: Option<(u64, Moment)>,
+    /// Whether a transactional row was sent since the last rewind.
+    has_sent: bool,
 }
 
 impl Undeliverable {
@@ -124,16 +142,24 @@ impl Undeliverable {
             reason: "it expired before it reached its queue".to_owned(),
             message: Some(Box::new(message.clone())),
             keep: stored.marks == Marks::KEEP_EXPIRED || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL),
+            is_in_doubt: false,
         })
     }
 
     pub(super) fn invalid(position: Position, message: Option<UserMessage>, reason: String) -> Self {
-        Self { position, class: MessageClass::NACK_DELETED, reason, message: message.map(Box::new), keep: true }
+        let (class, message) = (MessageClass::NACK_DELETED, message.map(Box::new));
+        Self { position, class, reason, message, keep: true, is_in_doubt: false }
+    }
+
+    fn in_doubt(position: Position, message: UserMessage) -> Self {
+        let reason =
+            "in doubt: it comes from a restored store, and the destination no longer acknowledges its sequence";
+        Self { is_in_doubt: true, ..Self::invalid(position, Some(message), reason.to_owned()) }
     }
 }
 
 impl Transmitter {
-    pub(crate) fn new(queue: QueueId) -> Self {
+    pub(crate) fn new(queue: QueueId, restored_below: u64) -> Self {
         Self {
             queue,
             cursor: Cursor::Start,
@@ -145,12 +171,22 @@ impl Transmitter {
             removing: 0,
             skip: HashSet::new(),
             recheck_at: None,
+            resume_at: None,
+            stamp_due: Default::default(),
+            restored_below,
+            blocked_by: None,
+            has_sent: false,
         }
     }
 
     /// To pause sending, stop polling.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Option<Action> {
-        self.recheck_at = None;
+        (self.recheck_at, self.resume_at) = (None, None);
+        if self.has_sent
+            && context.sequence.first_unacknowledged().is_some_and(|first| context.sequence.is_in_doubt(first))
+        {
+            self.rewind();
+        }
         if context.sequence.due().is_some_and(|due| due <= context.now) {
             if self.session.is_none() {
                 return Some(Action::Connect);
@@ -166,12 +202,15 @@ impl Transmitter {
             }
             let message = match read_packet(&stored.frame) {
                 Ok(message) => message,
-                Err(reason) => return Some(Action::GiveUp(Undeliverable::invalid(stored.position, None, reason))),
+                Err(reason) => {
+                    return Some(Action::GiveUp(vec![Undeliverable::invalid(stored.position, None, reason)]));
+                }
             };
             match self.decide(&stored, &message, context) {
                 Decision::Skip => {}
                 Decision::Send(place) => return Some(self.send(stored, message, place, context)),
-                Decision::GiveUp(undeliverable) => return Some(Action::GiveUp(undeliverable)),
+                Decision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
+                Decision::InDoubt => return Some(self.give_up_in_doubt(stored.position, message, context)),
                 decision @ (Decision::Wait | Decision::Connect) => {
                     self.pending.push_front(stored);
                     return matches!(decision, Decision::Connect).then_some(Action::Connect);
@@ -183,7 +222,7 @@ impl Transmitter {
 
     /// When to poll again at the latest.
     pub(crate) fn deadline(&self, sequence: &OutgoingSequence) -> Option<Moment> {
-        self.recheck_at.into_iter().chain(sequence.due()).min()
+        self.recheck_at.into_iter().chain(self.resume_at).chain(sequence.due()).min()
     }
 
     pub(crate) const fn waits_for_ledger(&self) -> bool {
@@ -256,7 +295,7 @@ impl Transmitter {
     /// Starts again at the first row. Needed after others have changed the queue.
     pub(crate) fn rewind(&mut self) {
         self.pending.clear();
-        self.cursor = Cursor::Start;
+        (self.cursor, self.blocked_by, self.has_sent) = (Cursor::Start, None, false);
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Option<Action> {
@@ -291,13 +330,62 @@ impl Transmitter {
             Clearance::Send if self.session.is_none() => return Decision::Connect,
             Clearance::Send => {}
         }
-        let place = match message.transaction().map(|_| context.sequence.step(stored.position.arrival())) {
+        let arrival = stored.position.arrival();
+        let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
+            Some(_) if context.sequence.is_in_doubt(arrival) => return Decision::InDoubt,
             Some(Step::Skip) => return Decision::Skip,
-            Some(Step::Wait) => return Decision::Wait,
+            Some(Step::Wait) => {
+                self.time_restored_rows(context);
+                return Decision::Wait;
+            }
+            Some(Step::Send(place)) if self.is_early(place.id.timestamp, context) => return Decision::Wait,
             Some(Step::Send(place)) => Some(place),
             None => None,
         };
         Undeliverable::if_expired(stored, message, context.unix_now).map_or(Decision::Send(place), Decision::GiveUp)
+    }
+
+    /// If no time stamp is used before its time, the next start chooses a later one even after a restore.
+    fn is_early(&mut self, stamp: u32, context: &Context<'_>) -> bool {
+        let lead = u64::from(stamp).saturating_sub(context.unix_now);
+        if !(1..=MAX_STAMP_LEAD).contains(&lead) {
+            return false;
+        }
+        if self.stamp_due.0 != stamp {
+            self.stamp_due = (stamp, context.now + Duration::from_secs(lead));
+        }
+        self.resume_at = (context.now < self.stamp_due.1).then(|| context.now + STAMP_INTERVAL);
+        self.resume_at.is_some()
+    }
+
+    /// Abandons restored rows that the receiver has read and does not acknowledge. It may be in a later sequence without
+    /// saying so.
+    fn time_restored_rows(&mut self, context: &mut Context<'_>) {
+        let first = context.sequence.first_unacknowledged();
+        let Some(first) = first.filter(|first| *first < self.restored_below && self.in_flight.is_empty()) else {
+            return;
+        };
+        let since = self.blocked_by.filter(|(row, _)| *row == first).map_or(context.now, |(_, since)| since);
+        self.blocked_by = Some((first, since));
+        if context.now >= since + RESTORED_TIMEOUT {
+            context.sequence.abandon_unacknowledged();
+        }
+        self.resume_at = Some(since + RESTORED_TIMEOUT);
+    }
+
+    /// Adds the pending rows that are in doubt too, so that they share a commit.
+    fn give_up_in_doubt(&mut self, position: Position, message: UserMessage, context: &mut Context<'_>) -> Action {
+        let mut rows = vec![Undeliverable::in_doubt(position, message)];
+        while let Some(next) = self.pending.front()
+            && let Ok(message) = read_packet(&next.frame)
+            && message.transaction().is_some()
+            && context.sequence.is_in_doubt(next.position.arrival())
+            && context.ledger.clearance((self.queue, next.position), message.id()) == Clearance::Send
+        {
+            rows.push(Undeliverable::in_doubt(next.position, message));
+            self.pending.pop_front();
+        }
+        Action::GiveUp(rows)
     }
 
     fn send(
@@ -313,6 +401,7 @@ impl Transmitter {
             Some(_) => {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);
                 context.sequence.sent(position.arrival(), awaits_final, context.now);
+                self.has_sent = true;
                 Disposal::AwaitOrderAck
             }
             None if is_journaled => Disposal::Journal,
@@ -334,4 +423,5 @@ enum Decision {
     Connect,
     Send(Option<Place>),
     GiveUp(Undeliverable),
+    InDoubt,
 }

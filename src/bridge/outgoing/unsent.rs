@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::NO_CALLED_ADDRESS;
 use super::courier::{Courier, READ_BYTES};
 use super::expiry::deadline;
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
+use super::{NO_CALLED_ADDRESS, Outgoing, OutgoingQueue};
 use crate::bridge::deliveries::ledger::{Clearance, Outcome};
 use crate::bridge::queue_names::PREFIX;
 use crate::bridge::stored::read_packet;
@@ -41,7 +41,7 @@ impl Courier {
                 let is_sendable =
                     || shared.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == Clearance::Send);
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
-                    Some(expired) => self.give_up(expired).await,
+                    Some(expired) => self.outgoing.give_up(&self.queue, expired).await,
                     None => self.sweeps.saw(deadline(&message)),
                 }
             }
@@ -50,19 +50,22 @@ impl Courier {
             self.sweeps.ended(began, shared.clock.now());
         }
     }
+}
 
+impl Outgoing {
     /// Keeps a message as a dead letter or drops it, and tells its sender if that was requested.
-    pub(super) async fn give_up(&mut self, undeliverable: Undeliverable) {
-        let shared = Arc::clone(&self.outgoing.0);
-        let Undeliverable { position, class, reason, message, keep } = undeliverable;
-        let acknowledger = shared.acknowledger.get();
+    pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
+        let shared = &self.0;
+        let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
+        // A negative acknowledgment would claim that it has not arrived.
+        let acknowledger = shared.acknowledger.get().filter(|_| !is_in_doubt);
         let companion = message
             .as_ref()
             .zip(acknowledger)
             .and_then(|(message, acknowledger)| acknowledger.companion(message, class, NO_CALLED_ADDRESS));
         let companions: Vec<_> = companion.into_iter().collect();
         let id = message.as_ref().map(|message| message.id().to_string()).unwrap_or_default();
-        let origin = self.queue.name.to_string();
+        let origin = queue.name.to_string();
         let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
         let result = if keep {
             let why = SetAside {
@@ -71,21 +74,28 @@ impl Courier {
                 reason: reason.clone(),
                 at: shared.clock.unix_now(),
             };
-            shared.keepsakes.bury(self.queue.id, position, is_transactional, why, companions).await
+            shared.keepsakes.bury(queue.id, position, is_transactional, why, companions).await
         } else {
-            shared.store.remove_with(self.queue.id, vec![position], companions).await
+            shared.store.remove_with(queue.id, vec![position], companions).await
         };
         match result {
             Ok(()) => {
                 shared.deliveries.removed(
-                    self.queue.id,
+                    queue.id,
                     &[position],
                     if keep { Outcome::DeadLetter } else { Outcome::Removed },
                 );
                 if is_transactional {
-                    self.queue.sequence().finish(position.arrival(), shared.clock.now());
+                    queue.sequence().finish(position.arrival(), shared.clock.now());
                 }
-                self.queue.expired.fetch_add(1, Ordering::Relaxed);
+                if is_in_doubt {
+                    return tracing::warn!(
+                        event = "message_in_doubt", queue = %origin, message_id = %id,
+                        "a transactional message from a restored store may have arrived already, and is moved to \
+                         system$;deadxact; check the destination before you replay it"
+                    );
+                }
+                queue.expired.fetch_add(1, Ordering::Relaxed);
                 if class == MessageClass::NACK_REACH_QUEUE_TIMEOUT {
                     shared.counters.outward.expired();
                 }
@@ -96,7 +106,7 @@ impl Courier {
             }
             // `bury` has logged it.
             Err(StoreError::QueueFull { .. }) => {
-                shared.deliveries.with(|ledger, _| ledger.on_dead_in_place((self.queue.id, position)));
+                shared.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,

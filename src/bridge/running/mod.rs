@@ -37,14 +37,14 @@ use super::watching::reconnects::Reconnects;
 use super::watching::summary;
 use super::watching::{View, ViewParts};
 use super::{
-    Admission, Credentials, Desk, Foundation, Live, Opener, Ordinals, OwnNames, OwnQueues, RouteTable, RouteTableError,
-    Sealer, StateBoard,
+    Admission, Credentials, Desk, Foundation, Live, Opener, OwnNames, OwnQueues, RouteTable, RouteTableError, Sealer,
+    StateBoard,
 };
 use crate::bridge::dead_letters::DeadLetters;
+use crate::bridge::rollback::RollbackGuard;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::config::{Config, Options, QueueManagerConfig, StoreConfig};
+use crate::config::{Config, Options, QueueManagerConfig};
 use crate::directory::{Directory, Unavailable};
-use crate::mqqb::sequence::Lives;
 use crate::mqqb::session::SessionSettings;
 use crate::mqqb::wire::{DirectName, FormatName, Guid, MAX_PACKET_SIZE, Ping, Protocol, QueuePath};
 use crate::net::{
@@ -110,6 +110,7 @@ pub struct Bridge {
     /// Routes whose tasks have ended by themselves.
     losses: mpsc::UnboundedReceiver<&'static str>,
     outgoing: Outgoing,
+    rollback: RollbackGuard,
     /// What goes on beside the messages: summaries, order acknowledgments.
     background: JoinSet<()>,
 }
@@ -165,7 +166,7 @@ impl Bridge {
         look_for_connectors(&config, &connectors)?;
         let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
         let opener = opener(&config, keyring, clock);
-        let counters = Arc::<Counters>::default();
+        let (counters, switches) = (Arc::<Counters>::default(), Switches::new());
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::clone(&counters));
         let return_addresses = ReturnAddresses::load(&store)?;
         let locator = Locator::new(directory.clone(), return_addresses.clone());
@@ -175,11 +176,11 @@ impl Bridge {
         let routes =
             RouteTable::build_with(config.routes, options, &foundation, &listed, &RouteTable::default(), |_| false);
         let routes = Live::new(routes.map_err(StartError::first)?);
-        let Books { ordinals, dead_letters, keepsakes, lives } =
-            Books::open(&store, guid, &config.store, clock).await?;
-        let ports = Ports::open(manager)?;
+        let (rollback, rollback_task) = RollbackGuard::start(guid, &store, clock, switches.hang_up.1.clone()).await?;
+        let dead_letters = DeadLetters::open(&store, config.store.dead_letter_quota)?;
+        let keepsakes = Keepsakes::open(&store, clock, dead_letters, config.store.journal_quota)?;
+        let (ports, sessions) = (Ports::open(manager)?, Sessions::new(places));
         let admission = Arc::new(admission(manager, guid, &routes));
-        let sessions = Sessions::new(places);
         let keys = KeySlots { opener: opener.clone(), sealer: sealer.clone() };
         let ground = Arc::new(Ground {
             store,
@@ -194,7 +195,6 @@ impl Bridge {
             processors: opener.processors(),
             return_addresses,
         });
-        let switches = Switches::new();
 
         let acknowledger = AcknowledgerCell::default();
         let reception: Arc<dyn Reception> =
@@ -207,14 +207,15 @@ impl Bridge {
             lanes: lanes(manager, clock, &reception, &sessions, &switches.hang_up.1, guid),
             clock,
             keepsakes,
-            lives,
+            lives: rollback.lives(),
             deliveries: deliveries.clone(),
             acknowledger: Arc::clone(&acknowledger),
             counters: Arc::clone(&ground.counters),
             drain: switches.drain.1.clone(),
             patience: manager.shutdown_timeout,
         });
-        let _ = acknowledger.set(ground.acknowledger(&admission, &outgoing, &ordinals, manager.insecure_nacks));
+        let _ =
+            acknowledger.set(ground.acknowledger(&admission, &outgoing, &rollback.ordinals, manager.insecure_nacks));
         outgoing.start();
 
         let stop = &switches.close.1;
@@ -234,14 +235,16 @@ impl Bridge {
         internal.drop_forsaken().await;
         internal.warn_of_forsaken(|_| true);
         let objects = OwnObjects::of(directory, &routes, &manager.name, guid, clock);
-        let background = background(&ground, &acknowledger, objects, &routes, &view, ledger_task, &switches.drain.1);
+        let mut background = background(&ground, &acknowledger, objects, &routes, &view, &switches.drain.1);
+        background.spawn(ledger_task);
+        background.spawn(rollback_task);
         let works = Works {
             ground,
             opener: keys.opener.clone(),
             internal,
             acknowledger,
             outgoing: outgoing.clone(),
-            ordinals,
+            ordinals: rollback.ordinals.clone(),
             deliveries,
             acks: acks_queue(&manager.name),
             own_queues,
@@ -254,11 +257,10 @@ impl Bridge {
         operations.run(Roster::new(routes.now(), return_routes.collect(), connectors))?;
         let net =
             ports.serve(Service { clock, settings: link_settings(manager, guid), reception, sessions }, roster, stop);
-        let name = manager.name.clone();
-        let refit = refit::Inner { name, foundation, locator, operations: operations.clone(), routes, admission };
-        let refit = Refit::new(refit);
+        let (name, shared) = (manager.name.clone(), operations.clone());
+        let refit = Refit::new(refit::Inner { name, foundation, locator, operations: shared, routes, admission });
         let Switches { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;
-        Ok(Self { view, keys, close, drain, hang_up, net, operations, refit, losses, outgoing, background })
+        Ok(Self { view, keys, close, drain, hang_up, net, operations, refit, losses, outgoing, rollback, background })
     }
 
     /// Where its private keys can be replaced.
@@ -302,27 +304,10 @@ impl Bridge {
         self.outgoing.hung_up().await;
         while self.background.join_next().await.is_some() {}
         self.operations.close_connectors().await;
+        self.rollback.write_watermark(true).await;
         self.view.store().close(clean).await?;
         tracing::info!(event = "stopped", clean, "stopped");
         Ok(())
-    }
-}
-
-/// What is kept in the store beside the queues of routes.
-struct Books {
-    ordinals: Ordinals,
-    dead_letters: DeadLetters,
-    keepsakes: Keepsakes,
-    lives: Lives,
-}
-
-impl Books {
-    async fn open(store: &Store, own: Guid, config: &StoreConfig, clock: Clock) -> Result<Self, StoreError> {
-        let ordinals = Ordinals::new(own, store.clone()).await?;
-        let dead_letters = DeadLetters::open(store, config.dead_letter_quota)?;
-        let keepsakes = Keepsakes::open(store, clock, dead_letters, config.journal_quota)?;
-        let lives = store.begin_life(u32::try_from(clock.unix_now()).unwrap_or(u32::MAX)).await?;
-        Ok(Self { ordinals, dead_letters, keepsakes, lives: Lives::new(lives) })
     }
 }
 
@@ -432,7 +417,6 @@ fn background(
     objects: Option<OwnObjects>,
     routes: &Live<RouteTable>,
     view: &Arc<View>,
-    ledger_task: impl Future<Output = ()> + Send + 'static,
     drain: &Stop,
 ) -> JoinSet<()> {
     let mut background = JoinSet::new();
@@ -443,7 +427,6 @@ fn background(
     if let Some(objects) = objects {
         background.spawn(objects.run(drain.clone()));
     }
-    background.spawn(ledger_task);
     background
 }
 

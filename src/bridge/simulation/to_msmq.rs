@@ -34,8 +34,10 @@ enum Fault {
     SessionCut,
     WindowsOff,
     DiskLost,
-    /// The disk goes back to an earlier copy.
+    /// The disk goes back to an earlier copy, and the bridge can tell.
     Restore,
+    /// The same, and it can't.
+    Snapshot,
     /// The bridge's clock jumps five days ahead.
     ClockJump,
 }
@@ -50,6 +52,7 @@ enum Ids {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 struct Scenario {
     bridges: usize,
     faults: &'static [Fault],
@@ -62,6 +65,8 @@ struct Scenario {
     distinct_bodies: u32,
     /// Whether messages that were sent and unsettled when their channel ended may arrive twice.
     allows_repeats: bool,
+    /// Whether Windows answers a message of an obsolete sequence with an order acknowledgment, as MS-MQQB says.
+    answers_obsolete: bool,
 }
 
 /// Everything outside the bridges.
@@ -107,7 +112,7 @@ fn simulate(scenario: Scenario) {
             rng: StdRng::seed_from_u64(seed),
             now: Moment::default(),
             broker: Broker::new(scenario.marks_redeliveries),
-            windows: Windows::default(),
+            windows: Windows::new(scenario.answers_obsolete),
             audit: audit::Audit::default(),
         };
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
@@ -137,9 +142,6 @@ fn simulate(scenario: Scenario) {
             if unpublished.is_empty() && world.broker.is_empty() && bridges.iter().all(Bridge::owns_nothing) {
                 break;
             }
-            if step == 2 * STEPS_WITH_FAULTS {
-                bridges.iter_mut().for_each(Bridge::set_aside_restored_messages);
-            }
             assert!(step < 20_000, "messages are stuck");
         }
         audit::check_outcome(&world, &bridges);
@@ -155,6 +157,7 @@ const ONE_BRIDGE: Scenario = Scenario {
     marks_redeliveries: true,
     distinct_bodies: MESSAGES,
     allows_repeats: false,
+    answers_obsolete: true,
 };
 const NEVER_DUE: Option<Duration> = Some(Duration::from_mins(25));
 
@@ -194,6 +197,17 @@ fn a_clock_jump_loses_nothing() {
 fn a_lost_disk_loses_nothing_before_settle_after() {
     let faults = &[Fault::WindowsOff, Fault::BrokerCut, Fault::Restart, Fault::Reload, Fault::DiskLost, Fault::Restore];
     simulate(Scenario { faults, settle_after: NEVER_DUE, allows_repeats: true, ..ONE_BRIDGE });
+}
+
+#[test]
+fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
+    use Fault::{Crash, Restart, Restore, Snapshot, WindowsOff};
+    let restored = Scenario { settle_after: NEVER_DUE, allows_repeats: true, ..ONE_BRIDGE };
+    let faults = &[WindowsOff, Crash, Restart, Restore, Snapshot];
+    simulate(Scenario { faults, ..restored });
+    // A restored bridge does not know which original MSMQ ids it has used (docs/guarantees.md).
+    simulate(Scenario { faults, transactional: false, ids: &[Ids::Missing, Ids::Reused], ..restored });
+    simulate(Scenario { faults: &[WindowsOff, Crash, Restart, Restore], answers_obsolete: false, ..restored });
 }
 
 #[test]

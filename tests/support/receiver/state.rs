@@ -21,6 +21,8 @@ pub(super) type SequenceKey = (Guid, String);
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) order_acks: OrderAcks,
+    /// Contrary to 3.1.5.8.6, a message of an earlier sequence gets no order acknowledgment.
+    pub(crate) ignores_obsolete: bool,
     /// No packets are read while `highest` is at least this.
     pub(crate) pause_at: Option<u32>,
     /// The numbers of the accepted messages, in order of arrival.
@@ -52,7 +54,9 @@ impl State {
             None => (self.history.insert(message.id()), None),
             Some(header) => {
                 let key = (message.id().source, message.destination_text().unwrap());
-                (self.sequences.entry(key.clone()).or_default().accept(message, header, number), Some(key))
+                let sequence = self.sequences.entry(key.clone()).or_default();
+                let is_ignored = self.ignores_obsolete && header.sequence_id < sequence.id;
+                (sequence.accept(message, header, number), Some(key).filter(|_| !is_ignored))
             }
         };
         if is_accepted {

@@ -68,6 +68,19 @@ impl Ledger {
         }
     }
 
+    /// Ends the suspension of a source's restored rows: their deliveries may have been settled after the copy was made.
+    pub(super) fn resume_restored_rows(&mut self, source: u64) {
+        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
+        let restored = returned.filter(|entry| entry.record.source == source).filter_map(|entry| match entry.row {
+            Row::Recovered(row) if row.1.arrival() < self.restored_below => Some(row),
+            _ => None,
+        });
+        for row in restored.collect::<Vec<_>>() {
+            self.on_sent(row);
+            self.wake();
+        }
+    }
+
     pub(crate) fn on_sent(&mut self, row: RowKey) {
         if let Some(entry) = self.by_row.get(&row).and_then(|number| self.entries.get_mut(number)) {
             entry.row = Row::Sent(row);

@@ -12,7 +12,7 @@ struct Rig {
 impl Rig {
     /// An open session, and one row for each flag: whether it is transactional.
     fn new(rows: &[bool]) -> Self {
-        let (mut transmitter, now) = (Transmitter::new(QueueId(1)), Moment::default());
+        let (mut transmitter, now) = (Transmitter::new(QueueId(1), 0), Moment::default());
         let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(0, 1)]), 1));
         transmitter.on_session_opened(&mut sequence, now);
         Self { transmitter, sequence, rows: (1..).zip(rows).map(|(number, flag)| row(number, *flag)).collect(), now }
@@ -27,7 +27,7 @@ impl Rig {
                 sequence: &mut self.sequence,
                 depth: 0,
                 now,
-                unix_now: 0,
+                unix_now: 1,
             }) {
                 Some(Action::Read { from_start }) => {
                     let rows = if from_start { self.rows.clone() } else { Vec::new() };
@@ -35,7 +35,7 @@ impl Rig {
                 }
                 Some(Action::Connect) => self.transmitter.on_session_opened(&mut self.sequence, now),
                 Some(Action::Send(transmission)) => sent.push(transmission.message.id().ordinal),
-                Some(Action::GiveUp(undeliverable)) => assert!(undeliverable.keep),
+                Some(Action::GiveUp(rows)) => assert!(rows.iter().all(|row| row.keep)),
                 Some(Action::ReportResend(_)) => {}
                 None => return sent,
             }

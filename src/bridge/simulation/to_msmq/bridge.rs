@@ -12,6 +12,7 @@ use self::courier::Courier;
 use self::intake::Intake;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
+use crate::bridge::acknowledging::ordinals::ids_to_skip;
 use crate::bridge::deliveries::ledger::{Action, Ledger, Outcome};
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
 use crate::mqqb::Moment;
@@ -119,10 +120,12 @@ impl Bridge {
                 self.exit(world);
                 *self = Self::new(self.routes.clone(), world);
             }
-            Fault::Restore => {
+            Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
                 self.disk = self.backup.clone();
-                self.disk.restored_below = self.disk.next_arrival;
+                if fault == Fault::Restore {
+                    self.disk.restored_below = self.disk.next_arrival;
+                }
             }
             Fault::Restart => process.is_stopping = true,
             Fault::Reload => process.intakes.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now)),
@@ -133,13 +136,6 @@ impl Bridge {
             }
             Fault::ClockJump => self.epoch += 5 * 86_400,
         }
-    }
-
-    /// What docs/guarantees.md tells an operator to do when messages from a restored copy block their destination.
-    pub(super) fn set_aside_restored_messages(&mut self) {
-        let restored = self.disk.rows.keys().filter(|(_, position)| position.arrival() < self.disk.restored_below);
-        let moves = restored.map(|row| Write::Remove(*row, Outcome::DeadLetter, courier::Cause::Operator));
-        self.process.as_mut().unwrap().writes.extend(moves);
     }
 
     pub(super) fn step(&mut self, world: &mut World) {
@@ -184,15 +180,19 @@ impl Bridge {
     }
 
     fn start(&mut self, now: Moment, unix_now: u64) {
-        self.disk.lives.insert(self.disk.next_arrival, unix_now as u32);
-        let (lives, mut ledger) = (Lives::new(self.disk.lives.clone()), Ledger::recover(self.disk.deliveries(), now));
+        self.disk.lives.insert(self.disk.next_arrival, unix_now as u32 + 1);
+        let (time, restored_below) = (Duration::from_secs(self.epoch) + now.since_start(), self.disk.restored_below);
+        self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
+        self.disk.watermark = (self.disk.last_ordinal, time);
+        let lives = Lives::new(self.disk.lives.clone());
+        let mut ledger = Ledger::recover(self.disk.deliveries(), now).restored_below(restored_below);
         let queues = || (0..QUEUES as u32).map(QueueId);
         self.process = Some(Process {
             intakes: queues()
                 .zip(&self.routes)
                 .map(|(queue, route)| Intake::new(queue, route.clone(), &mut ledger, now))
                 .collect(),
-            couriers: queues().map(|queue| Courier::new(queue, lives.clone())).collect(),
+            couriers: queues().map(|queue| Courier::new(queue, lives.clone(), restored_below)).collect(),
             ledger,
             writes: VecDeque::new(),
             committed: Vec::new(),

@@ -1,6 +1,7 @@
 //! What survives a crash.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -16,6 +17,8 @@ const QUOTA: usize = 30;
 pub(super) struct Disk {
     pub(super) guid: Guid,
     pub(super) last_ordinal: u32,
+    /// `last_ordinal` at a time since 1970.
+    pub(super) watermark: (u32, Duration),
     pub(super) next_arrival: u64,
     /// Rows that arrived before this came from a copy.
     pub(super) restored_below: u64,

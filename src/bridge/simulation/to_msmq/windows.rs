@@ -14,6 +14,7 @@ const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Windows {
     pub(super) queues: [Vec<u32>; QUEUES],
     pub(super) off_until: Moment,
+    answers_obsolete: bool,
     history: HashSet<MessageId>,
     sequences: BTreeMap<(Guid, usize), Sequence>,
 }
@@ -34,6 +35,10 @@ pub(super) enum Answer {
 }
 
 impl Windows {
+    pub(super) fn new(answers_obsolete: bool) -> Self {
+        Self { answers_obsolete, ..Self::default() }
+    }
+
     pub(super) fn receive(&mut self, queue: usize, message: &UserMessage, place: Option<Place>, now: Moment) {
         let body = number(&message.properties.body);
         let Some(place) = place else {
@@ -45,7 +50,9 @@ impl Windows {
         };
         // 3.1.5.8.6.
         let last = self.sequences.entry((message.id().source, queue)).or_default();
-        last.order_ack_at = Some(now + ORDER_ACK_TIMEOUT);
+        if self.answers_obsolete || place.id >= last.id {
+            last.order_ack_at = Some(now + ORDER_ACK_TIMEOUT);
+        }
         let continues = place.id == last.id && place.number > last.number && place.previous <= last.number;
         if continues || place.id > last.id && place.previous == 0 {
             (last.id, last.number) = (place.id, place.number);

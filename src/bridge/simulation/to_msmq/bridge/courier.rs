@@ -38,13 +38,19 @@ pub(super) enum Cause {
     OrderAck,
     FinalAck,
     GivenUp,
-    Operator,
 }
 
 impl Courier {
-    pub(super) fn new(queue: QueueId, lives: Lives) -> Self {
+    pub(super) fn new(queue: QueueId, lives: Lives, restored_below: u64) -> Self {
         let sequence = OutgoingSequence::new(Numbering::new(lives, queue.0));
-        Self { queue, transmitter: Transmitter::new(queue), sequence, read_from: 0, session: None, awaits: None }
+        Self {
+            queue,
+            transmitter: Transmitter::new(queue, restored_below),
+            sequence,
+            read_from: 0,
+            session: None,
+            awaits: None,
+        }
     }
 
     pub(super) fn cut(&mut self) {
@@ -58,7 +64,6 @@ impl Courier {
         match cause {
             Cause::SessionAck => self.transmitter.on_removed(1),
             Cause::OrderAck => {}
-            Cause::Operator => self.transmitter.rewind(),
             Cause::FinalAck => io.world.windows.on_refusal_taken(io.disk.guid, self.queue.0 as usize),
             Cause::GivenUp => _ = self.sequence.finish(position.arrival(), io.world.now),
         }
@@ -104,8 +109,10 @@ impl Courier {
                     io.world.audit.sent[self.queue.0 as usize].insert(number(&transmission.message.properties.body));
                     self.session.as_mut().unwrap().messages.push_back(transmission);
                 }
-                Some(Action::GiveUp(undeliverable)) => {
-                    self.fail(undeliverable.position, undeliverable.keep, Cause::GivenUp, io);
+                Some(Action::GiveUp(rows)) => {
+                    for row in rows {
+                        self.fail(row.position, row.keep, Cause::GivenUp, io);
+                    }
                 }
                 Some(Action::ReportResend(_)) => {}
                 Some(Action::Connect) | None => return,

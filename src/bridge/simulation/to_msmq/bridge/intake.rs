@@ -146,7 +146,7 @@ impl Intake {
     }
 
     fn translate(&self, job: &Job, io: &mut Io<'_>) -> Parcel<Box<UserMessage>> {
-        io.disk.last_ordinal += 1;
+        io.disk.last_ordinal = io.disk.last_ordinal.wrapping_add(1);
         let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
         let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
         let world = Circumstances { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };

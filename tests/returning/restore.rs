@@ -1,0 +1,200 @@
+//! The state goes back in time, by plain file copies. The receiver follows MS-MQQB and remembers everything.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+
+use connector_api::Incoming;
+
+use super::receiver::{DESTINATION, OrderAcks, Receiver};
+use super::site::{Running, Site, incoming, route};
+use super::transactional::depth;
+use super::{log, until};
+
+const STORE: &str = "store.redb";
+const STATE: [&str; 2] = [STORE, "store.watermark"];
+
+/// How often each of these events was logged since the last call.
+fn logged<const N: usize>(events: [&str; N]) -> [usize; N] {
+    let lines = log::take_lines("");
+    events.map(|event| lines.iter().filter(|line| line.contains(event)).count())
+}
+
+struct Rig {
+    site: Site,
+    windows: Receiver,
+    copy: BTreeMap<&'static str, Vec<u8>>,
+}
+
+impl Rig {
+    fn new(delivery: &str, settle_after: &str) -> Self {
+        log::install();
+        let to = format!("delivery = \"{delivery}\"\ndead_letter = false");
+        let back = route(DESTINATION, &format!("settle_after = \"{settle_after}\""), &to);
+        let (site, windows) =
+            (Site::new("shutdown_timeout = \"1s\"", &[("back", back)]), Receiver::start(OrderAcks::AtOnce));
+        fs::write(site.path().join("directory.toml"), windows.directory()).unwrap();
+        Self { site, windows, copy: BTreeMap::new() }
+    }
+
+    fn put(&self, numbers: Range<u32>) {
+        for number in numbers {
+            self.site.system.put("out", Incoming { body: number.to_be_bytes().to_vec().into(), ..incoming("") });
+        }
+    }
+
+    /// Waits until the bridge has nothing left to send.
+    async fn send(&self, bridge: &Running, numbers: Range<u32>) {
+        self.put(numbers.clone());
+        let is_done = || self.accepted().last() == Some(&(numbers.end - 1)) && depth(bridge, "outgoing:") == 0;
+        until(&format!("{numbers:?} at the receiver"), is_done).await;
+    }
+
+    async fn run(&self, numbers: Range<u32>) {
+        let bridge = self.site.start().await;
+        self.send(&bridge, numbers).await;
+        bridge.bridge.stop().await.unwrap();
+    }
+
+    fn copy(&mut self) {
+        self.copy = STATE.into_iter().map(|name| (name, fs::read(self.site.path().join(name)).unwrap())).collect();
+    }
+
+    fn restore(&self, names: &[&str]) {
+        for name in names {
+            fs::write(self.site.path().join(name), &self.copy[name]).unwrap();
+        }
+    }
+
+    /// Makes a copy in which messages 1 to `count` wait. The bridge is stopped, and the receiver is on again.
+    async fn copy_with_waiting(&mut self, count: u32, is_settled: bool) {
+        self.windows.switch_off();
+        let bridge = self.site.start().await;
+        self.put(1..count + 1);
+        until("they wait", || depth(&bridge, "outgoing:") == u64::from(count)).await;
+        if is_settled {
+            until("the bridge owns them", || self.site.system.unsettled("out") == 0).await;
+        }
+        self.copy();
+        bridge.bridge.stop().await.unwrap();
+        self.windows.switch_on();
+    }
+
+    fn accepted(&self) -> Vec<u32> {
+        self.windows.state().accepted.clone()
+    }
+}
+
+#[tokio::test]
+async fn new_messages_arrive_after_a_restore_and_after_a_lost_store() {
+    for delivery in ["recoverable", "transactional"] {
+        let mut rig = Rig::new(delivery, "20m");
+        rig.run(1..2).await;
+        rig.copy();
+        rig.run(2..5).await;
+        for (first, names) in [(5, &STATE[..]), (8, &STATE[..]), (11, &[STORE])] {
+            rig.restore(names);
+            rig.run(first..first + 3).await;
+        }
+        for (first, names) in [(14, &[STORE][..]), (17, &STATE[..])] {
+            for name in names {
+                fs::remove_file(rig.site.path().join(name)).unwrap();
+            }
+            rig.run(first..first + 3).await;
+        }
+        assert_eq!((rig.accepted(), rig.windows.state().discarded), ((1..20).collect(), 0), "{delivery}");
+    }
+}
+
+#[tokio::test]
+async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothing() {
+    for (is_silent, is_settled, count) in [(false, true, 300), (false, false, 1), (true, true, 1)] {
+        let mut rig = Rig::new("transactional", if is_settled { "1s" } else { "20m" });
+        rig.windows.state().ignores_obsolete = is_silent;
+        rig.copy_with_waiting(count, is_settled).await;
+        rig.run(1000..1001).await;
+        rig.restore(&STATE);
+        let bridge = rig.site.start().await;
+        rig.send(&bridge, 1001..1004).await;
+        assert_eq!(rig.accepted(), (1..=count).chain(1000..1004).collect::<Vec<_>>());
+        assert_eq!(depth(&bridge, "system$;deadxact"), u64::from(count));
+        assert_eq!(logged(["store_restored", "message_in_doubt"]), [1, count as usize]);
+        bridge.bridge.stop().await.unwrap();
+    }
+}
+
+/// RabbitMQ has forgotten the message since the copy was made, so the copy is the only one.
+#[tokio::test]
+async fn a_restored_message_that_never_arrived_is_sent() {
+    let mut rig = Rig::new("transactional", "20m");
+    rig.copy_with_waiting(1, false).await;
+    assert_eq!(rig.site.system.drain("out").len(), 1);
+    rig.restore(&STATE);
+    rig.run(2..3).await;
+    assert_eq!(rig.accepted(), [1, 2]);
+}
+
+#[tokio::test]
+async fn restored_messages_whose_sequence_has_gone_on_are_set_aside_too() {
+    let mut rig = Rig::new("transactional", "1s");
+    rig.windows.switch_off();
+    let bridge = rig.site.start().await;
+    rig.put(1..3);
+    until("the bridge owns them", || depth(&bridge, "outgoing:") == 2 && rig.site.system.unsettled("out") == 0).await;
+    rig.copy();
+    rig.windows.switch_on();
+    rig.send(&bridge, 3..9).await;
+    bridge.bridge.stop().await.unwrap();
+    rig.restore(&STATE);
+    let bridge = rig.site.start().await;
+    rig.send(&bridge, 9..10).await;
+    assert_eq!((rig.accepted(), depth(&bridge, "system$;deadxact")), ((1..10).collect(), 2));
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
+    let mut rig = Rig::new("transactional", "1s");
+    rig.copy_with_waiting(1, true).await;
+    rig.windows.state().order_acks = OrderAcks::Withheld;
+    let bridge = rig.site.start().await;
+    rig.put(2..3);
+    until("one is sent, one waits", || rig.accepted() == [1] && depth(&bridge, "outgoing:") == 2).await;
+    tokio::time::sleep(std::time::Duration::from_secs(7)).await;
+    rig.windows.state().order_acks = OrderAcks::AtOnce;
+    rig.send(&bridge, 3..4).await;
+    assert_eq!(
+        (rig.accepted(), depth(&bridge, "system$;deadxact"), logged(["store_restored"])),
+        (vec![1, 2, 3], 0, [0])
+    );
+    bridge.bridge.stop().await.unwrap();
+}
+
+/// What a process sees that is resumed from a memory snapshot.
+#[tokio::test]
+async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
+    let (machine, site) = super::transactional::site("resumed", "", "").await;
+    log::install();
+    let bridge = site.start().await;
+    super::transactional::put(&site, 0..1);
+    let before = machine.wait_for(1).await.remove(0);
+    let order_ack = super::transactional::order_ack(machine.guid, &site, &before);
+    super::acknowledgments::send_as(machine.guid, bridge.address, &[order_ack]).await;
+    site.set_forward(600);
+    super::transactional::put(&site, 1..2);
+    let after = machine.wait_for(2).await.remove(1);
+    assert!(after.id().ordinal.wrapping_sub(before.id().ordinal) >= 599 * 65_536 && logged(["time_gap"]) != [0]);
+    let [before, after] = [&before, &after].map(super::transactional::header);
+    assert!(after.sequence_id.timestamp >= before.sequence_id.timestamp + 599 && after.previous_sequence_number == 0);
+    bridge.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watermark_that_cannot_be_written_is_a_warning_and_ids_stay_unique() {
+    let rig = Rig::new("recoverable", "20m");
+    rig.run(1..4).await;
+    fs::create_dir(rig.site.path().join("store.watermark.new")).unwrap();
+    rig.run(4..7).await;
+    rig.run(7..10).await;
+    assert_eq!((rig.accepted(), logged(["watermark_not_written"])), ((1..10).collect(), [4]));
+}
