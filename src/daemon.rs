@@ -102,7 +102,7 @@ const RELOADS_WAITING: usize = 64;
 pub const STORE_FILE: &str = "store.redb";
 
 /// In the state directory once there was something in the directory's file.
-const DIRECTORY_SEEN: &str = "directory.seen";
+pub(crate) const DIRECTORY_SEEN: &str = "directory.seen";
 
 /// How the store is opened.
 pub const fn store_options(config: &Config) -> StoreOptions {

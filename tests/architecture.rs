@@ -58,7 +58,7 @@ fn each_foreign_library_stays_in_its_room() {
     );
     assert_no_use("src", &["pcap_parser", "etherparse"], &["src/commands/decode/capture"]);
     assert_no_use("src", &["clap_mangen", "clap_complete"], &["src/commands"]);
-    assert_no_use("src", &["indicatif"], &["src/commands/queue/progress.rs"]);
+    assert_no_use("src", &["indicatif"], &["src/commands/progress.rs"]);
     assert_no_use("src", &["webpki", "rustls_pki_types", "x509_cert"], &["src/security"]);
     assert_no_use("src", &["quick_xml"], &["src/bridge/translate/frameworks"]);
     assert_no_use("msmq/src", &["redb::", "lapin", "ldap3", "connector_api", "mqbridge::"], &[]);

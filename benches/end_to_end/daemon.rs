@@ -53,14 +53,14 @@ impl Bridge {
     }
 
     pub(super) fn reload(directory: &Path) {
-        let output = command("reload", directory).output().unwrap();
+        let output = command(&["reload"], directory).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
     /// Starts the bridge that is configured there, and waits until it listens.
     pub(super) fn run(directory: &Path) -> Self {
         let (started, mut said) = (Instant::now(), Vec::new());
-        let mut child = command("run", directory).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command(&["run"], directory).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let address = lines
             .by_ref()
@@ -111,9 +111,9 @@ impl Bridge {
     }
 }
 
-fn command(name: &str, directory: &Path) -> Command {
+pub(super) fn command(words: &[&str], directory: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-    command.args([name, "--config"]).arg(directory.join("mqbridge.toml")).stdin(Stdio::null());
+    command.args(words).arg("--config").arg(directory.join("mqbridge.toml")).stdin(Stdio::null());
     command
 }
 

@@ -14,6 +14,7 @@
 
 mod back;
 mod backlog;
+mod backup;
 mod daemon;
 mod figures;
 mod flood;
@@ -50,7 +51,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Each with the types of queue that it runs on by default.
-const SECTIONS: [(&str, &str); 14] = [
+const SECTIONS: [(&str, &str); 16] = [
     ("there", "quorum,classic"),
     ("windows", "quorum"),
     ("transactional", "quorum,classic"),
@@ -61,6 +62,8 @@ const SECTIONS: [(&str, &str); 14] = [
     ("flood", "quorum"),
     ("slow", "quorum"),
     ("backlog", "quorum"),
+    ("store", "quorum"),
+    ("backup", "quorum"),
     ("sessions", "quorum"),
     ("sizes", "quorum"),
     ("queues", "quorum"),
@@ -108,6 +111,8 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "flood" => flood::compare(queue, messages, table).await,
         "slow" => slow::compare(queue, messages, table).await,
         "backlog" => backlog::compare(queue, table).await,
+        "store" => backup::commands(table).await,
+        "backup" => backup::under_load(queue, messages, table).await,
         "sessions" => scale::sessions(queue, messages / 2, table).await,
         "sizes" => there::sizes(queue, table).await,
         "queues" => scale::queues(queue, messages / 2, table).await,

@@ -2,6 +2,7 @@
 
 pub mod http;
 pub mod page;
+pub(crate) mod pin;
 pub mod queues;
 pub mod reload;
 pub mod socket;

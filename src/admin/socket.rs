@@ -17,6 +17,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
+use super::pin::{self, PinRequest};
 use super::queues;
 use super::reload::Asked;
 use super::turn::Turn;
@@ -188,6 +189,9 @@ impl Drop for ControlSocket {
 pub(crate) trait Answers {
     /// Answers one, with all its lines.
     async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+
+    /// Answers a [`PinRequest`].
+    async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 }
 
 /// What is asked at the socket. Cheap to clone.
@@ -214,6 +218,10 @@ impl Answers for ControlDesk {
             },
             request => queues::answer(&self.view, request, lines).await,
         }
+    }
+
+    async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        pin::answer(&self.view, lines).await
     }
 }
 
@@ -324,6 +332,7 @@ async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
         }
         match serde_json::from_slice(&line) {
             Ok(request) => answers.answer(request, &mut lines).await?,
+            Err(_) if serde_json::from_slice::<PinRequest>(&line).is_ok() => answers.pin(&mut lines).await?,
             Err(error) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
         }
     }
@@ -371,7 +380,7 @@ pub(crate) enum Answer {
 }
 
 impl Conversation {
-    pub(crate) async fn begin(path: &Path, request: &Request) -> Result<Self, AskError> {
+    pub(crate) async fn begin(path: &Path, request: &impl Serialize) -> Result<Self, AskError> {
         let socket = path.display().to_string();
         let stream = UnixStream::connect(path).await;
         let stream = stream.map_err(|source| AskError::NotRunning { socket: socket.clone(), source })?;
@@ -439,6 +448,10 @@ mod tests {
     impl Answers for Always {
         async fn answer(&self, _: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             lines.send(&json!({ "ok": self.0 })).await
+        }
+
+        async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+            self.answer(Request::Status, lines).await
         }
     }
 

@@ -15,8 +15,9 @@ use super::references;
 use super::said::said_as_json;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
-use crate::daemon::{MakeConnector, connectors};
+use crate::daemon::{MakeConnector, STORE_FILE, connectors};
 use crate::identity::inspect_state;
+use crate::store::recovery::{self, Compatibility};
 
 /// Arguments of `check`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -40,7 +41,9 @@ pub(crate) fn check(
     surroundings: &mut Surroundings<'_>,
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, surroundings.environment);
-    let of_state = config.as_deref().filter(|_| problems.is_fine()).map(inspect_state).unwrap_or_default();
+    let usable = config.as_deref().filter(|_| problems.is_fine());
+    let mut of_state = usable.map(inspect_state).unwrap_or_default();
+    of_state.extend(usable.and_then(inspect_store));
     let problems = problems.and(Problems::sorted(of_state, &[]));
     show(&problems, surroundings.err);
     let found = as_json(&args.config.config, config.as_deref(), &problems);
@@ -54,6 +57,25 @@ pub(crate) fn check(
         let _ = write!(surroundings.out, "{}", references::senders(&config, snapshot));
     }
     (Ok(config), found)
+}
+
+/// Announces a conversion of the store, or a format that this version can't read.
+fn inspect_store(config: &Config) -> Option<Problem> {
+    let store = config.queue_manager.state_dir.join(STORE_FILE);
+    let (severity, text) = match recovery::compatibility(&store)? {
+        Compatibility::Current => return None,
+        Compatibility::Converts(from, to) => (
+            Severity::Warning,
+            format!(
+                "the next start converts {} from format {from} to format {to}, and older versions can't open it afterwards; \
+                 to be able to go back, first stop the bridge and run: mqbridge store backup FILE",
+                store.display()
+            ),
+        ),
+        Compatibility::Unsupported(why) => (Severity::Error, format!("{} can't be opened: {why}", store.display())),
+    };
+    let (file, key) = (config.source_files.first()?.clone(), Some("queue_manager.state_dir".to_owned()));
+    Some(Problem { severity, file, line: None, key, text })
 }
 
 fn as_json(file: &Path, config: Option<&Config>, problems: &Problems) -> Map<String, Value> {

@@ -2,44 +2,52 @@
 
 use std::ffi::OsString;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Args, CommandFactory, FromArgMatches};
 
+use super::store::StoreArgs;
 use super::{Cli, Command, Exit};
+
+const STORE: &str = "store";
 
 /// A parsed command line.
 #[derive(Debug)]
 pub struct Invocation {
-    pub(super) command: Command,
+    pub(super) action: Action,
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    Released(Command),
+    Store(StoreArgs),
 }
 
 impl Invocation {
     /// All commands and flags. The parser, the manual pages and the completions are built from it.
     pub fn definition() -> clap::Command {
-        Cli::command()
+        let released = Cli::command();
+        let beside_queue = released.find_subcommand("queue").map_or(0, clap::Command::get_display_order);
+        released.subcommand(StoreArgs::augment_args(clap::Command::new(STORE)).display_order(beside_queue))
     }
 
     /// Parses a command line. Prints help, version or a usage error, and then returns the exit code.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
-        Self::parse_with(Self::definition(), arguments)
-    }
-
-    pub(super) fn parse_with(
-        mut definition: clap::Command,
-        arguments: impl IntoIterator<Item = OsString>,
-    ) -> Result<Self, Exit> {
+        let mut definition = Self::definition();
         let matches = definition.try_get_matches_from_mut(arguments).map_err(|error| report(&error))?;
-        let command = Command::from_arg_matches(&matches).map_err(|error| report(&error.format(&mut definition)))?;
-        Ok(Self { command })
+        let action = match matches.subcommand_matches(STORE) {
+            Some(matches) => StoreArgs::from_arg_matches(matches).map(Action::Store),
+            None => Command::from_arg_matches(&matches).map(Action::Released),
+        };
+        Ok(Self { action: action.map_err(|error| report(&error.format(&mut definition)))? })
     }
 }
 
 impl From<Command> for Invocation {
     fn from(command: Command) -> Self {
-        Self { command }
+        Self { action: Action::Released(command) }
     }
 }
 
-fn report(error: &clap::Error) -> Exit {
+pub(super) fn report(error: &clap::Error) -> Exit {
     // A closed pipe does not change the exit code.
     let _ = error.print();
     if error.use_stderr() { Exit::Usage } else { Exit::Done }

@@ -11,6 +11,7 @@ pub(crate) mod init;
 mod invocation;
 pub(crate) mod key;
 pub(crate) mod man;
+mod progress;
 pub(crate) mod queue;
 pub(crate) mod references;
 pub(crate) mod reload;
@@ -19,13 +20,14 @@ pub(crate) mod run;
 pub(crate) mod said;
 pub(crate) mod send;
 pub(crate) mod status;
+mod store;
 pub(crate) mod surroundings;
 pub(crate) mod version;
 
 use std::ffi::OsString;
 use std::io;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use self::check::CheckArgs;
 use self::completions::CompletionsArgs;
@@ -33,6 +35,7 @@ use self::configuration::JsonArgs;
 use self::decode::DecodeArgs;
 use self::directory::DirectoryArgs;
 use self::init::InitArgs;
+use self::invocation::Action;
 use self::key::KeyArgs;
 use self::man::ManualArgs;
 use self::queue::QueueArgs;
@@ -183,7 +186,7 @@ pub enum Command {
 
 /// [`Invocation::parse`] for the commands and flags that [`Cli`] can carry. Any other is a usage error.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, Exit> {
-    Invocation::parse_with(Cli::command(), arguments).map(|invocation| Cli { command: invocation.command })
+    Cli::try_parse_from(arguments).map_err(|error| invocation::report(&error))
 }
 
 /// The foreign systems that the program has.
@@ -208,7 +211,11 @@ pub fn execute(
 impl Invocation {
     /// Runs the command. `shielded` is the result of [`crate::daemon::shield_memory`].
     pub fn execute(self, built_in: &BuiltIn, shielded: &io::Result<()>, surroundings: &mut Surroundings<'_>) -> Exit {
-        match self.command {
+        let command = match self.action {
+            Action::Released(command) => command,
+            Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),
+        };
+        match command {
             Command::Run(args) => run::run(&args, built_in, shielded, surroundings),
             Command::Check(args) => {
                 wait_for(async |world| check::run(&args, built_in.make_connector, world).await, surroundings)

@@ -351,7 +351,7 @@ impl<'a> Section<'a> {
         Some(paths)
     }
 
-    fn named(&self, key: &'static str, text: &At<String>, used_as: FileUse) -> At<PathBuf> {
+    pub(crate) fn named(&self, key: &'static str, text: &At<String>, used_as: FileUse) -> At<PathBuf> {
         let path = self.beside(&text.value);
         if used_as != FileUse::OurOwn {
             self.document.context.named_files.borrow_mut().push(NamedFile {

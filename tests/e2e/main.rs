@@ -12,6 +12,7 @@
 mod abuse;
 mod admission;
 mod amqp10;
+mod backup;
 mod bodies;
 mod broker;
 mod captured;

@@ -201,6 +201,8 @@ fn every_command_prints_the_object_that_the_document_says() {
     run("queue export", &[orders, &path("orders.jsonl")], "", 0);
     run("queue import", &[orders, &path("orders.jsonl")], "", 0);
     run("queue purge", &[orders, "--yes"], "", 0);
+    run("store verify", &[], "", 0);
+    run("store backup", &[&path("backup.tar")], "", 0);
     run("reload", &[], "", 0);
     run("reload", &["--log-level", "debug"], "--log-level", 0);
 
@@ -219,6 +221,10 @@ fn every_command_prints_the_object_that_the_document_says() {
     assert_eq!((&checked["done"], checked["errors"].as_u64()), (&false.into(), Some(1)), "{checked}");
     assert_eq!((&checked["queue_manager"], &faulty["warnings"]), (&Value::Null, &serde_json::json!([])));
     assert!(bridge.stop().success());
+    std::fs::remove_file(path("routes/orders.toml")).unwrap();
+    run("store salvage", &[], "", 0);
+    std::fs::remove_dir_all(path("state")).unwrap();
+    run("store restore", &[&path("backup.tar")], "", 0);
 
     let compared = compared.into_inner();
     let left: Vec<_> = json_table::commands().into_iter().filter(|command| !compared.contains(command)).collect();

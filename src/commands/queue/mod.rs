@@ -2,7 +2,6 @@
 
 mod export_file;
 mod packet_file;
-mod progress;
 mod table;
 
 use std::io::{self, BufRead, IsTerminal};
@@ -12,8 +11,8 @@ use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use self::progress::Progress;
 use super::configuration::{ConfigArgs, JsonArgs, control_socket};
+use super::progress::Progress;
 use super::said::{Said, counted};
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::queues::{Shown, record};

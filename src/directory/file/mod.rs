@@ -21,6 +21,7 @@ use crate::mqqb::wire::{Guid, Sid};
 
 pub use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
 pub use names::{WhoseName, groups, whose_name};
+pub(crate) use reading::named_files;
 pub use reading::{read, read_for};
 pub use snapshot::Snapshot;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::hash::Hash;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ use crate::config::files;
 use crate::config::problem::{Quoted, breaks_lines, with_backslash};
 use crate::config::queue_name::{check_spelling, parse_with_hint};
 use crate::config::raw::{At, Context, Document, Section};
-use crate::config::{Config, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
+use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
 
@@ -53,6 +53,15 @@ pub fn read_for(
     let (file, severity) = (path.to_owned(), Severity::Warning);
     let warning = Problem { severity, file, line: None, key: None, text: text.to_owned() };
     Ok((Snapshot::default(), Problems::sorted(vec![warning], &[])))
+}
+
+/// The certificates and keys that a directory file names, even if it has errors.
+pub(crate) fn named_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
+    let context = Context::new(path.parent().unwrap_or_else(|| Path::new("")).to_owned(), environment);
+    if let Ok(text) = files::read(path) {
+        read_text(&Document::new(path, &text, &context));
+    }
+    context.named_files.take().into_iter().map(|file| file.path).collect()
 }
 
 /// The same of a text that is in the file, or is to be.
@@ -408,7 +417,9 @@ fn read_material<T>(
         section.error(key, file.line, "an empty path".to_owned());
         return None;
     }
-    read_file(&section.beside(&file.value), parse).map_err(|why| section.error(key, file.line, why)).ok()
+    read_file(&section.named(key, file, FileUse::Public).value, parse)
+        .map_err(|why| section.error(key, file.line, why))
+        .ok()
 }
 
 /// What a file holds.

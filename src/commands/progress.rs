@@ -8,14 +8,15 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use crate::admin::socket::{Request, ask};
 use crate::bridge::QueueStatus;
 
+const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec}, {eta} left";
+const UNKNOWN: &str = "{spinner} {pos} messages, {per_sec}";
+
 /// How far something long has come, on standard error while that is a terminal; nothing is shown otherwise.
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
     /// Of so many messages, when that is known.
     pub(super) fn begin(total: Option<u64>) -> Self {
-        const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec}, {eta} left";
-        const UNKNOWN: &str = "{spinner} {pos} messages, {per_sec}";
         let (bar, template) = match total {
             Some(total) => (ProgressBar::new(total), KNOWN),
             None => (ProgressBar::no_length(), UNKNOWN),
@@ -38,6 +39,15 @@ impl Progress {
         let answer = ask(socket, Request::QueueList).await.ok()?;
         let queues: Vec<QueueStatus> = serde_json::from_value(answer).ok()?;
         queues.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue)).map(|found| found.messages)
+    }
+
+    /// For a total that becomes known later; 0 until then.
+    pub(super) fn set_total(&self, total: u64) {
+        if let Some(style) = ProgressStyle::with_template(KNOWN).ok().filter(|_| total > 0 && self.0.length().is_none())
+        {
+            self.0.set_length(total);
+            self.0.set_style(style);
+        }
     }
 
     pub(super) fn one_more(&self) {

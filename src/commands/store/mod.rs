@@ -1,0 +1,111 @@
+//! `mqbridge store`.
+
+mod archive;
+mod backup;
+mod reading;
+mod repair;
+mod restore;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::configuration::{JsonArgs, show};
+use super::said::Said;
+use super::surroundings::{Exit, Surroundings, complain};
+use crate::config::{Config, Problems, Settings};
+
+/// Back up, restore, verify and salvage the state of this queue manager
+#[derive(Args, Debug)]
+#[command(
+    arg_required_else_help = true,
+    after_help = "Examples:\n  mqbridge store backup /var/backups/mqbridge.tar\n  mqbridge store verify"
+)]
+pub(super) struct StoreArgs {
+    #[command(subcommand)]
+    command: StoreCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum StoreCommand {
+    /// Write identity, keys, messages, configuration and the files that it names to one file
+    ///
+    /// The bridge may be running. The file is a tar archive that only its owner can read, and it gets its name only when it is
+    /// complete. An earlier backup of that name is replaced, any other file is not.
+    #[command(after_help = "Example:\n  mqbridge store backup /var/backups/mqbridge.tar")]
+    Backup(FileArgs),
+    /// Restore a backup into an empty state directory
+    ///
+    /// The command refuses a state directory that is in use or not empty. It restores the configuration files that are missing.
+    /// Where a file differs from the backup, it stays, and the backup's version is written beside it as NAME.from-backup.
+    #[command(after_help = "Example:\n  mqbridge store restore /var/backups/mqbridge.tar")]
+    Restore(FileArgs),
+    /// Check every page and message of the store, and name the queues that damage affects
+    ///
+    /// The bridge may be running. The command changes nothing. Exits with 0 if the store is intact, and with 1 if not.
+    #[command(after_help = "Examples:\n  mqbridge store verify\n  mqbridge store verify --json | jq .lost")]
+    Verify(JsonArgs),
+    /// Rebuild a damaged store from all messages with a valid checksum
+    ///
+    /// The bridge must be stopped, and the volume needs space for a second store. The old file is kept as
+    /// store.redb.damaged-TIME. The command reports what is lost and what may repeat.
+    #[command(after_help = "Example:\n  mqbridge store salvage")]
+    Salvage(JsonArgs),
+}
+
+#[derive(Args, Debug)]
+struct FileArgs {
+    /// The backup
+    file: PathBuf,
+    #[command(flatten)]
+    common: JsonArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("{0}")]
+    Configuration(Problems),
+    #[error(transparent)]
+    Store(#[from] crate::store::StoreError),
+    #[error(transparent)]
+    Identity(#[from] crate::identity::IdentityError),
+    #[error("cannot {action} {}: {source}", path.display())]
+    File { action: &'static str, path: PathBuf, source: std::io::Error },
+    /// A sentence with its remedy.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl Failure {
+    fn of(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
+        let path = path.into();
+        move |source| Self::File { action, path, source }
+    }
+}
+
+type Outcome = Result<(Said, Exit), Failure>;
+
+pub(super) async fn run(args: StoreArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+    let (outcome, args) = match &args.command {
+        StoreCommand::Backup(FileArgs { file, common }) => (backup::run(file, common, surroundings).await, common),
+        StoreCommand::Restore(FileArgs { file, common }) => (restore::run(file, common, surroundings).await, common),
+        StoreCommand::Verify(common) => (repair::verify(common, surroundings).await, common),
+        StoreCommand::Salvage(common) => (repair::salvage(common, surroundings).await, common),
+    };
+    match outcome {
+        Ok((said, exit)) => {
+            said.print(args.json, surroundings.out);
+            exit
+        }
+        Err(Failure::Configuration(problems)) => {
+            show(&problems, surroundings.err);
+            Exit::Configuration
+        }
+        Err(failure) => complain(surroundings, &failure),
+    }
+}
+
+/// Does not inspect the files that the configuration names: a missing password must not prevent a salvage.
+fn load(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<Config, Failure> {
+    Ok(Settings::load(&args.config.config, surroundings.environment).map_err(Failure::Configuration)?.config)
+}

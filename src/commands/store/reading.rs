@@ -1,0 +1,59 @@
+//! Runs a long job on the store's file, with a progress bar, whether the bridge runs or not.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Failure;
+use crate::admin::pin::RemotePin;
+use crate::commands::progress::Progress;
+use crate::config::Config;
+use crate::daemon::STORE_FILE;
+use crate::store::StoreError;
+use crate::store::recovery::{Meter, StoreFile};
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// Gives `job` a consistent view of the store.
+pub(super) async fn read_store<T: Send + 'static>(
+    config: &Config,
+    job: impl FnOnce(&StoreFile, &Meter) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let path = config.queue_manager.state_dir.join(STORE_FILE);
+    let in_use = match StoreFile::lock(&path) {
+        Ok(file) => return with_progress(None, move |meter| job(&file, meter)).await,
+        Err(error @ StoreError::InUse { .. }) => error,
+        Err(error) => return Err(error.into()),
+    };
+    let pin = RemotePin::acquire(&config.admin.socket).await;
+    let mut pin = pin.map_err(|error| Failure::Refused(format!("{in_use}. It can't be read meanwhile: {error}")))?;
+    let file = StoreFile::pinned(&path)?;
+    let result = with_progress(Some(&mut pin), move |meter| job(&file, meter)).await;
+    if pin.release().await {
+        return result;
+    }
+    Err(Failure::Refused("the bridge has stopped or reopened its store while it was being read; try again".to_owned()))
+}
+
+/// Renews `pin` only as long as the job makes progress: a pin makes the store's file grow.
+pub(super) async fn with_progress<T: Send + 'static>(
+    mut pin: Option<&mut RemotePin>,
+    job: impl FnOnce(&Meter) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let (meter, progress, mut reads) = (Arc::new(Meter::default()), Progress::begin(None), 0);
+    let mut task = tokio::task::spawn_blocking({
+        let meter = Arc::clone(&meter);
+        move || job(&meter)
+    });
+    loop {
+        if let Ok(result) = tokio::time::timeout(TICK, &mut task).await {
+            return result.map_err(|error| Failure::Refused(format!("internal error, please report it: {error}")))?;
+        }
+        progress.set_total(meter.total.load(Ordering::Relaxed));
+        progress.so_far(meter.done.load(Ordering::Relaxed));
+        let before = std::mem::replace(&mut reads, meter.reads.load(Ordering::Relaxed));
+        if let Some(pin) = pin.as_mut().filter(|_| reads > before) {
+            pin.renew().await;
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! `mqbridge store verify` and `mqbridge store salvage`.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use serde_json::json;
+
+use super::reading::{read_store, with_progress};
+use super::{Failure, Outcome, load};
+use crate::commands::configuration::JsonArgs;
+use crate::commands::said::{Said, counted};
+use crate::commands::surroundings::{Exit, Surroundings};
+use crate::daemon::STORE_FILE;
+use crate::store::StoreError;
+use crate::store::recovery::{QueueReport, Report, StoreFile};
+
+pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+    let config = load(args, surroundings)?;
+    let report = read_store(&config, |store, meter| Ok(store.verify(meter)?)).await?;
+    let mut said = describe(&config.queue_manager.state_dir.join(STORE_FILE), &report);
+    if !report.is_damaged() {
+        return Ok((said, Exit::Done));
+    }
+    said.text += "Stop the bridge, check the disk, and run: mqbridge store salvage\n";
+    Ok((said, Exit::Failed))
+}
+
+pub(super) async fn salvage(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+    let path = load(args, surroundings)?.queue_manager.state_dir.join(STORE_FILE);
+    let store = StoreFile::lock(&path).map_err(|error| match error {
+        StoreError::InUse { .. } => Failure::Refused(format!("{error}. Stop the bridge first")),
+        error => error.into(),
+    })?;
+    let now = surroundings.now;
+    let name = format!("{STORE_FILE}.damaged-{}", now.strftime("%Y%m%dT%H%M%SZ"));
+    let names = std::iter::once(name.clone()).chain((2..100).map(|number| format!("{name}-{number}")));
+    let kept = names.map(|name| path.with_file_name(name)).find(|path| !path.exists());
+    let kept = kept.unwrap_or_else(|| path.with_file_name(name));
+    let (old_file, now) = (kept.clone(), u32::try_from(now.as_second()).unwrap_or(u32::MAX));
+    let report = with_progress(None, move |meter| Ok(store.salvage(&old_file, now, meter)?)).await?;
+    let mut said = describe(&path, &report);
+    let _ = writeln!(
+        said.text,
+        "Rebuilt the store with {}. The old file is {}; delete it when you no longer need it.",
+        counted(report.total(|queue| queue.messages), "message"),
+        kept.display()
+    );
+    said.json["kept_file"] = json!(kept.display().to_string());
+    Ok((said, Exit::Done))
+}
+
+fn describe(path: &Path, report: &Report) -> Said {
+    let [messages, lost, may_repeat] =
+        [report.total(|it| it.messages), report.total(|it| it.lost), report.total(|it| it.may_repeat)];
+    let json = json!({
+        "file": path.display().to_string(), "format": report.format, "damaged": report.is_damaged(),
+        "damage": report.damage, "messages": messages, "lost": lost, "lost_is_exact": report.is_exact,
+        "may_repeat": may_repeat, "queues": report.queues, "consequences": report.consequences,
+    });
+    if !report.is_damaged() {
+        let queues = counted(report.queues.len() as u64, "queue");
+        return Said::new(
+            format!("{} is intact: {} in {queues}\n", path.display(), counted(messages, "message")),
+            json,
+        );
+    }
+    let mut lines = vec![format!("{} is damaged:", path.display())];
+    lines.extend(report.damage.iter().map(|damage| format!("  {}", printable(damage))));
+    let affected: Vec<_> = report.queues.iter().filter(|queue| queue.is_affected()).map(queue_line).collect();
+    if !affected.is_empty() {
+        lines.push("Affected queues:".to_owned());
+        lines.extend(affected);
+    }
+    lines.push(format!("In all: {} intact, {lost} lost, {may_repeat} may repeat.", counted(messages, "message")));
+    if !report.is_exact {
+        lines.push("The counts of the queues are damaged too, so more messages may be lost.".to_owned());
+    }
+    if may_repeat > 0 {
+        let text = "Messages that may repeat come from older pages. Each one that had left its queue hides a lost one.";
+        lines.push(text.to_owned());
+    }
+    lines.extend(report.consequences.iter().map(|&text| text.to_owned()));
+    Said::new(lines.join("\n") + "\n", json)
+}
+
+fn queue_line(queue: &QueueReport) -> String {
+    let QueueReport { name, messages, lost, may_repeat, .. } = queue;
+    format!("  {}: {messages} intact, {lost} lost, {may_repeat} may repeat", printable(name))
+}
+
+/// Senders choose the names of outgoing queues.
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{FFFD}")
+}

@@ -1,0 +1,220 @@
+//! `mqbridge store restore`.
+
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::archive::{Backup, Location, Member, Origin, Owner, normalized};
+use super::reading::with_progress;
+use super::{Failure, Outcome, load};
+use crate::commands::configuration::JsonArgs;
+use crate::commands::said::{Said, counted};
+use crate::commands::surroundings::{Exit, Surroundings};
+use crate::config::Config;
+use crate::daemon::STORE_FILE;
+use crate::identity::IDENTITY_FILE;
+use crate::store::StoreError;
+use crate::store::recovery::StoreFile;
+
+/// Ends the names of files that are not complete.
+const UNFINISHED: &str = "restoring";
+
+pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+    let Backup { origin, members, store } = Backup::open(path)?;
+    let main = normalized(&args.config.config)?;
+    let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
+    // Before a running bridge can see a restored route.
+    if main.exists() {
+        require_empty(&load(args, surroundings)?, &config_files)?;
+    }
+    let mut created = Created::default();
+    let (present, missing): (Vec<_>, Vec<_>) =
+        config_files.iter().partition(|(path, _)| fs::symlink_metadata(path).is_ok());
+    for (path, member) in &missing {
+        created.file(path, &member.contents[..], member.mode, member.owner)?;
+    }
+    let config = load(args, surroundings)?;
+    let state_dir = require_empty(&config, &config_files)?;
+    // A directory that the package has made shows who runs the bridge here.
+    let user = fs::metadata(&state_dir).map(|it| Owner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);
+    created.directory(&state_dir, 0o700, Some(user))?;
+    let (messages, _lock) = restore_store(path, store, &state_dir, user, &mut created).await?;
+    let mut state_files: Vec<_> = members.iter().filter_map(|it| Some((state_path(it)?, it))).collect();
+    // A state without its identity is recognisably incomplete.
+    state_files.sort_by_key(|(name, _)| *name == Path::new(IDENTITY_FILE));
+    for (name, member) in state_files {
+        created.file(&state_dir.join(name), &member.contents[..], 0o600, user)?;
+    }
+    created.keep(origin.owner, user)?;
+
+    let mut lines: Vec<_> = missing.iter().map(|(path, _)| format!("restored {}", path.display())).collect();
+    let mut differing = Vec::new();
+    for (path, member) in present {
+        if fs::read(path).is_ok_and(|contents| contents == *member.contents) {
+            continue;
+        }
+        let (copy, mut created) = (path.with_added_extension("from-backup"), Created::default());
+        let written = created.file(&copy, &member.contents[..], member.mode, member.owner);
+        lines.push(match written.and_then(|()| created.keep(origin.owner, user)) {
+            Ok(()) => format!("kept {}, which differs from the backup's version in {}", path.display(), copy.display()),
+            Err(failure) => format!("kept {}, which differs from the backup; {failure}", path.display()),
+        });
+        differing.push(path.display().to_string());
+    }
+    let made = jiff::Timestamp::from_second(origin.created).unwrap_or_default();
+    lines.push(format!("restored {} with {}, as of {made}", state_dir.display(), counted(messages, "message")));
+    lines.push(
+        "Make sure that the old bridge never runs again. Then run \"mqbridge check\", and start this one.".to_owned(),
+    );
+    let json = json!({
+        "state_dir": state_dir.display().to_string(), "created": made.to_string(), "messages": messages,
+        "restored_files": missing.iter().map(|(path, _)| path.display().to_string()).collect::<Vec<_>>(),
+        "differing_files": differing,
+    });
+    Ok((Said::new(lines.join("\n") + "\n", json), Exit::Done))
+}
+
+/// Files beside and below the main configuration file move with it.
+fn config_path(member: &Member, origin: &Origin, main: &Path) -> Option<PathBuf> {
+    let Location::Config(path) = &member.location else { return None };
+    Some(match origin.config.parent().and_then(|directory| path.strip_prefix(directory).ok()) {
+        _ if *path == origin.config => main.to_owned(),
+        Some(relative) => main.with_file_name(relative),
+        None => path.clone(),
+    })
+}
+
+fn state_path(member: &Member) -> Option<&Path> {
+    match &member.location {
+        Location::State(name) => Some(name),
+        Location::Config(_) => None,
+    }
+}
+
+/// Returns the state directory.
+fn require_empty(config: &Config, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, Failure> {
+    let state_dir = normalized(&config.queue_manager.state_dir)?;
+    let is_locked = matches!(StoreFile::lock(&state_dir.join(STORE_FILE)), Err(StoreError::InUse { .. }));
+    if is_locked || std::os::unix::net::UnixStream::connect(&config.admin.socket).is_ok() {
+        return Err(Failure::Refused(format!(
+            "{} is in use by a running bridge; stop it, and move the contents of the directory elsewhere first",
+            state_dir.display()
+        )));
+    }
+    let entries = match fs::read_dir(&state_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.map_err(Failure::of("read", &state_dir))?,
+    };
+    let is_state = |path: &PathBuf| {
+        !path.ends_with("lost+found")
+            && path.extension().is_none_or(|extension| extension != UNFINISHED)
+            && !config_files.iter().any(|(file, _)| file.starts_with(path))
+    };
+    match entries.iter().map(fs::DirEntry::path).filter(is_state).min() {
+        Some(path) => Err(Failure::Refused(format!(
+            "{} is not empty: it has {}. Move its contents elsewhere first; they may include messages that exist nowhere else",
+            state_dir.display(),
+            path.display()
+        ))),
+        None => Ok(state_dir),
+    }
+}
+
+/// Returns the number of messages, and a lock that keeps a bridge from starting.
+async fn restore_store(
+    backup: &Path,
+    contents: impl Read + Send + 'static,
+    state_dir: &Path,
+    user: Owner,
+    created: &mut Created,
+) -> Result<(u64, StoreFile), Failure> {
+    let path = state_dir.join(STORE_FILE);
+    let unfinished = path.with_added_extension(UNFINISHED);
+    created.0.push((unfinished.clone(), None));
+    let (backup, copy) = (backup.to_owned(), unfinished.clone());
+    let restored = with_progress(None, move |meter| {
+        write_new(&copy, contents, 0o600).map_err(Failure::of("write", &copy))?;
+        let store = StoreFile::lock(&copy)?;
+        let report = store.verify(meter)?;
+        match report.damage.first() {
+            None => Ok((report.total(|queue| queue.messages), store)),
+            Some(damage) => Err(Failure::Refused(format!(
+                "the store in the backup {} is damaged: {damage}. Use another backup, or unpack this one with tar and run \
+                 \"mqbridge store salvage\"",
+                backup.display()
+            ))),
+        }
+    })
+    .await?;
+    created.name(&unfinished, &path, user)?;
+    Ok(restored)
+}
+
+/// Replaces a leftover.
+fn write_new(path: &Path, mut contents: impl Read, mode: u32) -> io::Result<()> {
+    if fs::symlink_metadata(path).is_ok() {
+        fs::remove_file(path)?;
+    }
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    io::copy(&mut contents, &mut file)?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    file.sync_all()
+}
+
+/// The files and directories that were created, with their owners. Dropped, it removes them.
+#[derive(Default)]
+struct Created(Vec<(PathBuf, Option<Owner>)>);
+
+impl Created {
+    fn directory(&mut self, path: &Path, mode: u32, owner: Option<Owner>) -> Result<(), Failure> {
+        if let Some(parent) = path.parent().filter(|_| !path.exists()) {
+            self.directory(parent, 0o755, None)?;
+            DirBuilder::new().mode(mode).create(path).map_err(Failure::of("create", path))?;
+            self.0.push((path.to_owned(), owner));
+        }
+        Ok(())
+    }
+
+    fn file(&mut self, path: &Path, contents: &[u8], mode: u32, owner: Owner) -> Result<(), Failure> {
+        path.parent().map_or(Ok(()), |parent| self.directory(parent, 0o755, None))?;
+        let unfinished = path.with_added_extension(UNFINISHED);
+        self.0.push((unfinished.clone(), None));
+        write_new(&unfinished, contents, mode).map_err(Failure::of("write", path))?;
+        self.name(&unfinished, path, owner)
+    }
+
+    /// Gives the last file its name. Unlike a rename, a link replaces nothing.
+    fn name(&mut self, unfinished: &Path, path: &Path, owner: Owner) -> Result<(), Failure> {
+        fs::hard_link(unfinished, path).map_err(Failure::of("write", path))?;
+        self.0.pop();
+        self.0.push((path.to_owned(), Some(owner)));
+        fs::remove_file(unfinished).map_err(Failure::of("remove", unfinished))
+    }
+
+    /// Makes everything durable. Root also restores the owners; the bridge's user may have another number here.
+    fn keep(mut self, former_user: Owner, user: Owner) -> Result<(), Failure> {
+        let is_root = rustix::process::geteuid().is_root();
+        let mapped = |id, former, present| Some(if id == former && former != 0 { present } else { id });
+        for (path, owner) in &self.0 {
+            if let Some(Owner { uid, gid }) = owner.filter(|_| is_root) {
+                let (uid, gid) = (mapped(uid, former_user.uid, user.uid), mapped(gid, former_user.gid, user.gid));
+                lchown(path, uid, gid).map_err(Failure::of("change the owner of", path))?;
+            }
+            File::open(path.with_file_name(".")).and_then(|it| it.sync_all()).map_err(Failure::of("sync", path))?;
+        }
+        self.0.clear();
+        Ok(())
+    }
+}
+
+impl Drop for Created {
+    fn drop(&mut self) {
+        for (path, _) in self.0.iter().rev() {
+            // The failure that led here is the one to report.
+            let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! `mqbridge store`, and the commands of docs/backup.md as they stand there.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use mqbridge::mqqb::wire::UserMessage;
+use serde_json::Value;
+use testkit::SharedBroker;
+
+use crate::broker::{Publisher, Received, unique};
+use crate::kept;
+use crate::process::{Bridge, NO_BROKER, Site, mqbridge, route};
+use crate::sender::{deliver, message, runtime};
+
+const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
+
+/// The exit code, and all that was printed.
+fn run(config: &Path, words: &[&str]) -> (i32, String) {
+    let output = mqbridge(words).arg("--config").arg(config).output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn succeeds(config: &Path, words: &[&str]) -> String {
+    let (code, said) = run(config, words);
+    assert_eq!(code, 0, "{words:?}: {said}");
+    said
+}
+
+fn fails(config: &Path, words: &[&str], why: &str) {
+    let (code, said) = run(config, words);
+    assert!(code == 1 && said.contains(why), "{words:?}: {code}, {said}");
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+fn orders(numbers: std::ops::RangeInclusive<u32>) -> Vec<UserMessage> {
+    let with_body = |number| {
+        let mut order = message("orders", number);
+        order.properties.set_body(format!("order {number:06};").repeat(70).into(), 0);
+        order
+    };
+    numbers.map(with_body).collect()
+}
+
+/// A site whose broker is away, so that messages wait.
+fn site(queue: &str) -> Site {
+    let site = Site::new(NO_BROKER, WITH_DIRECTORY, &[("orders", &route("orders", "", queue, "", ""))]);
+    fs::write(site.path().join("directory.toml"), "").unwrap();
+    site
+}
+
+fn files_below(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> =
+        entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
+}
+
+/// Zeroes every page that has a part of this order.
+fn zero_pages_of(store: &Path, number: u32) {
+    let (mut bytes, marker) = (fs::read(store).unwrap(), format!("order {number:06};"));
+    let has_order = |page: &&mut [u8]| page.windows(marker.len()).any(|window| window == marker.as_bytes());
+    assert!(bytes.chunks_mut(4096).filter(has_order).map(|page| page.fill(0)).count() > 0);
+    fs::write(store, bytes).unwrap();
+}
+
+/// Runs the commands of a section of the manual in `site`. Returns the exit code and output of those of the bridge.
+fn follow(section: &str, site: &Site, bridge: &mut Option<Bridge>) -> Vec<(i32, String)> {
+    let manual = fs::read_to_string("docs/backup.md").unwrap();
+    let lines = manual.lines().skip_while(|line| *line != section).skip(1).take_while(|line| !line.starts_with('#'));
+    let mut results = Vec::new();
+    for line in lines.filter_map(|line| line.strip_prefix("    sudo ")) {
+        let line = line
+            .replace("/var/lib/mqbridge", text(&site.path().join("state")))
+            .replace("/var/backups", text(site.path()));
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["systemctl", "stop", "mqbridge"] => assert!(bridge.take().is_none_or(|it| it.stop().success())),
+            ["systemctl", "start", "mqbridge"] => *bridge = Some(site.start()),
+            ["mqbridge", ref words @ ..] => results.push(run(&site.config(), words)),
+            _ => assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success(), "{line}"),
+        }
+    }
+    results
+}
+
+#[test]
+fn the_manual_backs_up_restores_and_salvages() {
+    let (uri, queue) = (SharedBroker::uri().unwrap(), unique("backup"));
+    let site = site(&queue);
+    let mut bridge = Some(site.start());
+    deliver(bridge.as_ref().unwrap().address, &orders(1..=2000));
+    let [(0, said)] = &follow("## Back up", &site, &mut bridge)[..] else { panic!("the backup has failed") };
+    assert!(said.contains("2000 messages"), "{said}");
+    deliver(bridge.as_ref().unwrap().address, &orders(2001..=2010));
+
+    let identity = succeeds(&site.config(), &["id"]);
+    let results = follow("## Restore", &site, &mut bridge);
+    assert!(matches!(&results[..], [(0, said)] if said.contains("2000 messages")), "{results:?}");
+    assert_eq!(bridge.as_ref().unwrap().wait_for_event("store_restored")["count"], 2000);
+    assert_eq!(succeeds(&site.config(), &["id"]), identity);
+
+    assert!(bridge.take().unwrap().stop().success());
+    zero_pages_of(&site.path().join("state/store.redb"), 500);
+    let damaged = site.start();
+    let export = site.path().join("export");
+    fails(&site.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
+    fails(&site.config(), &["store", "backup", text(&site.path().join("mqbridge.tar"))], "mqbridge store salvage");
+    damaged.kill();
+    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+    fs::write(site.config(), fs::read_to_string(site.config()).unwrap().replace(NO_BROKER, &uri)).unwrap();
+    let results = follow("## A damaged store", &site, &mut bridge);
+    let [(1, verified), (0, salvaged)] = &results[..] else { panic!("{results:?}") };
+    for said in [verified, salvaged] {
+        assert!(said.contains(r"private$\orders: 1997 intact, 3 lost, 0 may repeat"), "{said}");
+    }
+    let arrived = runtime().block_on(async { Publisher::connect(&uri).await.take(&queue, 1997).await });
+    let expected = orders(1..=2000).into_iter().filter(|order| !(499..=501).contains(&order.id().ordinal));
+    assert!(
+        expected
+            .zip(&arrived)
+            .all(|(order, it)| (order.id().ordinal, &order.properties.body[..]) == (it.ordinal(), it.body()))
+    );
+    assert!(arrived.iter().all(Received::redelivered), "they come from a backup");
+    assert!(files_below(&site.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
+    assert!(bridge.unwrap().stop().success());
+}
+
+#[test]
+fn a_backup_under_load_has_every_message_that_was_acknowledged_before_it() {
+    let site = site("q");
+    let (bridge, file) = (site.start(), site.path().join("b.tar"));
+    deliver(bridge.address, &orders(1..=500));
+    let (later, address) = (orders(501..=6000), bridge.address);
+    let counts = std::thread::scope(|scope| {
+        let sending = scope.spawn(|| deliver(address, &later));
+        let mut counts = Vec::new();
+        while counts.is_empty() || !sending.is_finished() && counts.len() < 100 {
+            succeeds(&site.config(), &["store", "verify"]);
+            let said = succeeds(&site.config(), &["store", "backup", text(&file), "--json"]);
+            counts.push(serde_json::from_str::<Value>(&said).unwrap()["messages"].as_u64().unwrap());
+        }
+        counts
+    });
+    assert!(counts[0] >= 500 && counts.is_sorted(), "{counts:?}");
+    let elsewhere = tempfile::tempdir().unwrap();
+    let config = elsewhere.path().join("mqbridge.toml");
+    succeeds(&config, &["store", "restore", text(&file)]);
+    let restored = Bridge::start(&config);
+    let peeked = succeeds(&config, &["queue", "peek", r"private$\orders", "--limit", "10000", "--json"]);
+    let labels = serde_json::from_str::<Vec<Value>>(&peeked).unwrap().into_iter().map(|row| row["label"].clone());
+    assert!(labels.eq((1..=*counts.last().unwrap()).map(|number| Value::from(format!("message {number}")))));
+    assert!(restored.stop().success() && bridge.stop().success());
+}
+
+#[test]
+fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_machine() {
+    let (site, outside) = (site("q"), tempfile::tempdir().unwrap());
+    let (config, secret, file) = (site.config(), outside.path().join("rabbit.uri"), outside.path().join("b.tar"));
+    fs::write(&secret, NO_BROKER).unwrap();
+    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
+    let main = fs::read_to_string(&config).unwrap();
+    fs::write(&config, main.replace(&format!("uris = [\"{NO_BROKER}\"]"), &format!("uri_file = '{}'", text(&secret))))
+        .unwrap();
+    let certificate = site.path().join("win01.der");
+    succeeds(&config, &["init"]);
+    succeeds(&config, &["key", "new-cert"]);
+    fs::copy(site.path().join("state/qm-cert.der"), &certificate).unwrap();
+    succeeds(&config, &["key", "rotate"]);
+    succeeds(&config, &["directory", "add-machine", "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", "--name", "win01"]);
+    succeeds(&config, &["directory", "add-cert", "win01", text(&certificate)]);
+    let is_root = fs::metadata(&config).unwrap().uid() == 0;
+    for file in files_below(&site.path().join("state")).iter().filter(|_| is_root) {
+        chown(file, Some(10_001), Some(10_001)).unwrap();
+    }
+    let described = || {
+        let is_rebuilt = |file: &PathBuf| file.file_stem().is_some_and(|stem| stem == "store");
+        let files = files_below(site.path()).into_iter().chain([secret.clone()]).filter(|file| !is_rebuilt(file));
+        let describe = |file: PathBuf| {
+            (fs::metadata(&file).map(|it| (it.mode(), it.uid())).unwrap(), fs::read(&file).unwrap(), file)
+        };
+        files.map(describe).collect::<Vec<_>>()
+    };
+    let before = described();
+    assert!(before.len() >= 9, "identity, two keys, two certificates and four files of configuration");
+    succeeds(&config, &["store", "backup", text(&file)]);
+    assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
+    let listed = Command::new("tar").arg("-tf").arg(&file).output().unwrap();
+    assert!(listed.status.success() && listed.stderr.is_empty() && listed.stdout.ends_with(b"state/store.redb\n"));
+
+    fs::remove_dir_all(site.path()).unwrap();
+    fs::remove_file(&secret).unwrap();
+    succeeds(&config, &["store", "restore", text(&file)]);
+    assert!(described() == before);
+    succeeds(&config, &["check"]);
+
+    fs::remove_dir_all(site.path().join("state")).unwrap();
+    fs::write(&secret, "amqp://rotated").unwrap();
+    assert!(succeeds(&config, &["store", "restore", text(&file)]).contains("rabbit.uri.from-backup"));
+    assert_eq!(fs::read_to_string(&secret).unwrap(), "amqp://rotated");
+}
+
+#[test]
+fn what_is_refused_changes_nothing() {
+    let site = site("q");
+    let (config, file, bridge) = (site.config(), site.path().join("b.tar"), site.start());
+    deliver(bridge.address, &orders(1..=50));
+    succeeds(&config, &["store", "backup", text(&file)]);
+    fails(&config, &["store", "restore", text(&file)], "in use by a running bridge");
+    fails(&config, &["store", "salvage"], "Stop the bridge first");
+    assert!(bridge.stop().success());
+    fails(&config, &["store", "restore", text(&file)], "is not empty");
+    fails(&config, &["store", "backup", text(&config)], "is not a backup");
+    fails(&config, &["store", "restore", text(&config)], "is not a file made by");
+
+    // A full volume: the earlier backup stays.
+    let (good, before) = (fs::read(&file).unwrap(), files_below(site.path()));
+    let script = "trap '' XFSZ; ulimit -f 100; exec \"$0\" store backup \"$1\" --config \"$2\"";
+    let output = Command::new("sh")
+        .args(["-c", script, env!("CARGO_BIN_EXE_mqbridge"), text(&file), text(&config)])
+        .output()
+        .unwrap();
+    assert!(
+        output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains("cannot write"),
+        "{output:?}"
+    );
+    assert!(fs::read(&file).unwrap() == good && files_below(site.path()) == before);
+
+    let find = |what: &[u8]| good.windows(what.len()).position(|window| window == what).unwrap();
+    let changed = |at: usize| [&good[..at], b"\xFF\xFF", &good[at + 2..]].concat();
+    let cut = [600, 3000, good.len() / 2, good.len() - 2000].map(|length| good[..length].to_vec());
+    for damaged in
+        [find(b"PRIVATE KEY"), find(b"order 000007"), find(b"\"members\""), 130].map(changed).into_iter().chain(cut)
+    {
+        let elsewhere = tempfile::tempdir().unwrap();
+        fs::write(&file, damaged).unwrap();
+        fails(&elsewhere.path().join("etc/mqbridge.toml"), &["store", "restore", text(&file)], "damaged");
+        assert_eq!(fs::read_dir(elsewhere.path()).unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
+    for (state, _) in kept::STATES {
+        let (site, format) = (site("q"), u64::from(state.as_bytes()[7] - b'0'));
+        kept::unpack(state, site.path());
+        let (config, file, store) = (site.config(), site.path().join("b.tar"), site.path().join("state/store.redb"));
+        let (bytes, announcement) = (fs::read(&store).unwrap(), format!("from format {format} to format 3"));
+        assert_eq!(succeeds(&config, &["check"]).contains(&announcement), format < 3, "{state}");
+        succeeds(&config, &["store", "backup", text(&file)]);
+        assert!(fs::read(&store).unwrap() == bytes, "{state}: neither command changes the store");
+        fs::remove_dir_all(site.path().join("state")).unwrap();
+        succeeds(&config, &["store", "restore", text(&file)]);
+        let verified: Value = serde_json::from_str(&succeeds(&config, &["store", "verify", "--json"])).unwrap();
+        let messages = kept::manifest(state).values().map(Vec::len).sum::<usize>();
+        assert_eq!((&verified["format"], &verified["messages"]), (&format.into(), &messages.into()), "{state}");
+        let bridge = site.start();
+        assert_eq!(bridge.count("store_converting"), usize::from(format < 3), "{state}");
+        assert!(!succeeds(&config, &["check"]).contains("from format"));
+        assert!(bridge.stop().success());
+    }
+}
