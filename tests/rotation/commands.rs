@@ -233,12 +233,12 @@ fn check_looks_at_the_keys_that_are_there() {
     let set_mode =
         |file: &str, mode| fs::set_permissions(state(&site, file), fs::Permissions::from_mode(mode)).unwrap();
     set_mode("qm.pem", 0o644);
-    set_mode("qm-key.former-1.pem", 0o640);
+    set_mode("qm-key.former-1.pem", 0o604);
     fs::write(state(&site, "qm-key.former-2.pem"), "nonsense").unwrap();
     faulty(&[
         "mqbridge.toml: queue_manager.state_dir: ",
         "/state/qm.pem holds a secret and has mode 0644",
-        "/state/qm-key.former-1.pem holds a secret and has mode 0640",
+        "/state/qm-key.former-1.pem holds a secret and has mode 0604",
         "/state/qm-key.former-2.pem is of no use: ",
         "\n3 errors, 0 warnings\n",
     ]);
