@@ -200,6 +200,10 @@ async fn serve(
         tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not mean what it says");
     }
     let store = open_store(&config, made.identity)?;
+    if !made.identity {
+        // Only a new identity may start at the first message id. An old one may have had another store.
+        store.take_ordinals(1).await?;
+    }
     // Before anybody reads them: what changes in between is found by the next reload.
     let contents = Contents::read(&config);
     let connectors = connectors(&config, make_connector)?;

@@ -104,11 +104,10 @@ impl RollbackGuard {
         }
     }
 
-    /// Keeps idle time from looking like a gap.
     async fn watch_clock(&self) {
         loop {
             self.clock.sleep(TICK).await;
-            self.ordinals.peek();
+            self.ordinals.observe_clock();
         }
     }
 
@@ -166,7 +165,10 @@ fn next_stamp(clock: Clock) -> u32 {
 fn first_id(watermark: Option<Watermark>, reserved: u32, now: Duration) -> u32 {
     /// The store's reservation is ahead of its own watermark by less than this.
     const MAX_LEAD: u32 = 1 << 28;
-    let Some(watermark) = watermark else { return reserved.wrapping_add(ids_to_skip(now)) };
+    let Some(watermark) = watermark else {
+        let is_unused = reserved == 1;
+        return if is_unused { reserved } else { reserved.wrapping_add(ids_to_skip(now)) };
+    };
     // After a crash the reservation counts, so that a clock that was set back does no harm.
     let is_ahead = !watermark.is_final && reserved.wrapping_sub(watermark.next_id) < MAX_LEAD;
     let base = if is_ahead { reserved } else { watermark.next_id };
@@ -203,7 +205,7 @@ mod tests {
     #[test]
     fn no_id_is_reused_however_often_a_copy_is_restored_or_the_store_is_lost() {
         for seed in 0..500 {
-            let (mut random, mut now, mut state) = (StdRng::seed_from_u64(seed), START, (None, 1));
+            let (mut random, mut now, mut state) = (StdRng::seed_from_u64(seed), START, (None, 1 + seed as u32 % 2));
             let mut used = vec![run(&mut state, &mut now, &mut random)];
             let copy = state;
             for _ in 0..30 {

@@ -7,9 +7,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
 /// The remedy for a damaged store.
-pub(super) const AFTER_DAMAGE: &str = "Run \"mqbridge store verify\" to see what is affected. Then stop mqbridge, check the \
-                                       disk, and run \"mqbridge store salvage\" to rebuild the store and keep a copy of the \
-                                       damaged file";
+pub(super) const AFTER_DAMAGE: &str = "Stop mqbridge and check the disk. Run \"mqbridge store verify\" to see what is \
+                                       affected, and \"mqbridge store salvage\" to rebuild the store and keep a copy of the \
+                                       damaged file; or restore the state directory from a backup";
 
 /// Why the engine could not do something.
 #[derive(Debug)]

@@ -11,7 +11,8 @@ use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
 use crate::kept;
-use crate::process::{Bridge, NO_BROKER, Site, mqbridge, route};
+use crate::process::{Bridge, NO_BROKER, RETURNING, Site, mqbridge, return_route, route, until};
+use crate::receiver::{DESTINATION, OrderAcks, Receiver};
 use crate::sender::{deliver, message, runtime};
 
 const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
@@ -128,6 +129,41 @@ fn the_manual_backs_up_restores_and_salvages() {
     assert!(arrived.iter().all(Received::redelivered), "they come from a backup");
     assert!(files_below(&site.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
     assert!(bridge.unwrap().stop().success());
+}
+
+/// Each round goes back to an earlier state, and sends one message to a receiver that drops known ids.
+#[test]
+fn windows_gets_new_messages_however_the_state_goes_back() {
+    for delivery in ["recoverable", "transactional"] {
+        let (uri, queue, windows) = (SharedBroker::uri().unwrap(), unique("back"), Receiver::start(OrderAcks::AtOnce));
+        let back = return_route(&queue, DESTINATION, "", &format!("delivery = '{delivery}'\ndead_letter = false"));
+        let site = Site::new(&uri, RETURNING, &[("back", &back)]);
+        fs::write(site.path().join("directory.toml"), windows.directory()).unwrap();
+        let runtime = runtime();
+        let publisher = runtime.block_on(Publisher::connect(&uri));
+        runtime.block_on(publisher.declare(&queue, None));
+        let restore = "rm -r state; $0 store restore b.tar --config mqbridge.toml";
+        let rounds = [
+            "",
+            "$0 store backup b.tar --config mqbridge.toml; cp -a state copy",
+            restore,
+            restore,
+            "rm -r state; cp -a copy state",
+            "mv state/store.redb aside",
+            "rm state/store.*",
+            "rm state/store.*; $0 init --config mqbridge.toml",
+        ];
+        for (number, script) in (1_u32..).zip(rounds) {
+            let mut shell = Command::new("sh");
+            let done = shell.args(["-ec", script, env!("CARGO_BIN_EXE_mqbridge")]).current_dir(site.path()).output();
+            assert!(done.as_ref().unwrap().status.success(), "{done:?}");
+            let bridge = site.start();
+            runtime.block_on(publisher.publish(&queue, lapin::BasicProperties::default(), &number.to_be_bytes()));
+            until(script, || windows.state().highest == number || windows.state().discarded > 0);
+            assert!(bridge.stop().success());
+            assert_eq!(windows.state().accepted, (1..=number).collect::<Vec<_>>(), "{delivery}: {script}");
+        }
+    }
 }
 
 #[test]

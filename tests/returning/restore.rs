@@ -96,12 +96,8 @@ async fn new_messages_arrive_after_a_restore_and_after_a_lost_store() {
             rig.restore(names);
             rig.run(first..first + 3).await;
         }
-        for (first, names) in [(14, &[STORE][..]), (17, &STATE[..])] {
-            for name in names {
-                fs::remove_file(rig.site.path().join(name)).unwrap();
-            }
-            rig.run(first..first + 3).await;
-        }
+        fs::remove_file(rig.site.path().join(STORE)).unwrap();
+        rig.run(14..20).await;
         assert_eq!((rig.accepted(), rig.windows.state().discarded), ((1..20).collect(), 0), "{delivery}");
     }
 }

@@ -41,6 +41,8 @@ struct State {
 pub(in crate::bridge) struct GapWatch {
     clock: Clock,
     last_seen: Duration,
+    /// The gaps since the last id.
+    missed: Duration,
     on_gap: Box<dyn Fn() + Send>,
 }
 
@@ -66,7 +68,7 @@ impl Ordinals {
         Ok(Self::with_block(own, store, first, None))
     }
 
-    /// Begins at `first`, and skips ids after each gap. Call [`Self::peek`] about once a second.
+    /// Begins at `first`, and skips ids after each gap. Call [`Self::observe_clock`] about once a second.
     pub(in crate::bridge) async fn starting_at(
         own: Guid,
         store: Store,
@@ -115,6 +117,13 @@ impl Ordinals {
         }
     }
 
+    /// Keeps idle time from looking like a gap.
+    pub(in crate::bridge) fn observe_clock(&self) {
+        if let Some(gaps) = &mut self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).gaps {
+            gaps.observe();
+        }
+    }
+
     /// The next number, without taking it.
     pub(in crate::bridge) fn peek(&self) -> u32 {
         self.state().next()
@@ -122,7 +131,7 @@ impl Ordinals {
 
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::check) {
+        if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::take_gap) {
             // This block needs no reservation: a start after a crash would skip it because of the time.
             let first = state.next().wrapping_add(ids_to_skip(gap));
             state.blocks.clear();
@@ -166,21 +175,29 @@ impl State {
 impl GapWatch {
     /// `on_gap` is called before the first id after a gap is given out.
     pub(in crate::bridge) fn new(clock: Clock, on_gap: impl Fn() + Send + 'static) -> Self {
-        Self { clock, last_seen: clock.since_epoch(), on_gap: Box::new(on_gap) }
+        Self { clock, last_seen: clock.since_epoch(), missed: Duration::ZERO, on_gap: Box::new(on_gap) }
     }
 
-    fn check(&mut self) -> Option<Duration> {
+    fn observe(&mut self) {
         let now = self.clock.since_epoch();
-        let gap = now.saturating_sub(std::mem::replace(&mut self.last_seen, now));
-        (gap >= MIN_GAP).then(|| {
-            tracing::info!(
-                event = "time_gap",
-                gap_s = gap.as_secs(),
-                "the process was suspended or the clock was set forward; skipping message ids and starting new sequences"
-            );
-            (self.on_gap)();
-            gap
-        })
+        let before = std::mem::replace(&mut self.last_seen, now);
+        if now >= before + MIN_GAP {
+            self.missed += now - before;
+        }
+        // A step of the clock that is undone in time was no gap.
+        self.missed = self.missed.saturating_sub(before.saturating_sub(now));
+    }
+
+    fn take_gap(&mut self) -> Option<Duration> {
+        self.observe();
+        let gap = Some(std::mem::take(&mut self.missed)).filter(|gap| *gap >= MIN_GAP)?;
+        tracing::info!(
+            event = "time_gap",
+            gap_s = gap.as_secs(),
+            "the process was suspended or the clock was set forward; skipping message ids and starting new sequences"
+        );
+        (self.on_gap)();
+        Some(gap)
     }
 }
 

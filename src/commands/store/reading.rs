@@ -32,7 +32,9 @@ pub(super) async fn read_store<T: Send + 'static>(
     if pin.release().await {
         return result;
     }
-    Err(Failure::Refused("the bridge has stopped or reopened its store while it was being read; try again".to_owned()))
+    Err(Failure::Refused(
+        "the bridge has stopped or reopened its store while it was being read; try again, or stop it first".to_owned(),
+    ))
 }
 
 /// Renews `pin` only as long as the job makes progress: a pin makes the store's file grow.

@@ -71,6 +71,7 @@ fn insert<K: Key + 'static, V: Value + 'static>(
 ) -> Result<(), Fault> {
     let Some(mut rows) = batch.remove(definition.name()) else { return Ok(()) };
     rows.sort_unstable_by(|a, b| K::compare(&a.0, &b.0));
+    rows.dedup_by(|a, b| a.0 == b.0);
     let mut table = transaction.open_table(definition)?;
     let last = redb::ReadableTable::last(&table)?.map(|(key, _)| K::as_bytes(&key.value()).as_ref().to_vec());
     let inside = last.map_or(0, |last| rows.partition_point(|(key, _)| K::compare(key, &last).is_le()));

@@ -68,7 +68,9 @@ impl Receiver {
     }
 
     pub(crate) fn switch_on(&mut self) {
-        let listener = TcpListener::bind(self.address()).unwrap();
+        // A child process of another test holds copies of closed listeners until it has executed its program.
+        let bind = |_| TcpListener::bind(self.address()).inspect_err(|_| thread::sleep(POLL)).ok();
+        let listener = (0..2500).find_map(bind).expect("the port is free");
         listener.set_nonblocking(true).unwrap();
         let is_on = Arc::new(AtomicBool::new(true));
         let (state, switch) = (Arc::clone(&self.state), Arc::clone(&is_on));

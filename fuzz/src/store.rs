@@ -1,0 +1,32 @@
+//! Any file as a store: it can be verified, and what is salvaged from it is intact.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+
+use mqbridge::commands::{BuiltIn, Exit, Invocation, Surroundings};
+
+pub fn store(input: &[u8]) {
+    let home = tempfile::tempdir().unwrap();
+    let config = home.path().join("mqbridge.toml");
+    fs::write(&config, "[queue_manager]\nname = 'bridge01'\nstate_dir = '.'\n").unwrap();
+    fs::write(home.path().join("store.redb"), input).unwrap();
+    let (verified, said) = run("verify", &config);
+    assert!(matches!(verified, Exit::Done | Exit::Failed), "{said}");
+    let (salvaged, said) = run("salvage", &config);
+    if !said.contains("another program") && !said.contains("later version") {
+        assert_eq!(salvaged, Exit::Done, "{said}");
+        let (verified, said) = run("verify", &config);
+        assert_eq!(verified, Exit::Done, "{said}");
+    }
+}
+
+fn run(command: &str, config: &Path) -> (Exit, String) {
+    let words = ["mqbridge", "store", command, "--config"].map(OsString::from).into_iter().chain([config.into()]);
+    let built_in = BuiltIn { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut surroundings =
+        Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: Default::default() };
+    let exit = Invocation::parse(words).unwrap().execute(&built_in, &Ok(()), &mut surroundings);
+    (exit, String::from_utf8([out, err].concat()).unwrap())
+}
