@@ -186,6 +186,29 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
 }
 
 #[tokio::test]
+async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_are_not() {
+    for is_restored in [false, true] {
+        let mut rig = Rig::new("recoverable", "20m");
+        fs::write(rig.site.path().join("routes/in.toml"), super::site::inward("orders", "orders", "")).unwrap();
+        rig.site.system.disconnect("away");
+        let bridge = rig.site.start().await;
+        let order = super::acknowledgments::message(r"OS:bridge01\private$\orders", 1);
+        super::acknowledgments::send(bridge.address, &[order]).await;
+        bridge.bridge.stop().await.unwrap();
+        if is_restored {
+            rig.copy();
+            rig.site.start().await.bridge.stop().await.unwrap();
+            rig.restore(&STATE);
+        }
+        rig.site.system.reconnect();
+        let bridge = rig.site.start().await;
+        let arrived = super::bridge::arrived(&rig.site.system, 1).await;
+        assert_eq!(arrived[0].headers.get("msmq-redelivered") == Some(&connector_api::Value::Bool(true)), is_restored);
+        bridge.bridge.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_watermark_that_cannot_be_written_is_a_warning_and_ids_stay_unique() {
     let rig = Rig::new("recoverable", "20m");
     rig.run(1..4).await;

@@ -28,7 +28,12 @@ pub(super) async fn read_store<T: Send + 'static>(
     let pin = RemotePin::acquire(&config.admin.socket).await;
     let mut pin = pin.map_err(|error| Failure::Refused(format!("{in_use}. It can't be read meanwhile: {error}")))?;
     let file = StoreFile::pinned(&path)?;
-    let result = with_progress(Some(&mut pin), move |meter| job(&file, meter)).await;
+    let job = move |meter: &Meter| {
+        // The bridge's messages come first. On Linux this concerns only the job's thread, and a refusal costs only speed.
+        let _ = rustix::process::nice(10);
+        job(&file, meter)
+    };
+    let result = with_progress(Some(&mut pin), job).await;
     if pin.release().await {
         return result;
     }

@@ -258,6 +258,52 @@ fn a_lost_message_loses_its_delivery_record_so_that_the_broker_can_replace_it() 
     assert_eq!(records, [(0, Some(positions[0])), (2, Some(positions[2]))]);
 }
 
+/// Zeroes the blocks that contain `bytes`, and salvages the store.
+fn salvage_without(path: &Path, bytes: &[u8]) -> (Report, Store) {
+    let mut file = fs::read(path).unwrap();
+    file.chunks_mut(BLOCK).filter(|block| block.windows(bytes.len()).any(|it| it == bytes)).for_each(|it| it.fill(0));
+    fs::write(path, file).unwrap();
+    let report = StoreFile::lock(path).unwrap().salvage(&path.with_extension("kept"), NOW, &Meter::default());
+    (report.unwrap(), Store::open(path, OPTIONS).unwrap())
+}
+
+/// A store in whose queue message 1 has come and gone in one life, and 2 waits in the next. All old pages are left.
+fn with_two_lives(path: &Path, queue: &str) {
+    let store = Store::open(path, OPTIONS).unwrap();
+    let (queue, _pin) = (store.queue(queue).unwrap(), store.pin().unwrap());
+    for number in [1, 2] {
+        let gone = store.reader(queue).next(9, usize::MAX).unwrap().iter().map(|it| it.position).collect();
+        block_on(store.remove(queue, gone)).unwrap();
+        block_on(store.begin_life(NOW - 100 + number)).unwrap();
+        block_on(store.restore(message(queue, 0, number, 100), None)).unwrap();
+    }
+    block_on(store.begin_life(NOW - 50)).unwrap();
+    let crashed = fs::read(path).unwrap();
+    block_on(store.close(true)).unwrap();
+    fs::write(path, crashed).unwrap();
+}
+
+#[test]
+fn an_old_copy_is_reported_as_a_repeat_unless_it_would_take_the_sequence_number_of_another_message() {
+    for (queue, expected) in [(QUEUES[0], (1, 0)), (QUEUES[1], (0, 1))] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store.redb");
+        with_two_lives(&path, queue);
+        let (report, _) = salvage_without(&path, &marker(2));
+        assert_eq!((report.total(|it| it.may_repeat), report.total(|it| it.lost)), expected, "{queue}");
+    }
+}
+
+#[test]
+fn without_their_lives_waiting_messages_get_a_new_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("store.redb");
+    with_two_lives(&path, QUEUES[1]);
+    let (report, store) = salvage_without(&path, &(NOW - 50).to_le_bytes());
+    assert!(report.consequences.iter().any(|line| line.contains("new sequence numbers")), "{report:?}");
+    assert_eq!(block_on(store.begin_life(NOW)).unwrap()[0], (0, NOW + 1));
+}
+
 #[test]
 fn a_pinned_store_is_copied_consistently_while_it_is_written() {
     let folder = tempfile::tempdir().unwrap();

@@ -91,6 +91,18 @@ fn the_timer_resends_only_transactional_messages() {
 }
 
 #[test]
+fn a_sequence_is_not_used_before_its_time_stamp_unless_the_clock_was_set_back() {
+    for (stamp, wait) in [(1, 0), (3, 2), (1000, 0)] {
+        let mut rig = Rig::new(&[true]);
+        rig.sequence = OutgoingSequence::new(Numbering::new(Lives::new([(0, stamp)]), 1));
+        while rig.sent().is_empty() {
+            rig.now = rig.transmitter.deadline(&rig.sequence).unwrap();
+        }
+        assert_eq!(rig.now.since_start(), Duration::from_secs(wait));
+    }
+}
+
+#[test]
 fn an_idle_session_ends_without_a_resend() {
     let mut rig = Rig::new(&[true]);
     rig.sent();
