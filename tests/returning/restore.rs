@@ -119,6 +119,20 @@ async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothi
     }
 }
 
+/// A hard link brings back the very same watermark, as a snapshot of the disk does.
+#[tokio::test]
+async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obsolete() {
+    let mut rig = Rig::new("transactional", "1s");
+    rig.copy_with_waiting(1, true).await;
+    let (watermark, link) = (rig.site.path().join("store.watermark"), rig.site.path().join("link"));
+    fs::hard_link(&watermark, &link).unwrap();
+    rig.run(2..3).await;
+    rig.restore(&[STORE]);
+    fs::rename(link, watermark).unwrap();
+    rig.run(3..5).await;
+    assert_eq!((rig.accepted(), logged(["store_restored", "message_in_doubt"])), (vec![1, 2, 3, 4], [0, 1]));
+}
+
 /// RabbitMQ has forgotten the message since the copy was made, so the copy is the only one.
 #[tokio::test]
 async fn a_restored_message_that_never_arrived_is_sent() {

@@ -205,6 +205,7 @@ fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
     let restored = Scenario { settle_after: NEVER_DUE, allows_repeats: true, ..ONE_BRIDGE };
     let faults = &[WindowsOff, Crash, Restart, Restore, Snapshot];
     simulate(Scenario { faults, ..restored });
+    simulate(Scenario { faults: &[WindowsOff, Restart, Snapshot], ..restored });
     // A restored bridge does not know which original MSMQ ids it has used (docs/guarantees.md).
     simulate(Scenario { faults, transactional: false, ids: &[Ids::Missing, Ids::Reused], ..restored });
     simulate(Scenario { faults: &[WindowsOff, Crash, Restart, Restore], answers_obsolete: false, ..restored });

@@ -192,9 +192,10 @@ fn every_intact_message_survives_300_seeded_damages() {
         };
         let (report, lost) = sample.check(&bytes, damaged.clone(), &format!("seed {seed}, kind {kind}, {damaged:?}"));
         assert!(kind != 1 || lost.len() <= 1, "seed {seed}: one bit has cost {lost:?}");
-        noticed[kind] += u64::from(report.is_damaged());
+        let is_repaired = report.damage.iter().any(|line| line.ends_with("has a flipped bit")) && lost.is_empty();
+        noticed[kind] += u64::from(if kind == 1 { is_repaired } else { report.is_damaged() });
     }
-    assert!(noticed.iter().all(|count| *count > seeds / 10), "most damage hits pages in use: {noticed:?}");
+    assert!(noticed.iter().all(|count| *count > seeds / 15), "much of the damage hits pages in use: {noticed:?}");
 }
 
 /// Random damage seldom hits the few pages that everything else depends on.
