@@ -101,6 +101,9 @@ const RELOADS_WAITING: usize = 64;
 /// The store, in the state directory.
 pub const STORE_FILE: &str = "store.redb";
 
+/// The extension of files that `mqbridge store restore` has not finished.
+pub(crate) const RESTORING: &str = "restoring";
+
 /// In the state directory once there was something in the directory's file.
 pub(crate) const DIRECTORY_SEEN: &str = "directory.seen";
 
@@ -127,6 +130,16 @@ pub fn require_state(config: &Config) -> Result<(), DaemonError> {
         return absent("store");
     }
     Ok(())
+}
+
+/// Without this check, half a restored state would get a new identity.
+pub(crate) fn require_finished_restore(state_dir: &Path) -> Result<(), DaemonError> {
+    let marker = state_dir.join(STORE_FILE).with_added_extension(RESTORING);
+    if !marker.exists() {
+        return Ok(());
+    }
+    let remedy = format!("run \"mqbridge store restore\" again, or delete {}", marker.display());
+    Err(DaemonError::System { what: "a restore is running or was interrupted", source: io::Error::other(remedy) })
 }
 
 /// The process of a bridge, before it has read anything. SIGHUP does not end it: one that comes before the bridge runs is kept
@@ -182,6 +195,7 @@ async fn serve(
     let service = Service::of_environment();
     let manager = &config.queue_manager;
     let shutdown_timeout = manager.shutdown_timeout;
+    require_finished_restore(&manager.state_dir)?;
     let key_file = config.keys.private_key_file.as_deref();
     let (identity, made) =
         Identity::open_or_create(&manager.state_dir, key_file, &mut rand::rng(), jiff::Timestamp::now())?;

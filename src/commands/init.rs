@@ -1,5 +1,9 @@
 //! `mqbridge init`.
 
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::Path;
+use std::{fs, io};
+
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
@@ -8,8 +12,8 @@ use super::configuration::{ConfigArgs, load_without_directory as load};
 use super::said::{Said, counted};
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::config::Config;
-use crate::daemon::{STORE_FILE, store_options};
-use crate::identity::{Alone, Identity, Made, configured_keys, repair_modes};
+use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
+use crate::identity::{Alone, IDENTITY_FILE, Identity, Made, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
 use crate::store::Store;
 
@@ -62,6 +66,7 @@ pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
 fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
     let state_dir = &config.queue_manager.state_dir;
     let key_file = config.keys.private_key_file.as_deref();
+    require_finished_restore(state_dir).map_err(|error| error.to_string())?;
     let opened = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), now);
     let (identity, Made { identity: new_identity, key: new_key }) = opened.map_err(|error| error.to_string())?;
     // A store that is missing later is then known to have been lost.
@@ -69,6 +74,8 @@ fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
     let new_store = !store.exists();
     if new_store {
         Store::open(&store, store_options(config)).map_err(|error| error.to_string())?;
+        give_store_to_bridge(state_dir)
+            .map_err(|error| format!("cannot change the owner of {}: {error}", store.display()))?;
     }
     let done = |is_new: bool| if is_new { "made" } else { "kept" };
     let text = format!(
@@ -91,6 +98,22 @@ fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
         "store": done(new_store),
     });
     Ok(Said::new(text, json))
+}
+
+/// A store that root has made belongs to the owner of the identity.
+fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
+    let identity = fs::metadata(state_dir.join(IDENTITY_FILE))?;
+    for entry in fs::read_dir(state_dir)? {
+        let entry = entry?;
+        if entry.path().file_stem().is_some_and(|stem| stem == "store")
+            && entry.metadata()?.uid() == 0
+            && identity.uid() != 0
+            && rustix::process::geteuid().is_root()
+        {
+            lchown(entry.path(), Some(identity.uid()), Some(identity.gid()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives this queue manager another identifier. `false` when it is its own already.

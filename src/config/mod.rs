@@ -232,6 +232,39 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     (!problems.iter().any(is_faulty)).then_some(socket)
 }
 
+/// Where a bridge keeps its state, and where it is controlled.
+#[derive(Debug)]
+pub(crate) struct StatePaths {
+    pub(crate) directory: PathBuf,
+    pub(crate) socket: PathBuf,
+}
+
+impl StatePaths {
+    pub(crate) fn of(config: &Config) -> Self {
+        Self { directory: config.queue_manager.state_dir.clone(), socket: config.admin.socket.clone() }
+    }
+
+    /// Reads them from a main file that may have other faults. `None` if a fault leaves either in doubt.
+    pub(crate) fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
+        let context = Context::new(path.parent().unwrap_or_else(|| Path::new("")).to_owned(), environment);
+        let text = files::read(path).ok()?;
+        let document = Document::new(path, &text, &context);
+        let table = document.parse()?;
+        let root = document.root(table.get_ref());
+        let directory = process::read(&root).queue_manager.state_dir;
+        root.section("connectors");
+        root.finish();
+        let (problems, known) = (context.problems.take(), context.known.take());
+        let is_given = root.section("queue_manager").has("state_dir");
+        // Without the key, any unknown one may be its misspelling.
+        let concerns_it = |key: &str| {
+            ["queue_manager", "queue_manager.state_dir"].contains(&key) || !is_given && !known.contains(key)
+        };
+        let is_in_doubt = problems.iter().any(|problem| problem.key.as_deref().is_some_and(concerns_it));
+        Some(Self { directory, socket: control_socket(path, environment)? }).filter(|_| !is_in_doubt)
+    }
+}
+
 /// What the main file says.
 struct Main {
     process: Process,

@@ -228,7 +228,10 @@ impl Place {
             Self::File { path, .. } => fs::read_to_string(owner(path)).ok(),
             Self::Medium(_) => None,
         };
-        StoreError::InUse { place: self.to_string(), pid: noted.and_then(|text| text.trim().parse().ok()) }
+        // `mqbridge store` takes the lock too, and leaves the note of the last bridge as it is.
+        let pid = noted.and_then(|text| text.trim().parse().ok());
+        let pid = pid.filter(|pid: &u32| Path::new("/proc").join(pid.to_string()).exists());
+        StoreError::InUse { place: self.to_string(), pid }
     }
 
     /// Gives a database that was made its name.

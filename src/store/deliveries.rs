@@ -154,7 +154,7 @@ impl Store {
         });
         records.map_err(|fault| {
             shared.suspect();
-            shared.place.failed(&fault.why)
+            shared.failed(&fault)
         })
     }
 }

@@ -116,8 +116,12 @@ impl Ledger {
         self.accounts.get(&queue.0)
     }
 
+    pub(super) fn name(&self, queue: QueueId) -> Option<&str> {
+        self.account(queue).map(|account| account.row.name.as_str())
+    }
+
     /// All queues.
-    pub(super) fn numbers(&self) -> impl Iterator<Item = QueueId> {
+    pub(super) fn numbers(&self) -> impl DoubleEndedIterator<Item = QueueId> + ExactSizeIterator {
         self.accounts.keys().copied().map(QueueId)
     }
 

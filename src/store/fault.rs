@@ -22,6 +22,11 @@ impl Fault {
         Self { why: why.into() }
     }
 
+    /// Whether the file is at fault, and not the disk or its space.
+    pub(super) fn is_damage(&self) -> bool {
+        self.why.ends_with(AFTER_DAMAGE)
+    }
+
     pub(super) fn damage(what: &str) -> Self {
         Self::new(format!("the file is damaged: {what}. {AFTER_DAMAGE}"))
     }

@@ -54,6 +54,6 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
     });
     read.map_err(|fault| {
         shared.suspect();
-        shared.place.failed(&fault.why)
+        shared.failed(&fault)
     })
 }

@@ -33,6 +33,7 @@ mod latest;
 mod line;
 mod notes;
 mod pulse;
+mod queue_names;
 mod reader;
 pub(crate) mod recovery;
 mod registry;
@@ -58,10 +59,11 @@ use self::batch::Books;
 use self::condition::Record;
 use self::database::{Engine, FileNumber, Place};
 use self::depth::Queues;
-use self::fault::guarded;
+use self::fault::{AFTER_DAMAGE, Fault, guarded};
 use self::late::head::Heads;
 use self::line::{Closing, Done, Line, Request};
 use self::pulse::Beat;
+use self::queue_names::QueueNames;
 use self::reader::Damage;
 use self::watermark::Provenance;
 use crate::mqqb::sequence::{IncomingSequence, Turn};
@@ -365,6 +367,8 @@ impl Store {
             place.settle()?;
         }
         place.note_owner();
+        let mut names = QueueNames::default();
+        names.update(&place, &books.ledger);
         writer::fill_spare(&place);
         let shared = Arc::new(Shared {
             opened: place.file(),
@@ -378,6 +382,7 @@ impl Store {
             repeated_below: books.repeated_below,
             provenance,
             suspect: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             record: Record::new(options.quota),
             beat: Beat::default(),
@@ -386,7 +391,7 @@ impl Store {
         let writer = Arc::clone(&shared);
         let thread = thread::Builder::new()
             .name("store".to_owned())
-            .spawn(move || writer::serve(&writer, options, Box::new(books)));
+            .spawn(move || writer::serve(&writer, options, Box::new(books), names));
         let thread = thread.map_err(|error| shared.place.failed(&error))?;
         Ok(Self { writer: Arc::new(WriterThread { shared, handle: Mutex::new(Some(thread)) }) })
     }
@@ -555,6 +560,11 @@ impl Store {
         self.writer.shared.look_for_file()
     }
 
+    /// Whether damage was met since the store was opened.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.writer.shared.is_damaged.load(Ordering::Relaxed)
+    }
+
     /// Finishes what was submitted and closes. `clean` says that nothing is in flight to a foreign system, so that
     /// the next start knows that no message was published before.
     ///
@@ -595,6 +605,8 @@ struct Shared {
     provenance: Provenance,
     /// A reader has met an error of the engine: the writer opens the database anew.
     suspect: AtomicBool,
+    /// Damage was met since the store was opened.
+    is_damaged: AtomicBool,
     closed: AtomicBool,
     record: Record,
     beat: Beat,
@@ -632,17 +644,31 @@ impl Shared {
     fn not_open(&self) -> StoreError {
         if self.closed.load(Ordering::Acquire) {
             StoreError::Closed
+        } else if self.is_damaged.load(Ordering::Relaxed) {
+            self.failed(&Fault::damage("it is being opened again after an error"))
         } else {
             self.place.failed(&"it is being opened again after an error")
         }
     }
 
+    fn failed(&self, fault: &Fault) -> StoreError {
+        self.note_damage(fault);
+        self.place.failed(&fault.why)
+    }
+
     fn unreadable(&self, position: Position, damage: Damage) -> StoreError {
-        let why = match damage {
-            Damage::Row(why) => format!("{why}. {}", fault::AFTER_DAMAGE),
-            Damage::Engine(fault) => fault.why,
+        let fault = match damage {
+            Damage::Row(why) => Fault::new(format!("{why}. {AFTER_DAMAGE}")),
+            Damage::Engine(fault) => fault,
         };
-        StoreError::Unreadable { position, reason: format!("{}: {why}", self.place) }
+        self.note_damage(&fault);
+        StoreError::Unreadable { position, reason: format!("{}: {}", self.place, fault.why) }
+    }
+
+    fn note_damage(&self, fault: &Fault) {
+        if fault.is_damage() && !self.is_damaged.swap(true, Ordering::Relaxed) {
+            tracing::error!(event = "store_damaged", file = %self.place, reason = %fault.why, "the store is damaged");
+        }
     }
 }
 

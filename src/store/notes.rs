@@ -70,7 +70,7 @@ impl Store {
         });
         rows.map_err(|fault| {
             shared.suspect();
-            shared.place.failed(&fault.why)
+            shared.failed(&fault)
         })
     }
 }

@@ -124,7 +124,7 @@ impl Reader {
             Err(fault) => {
                 self.shared.suspect();
                 if messages.is_empty() {
-                    return Err(self.shared.place.failed(&fault.why));
+                    return Err(self.shared.failed(&fault));
                 }
             }
         }
@@ -314,7 +314,7 @@ fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
     });
     newest.map_err(|fault| {
         shared.suspect();
-        shared.place.failed(&fault.why)
+        shared.failed(&fault)
     })
 }
 
@@ -380,7 +380,7 @@ pub(super) fn message(
         Ok(Some(Err(damage))) => Err(shared.unreadable(position, damage)),
         Err(fault) => {
             shared.suspect();
-            Err(shared.place.failed(&fault.why))
+            Err(shared.failed(&fault))
         }
     }
 }
@@ -409,7 +409,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
         Ok(Some((position, Err(why)))) => Err(shared.unreadable(position, Damage::Row(why))),
         Err(fault) => {
             shared.suspect();
-            Err(shared.place.failed(&fault.why))
+            Err(shared.failed(&fault))
         }
     }
 }
@@ -429,7 +429,7 @@ pub(super) fn sequences(shared: &Shared) -> Result<Vec<(SequenceKey, SequenceSta
     });
     rows.map_err(|fault| {
         shared.suspect();
-        shared.place.failed(&fault.why)
+        shared.failed(&fault)
     })
 }
 

@@ -26,6 +26,7 @@ use super::late::parked::Parked;
 use super::late::pending::Pending;
 use super::late::reservations::{self, Reservations};
 use super::line::{Closing, Request, Work};
+use super::queue_names::QueueNames;
 use super::schema::{self, QueueRow};
 use super::sequences::Sequences;
 use super::watermark::Provenance;
@@ -200,10 +201,10 @@ fn read_reservations(notes: &impl ReadableTable<&'static [u8], &'static [u8]>) -
 }
 
 /// The writer's thread. It serves until the store is closed and everything that was submitted is done.
-pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>) {
+pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>, names: QueueNames) {
     shared.line.serve_on_this_thread();
     let shelf = || shared.books.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut writer = Writer { shared, options, books, scratch: Vec::new() };
+    let mut writer = Writer { shared, options, books, names, scratch: Vec::new() };
     let mut failures = 0;
     loop {
         shared.beat.turn();
@@ -225,6 +226,7 @@ struct Writer<'a> {
     shared: &'a Shared,
     options: StoreOptions,
     books: Box<Books>,
+    names: QueueNames,
     scratch: Vec<u8>,
 }
 
@@ -344,6 +346,7 @@ impl Writer<'_> {
             self.books.ordinals.changed = false;
             self.books.lives.changed = false;
             self.books.ledger.publish(&self.shared.queues);
+            self.names.update(&shared.place, &self.books.ledger);
         }
         self.settle_heads(batch);
         if changed {
@@ -481,7 +484,7 @@ impl Writer<'_> {
     }
 
     fn failed(&self, fault: &Fault) -> StoreError {
-        self.shared.place.failed(&fault.why)
+        self.shared.failed(fault)
     }
 }
 

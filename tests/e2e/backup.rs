@@ -111,6 +111,8 @@ fn the_manual_backs_up_restores_and_salvages() {
     let export = site.path().join("export");
     fails(&site.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
     fails(&site.config(), &["store", "backup", text(&site.path().join("mqbridge.tar"))], "mqbridge store salvage");
+    damaged.wait_for_event("store_damaged");
+    assert!(succeeds(&site.config(), &["status"]).starts_with("problem: the store is damaged"));
     damaged.kill();
     runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
     fs::write(site.config(), fs::read_to_string(site.config()).unwrap().replace(NO_BROKER, &uri)).unwrap();
@@ -233,6 +235,10 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
     succeeds(&config, &["store", "restore", text(&file)]);
     assert!(described() == before);
     succeeds(&config, &["check"]);
+    fs::remove_file(site.path().join("state/store.redb")).unwrap();
+    succeeds(&config, &["init"]);
+    let owner = |name: &str| fs::metadata(site.path().join("state").join(name)).unwrap().uid();
+    assert_eq!(owner("store.redb"), owner("identity"));
 
     fs::remove_dir_all(site.path().join("state")).unwrap();
     fs::write(&secret, "amqp://rotated").unwrap();
@@ -277,6 +283,32 @@ fn what_is_refused_changes_nothing() {
         fails(&elsewhere.path().join("etc/mqbridge.toml"), &["store", "restore", text(&file)], "damaged");
         assert_eq!(fs::read_dir(elsewhere.path()).unwrap().count(), 0);
     }
+}
+
+#[test]
+fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start() {
+    let site = site("q");
+    let (config, file, state) = (site.config(), site.path().join("b.tar"), site.path().join("state"));
+    succeeds(&config, &["init"]);
+    succeeds(&config, &["store", "backup", text(&file)]);
+    let main = fs::read_to_string(&config).unwrap();
+    fs::write(&config, main.replace("guest@", "${MQBRIDGE_UNSET}@")).unwrap();
+    assert_eq!(run(&config, &["store", "backup", text(&file)]).0, 78);
+    succeeds(&config, &["store", "verify"]);
+    succeeds(&config, &["store", "salvage"]);
+    for doubtful in [main.replace("\"state\"", "\"${MQBRIDGE_UNSET}\""), main.replace("state_dir", "stat_dir")] {
+        fs::write(&config, doubtful).unwrap();
+        assert_eq!(run(&config, &["store", "verify"]).0, 78);
+    }
+
+    fs::write(&config, &main).unwrap();
+    fs::remove_dir_all(&state).unwrap();
+    fs::create_dir(&state).unwrap();
+    fs::write(state.join("store.redb.restoring"), "half").unwrap();
+    fails(&config, &["run"], "a restore is running or was interrupted");
+    fails(&config, &["init"], "a restore is running or was interrupted");
+    succeeds(&config, &["store", "restore", text(&file)]);
+    assert!(site.start().stop().success());
 }
 
 #[test]

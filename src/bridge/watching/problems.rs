@@ -63,7 +63,12 @@ impl View {
     pub(crate) fn full_status(&self) -> FullStatus {
         let report = self.report();
         let stalls = self.outgoing.sample_stalls().into_iter().collect();
-        let problems = find(&report, &stalls, &self.recent_refusals());
+        let damage = self.store().is_damaged().then(|| {
+            Problem::new("store-damaged", None, "the store is damaged").with_remedy(
+                "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage",
+            )
+        });
+        let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals())).collect();
         FullStatus { report, problems }
     }
 

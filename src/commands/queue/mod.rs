@@ -415,7 +415,11 @@ fn report(tally: &Tally, surroundings: &mut Surroundings<'_>) -> Exit {
             writeln!(surroundings.err, "{} left where they are; the first because {why}", counted(*unfit, "message"));
     }
     if *unreadable > 0 {
-        let _ = writeln!(surroundings.err, "{} can't be read and stay where they are", counted(*unreadable, "message"));
+        let _ = writeln!(
+            surroundings.err,
+            "{} can't be read and stay where they are; if the store is damaged, see \"mqbridge store verify\" and \"mqbridge store salvage\"",
+            counted(*unreadable, "message")
+        );
     }
     match stopped {
         Some(why) => {

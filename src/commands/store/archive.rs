@@ -108,7 +108,7 @@ pub(super) fn write<T>(
     mut file: &File,
     origin: Origin,
     members: &[Member],
-    append_store: impl FnOnce(&File) -> T,
+    append_store: impl FnOnce(&File) -> io::Result<T>,
 ) -> io::Result<T> {
     let (owner, created) = (origin.owner, origin.created.unsigned_abs());
     let header = |size: u64, mode, Owner { uid, gid }| {
@@ -135,7 +135,7 @@ pub(super) fn write<T>(
     // The store is built in place, which needs no second copy. Its header follows when its size is known.
     let header_at = file.stream_position()?;
     file.write_all(&[0; BLOCK as usize])?;
-    let result = append_store(file);
+    let result = append_store(file)?;
     let size = file.seek(SeekFrom::End(0))? - header_at - BLOCK;
     let mut store = header(size, 0o600, owner);
     store.set_path(STORE)?;
@@ -168,7 +168,7 @@ impl Backup {
         let file = is_file.then(|| File::open(path)).transpose().map_err(Failure::of("read", path))?;
         let Some(file) = file.filter(|_| is_backup(path)) else {
             return Err(Failure::Refused(format!(
-                "{shown} is not a file made by \"mqbridge store backup\"; if it is compressed, decompress it first"
+                "{shown} is not a file made by \"mqbridge store backup\"; if it is compressed or a pipe, write it to a plain file first"
             )));
         };
         Self::read(file).map_err(|error| Failure::Refused(format!("the backup {shown} can't be used: {error}")))

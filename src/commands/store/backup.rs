@@ -14,7 +14,7 @@ use super::{Failure, Outcome, load};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::said::{Said, counted};
 use crate::commands::surroundings::{Exit, Surroundings};
-use crate::config::Config;
+use crate::config::{Config, StatePaths};
 use crate::daemon::{DIRECTORY_SEEN, STORE_FILE};
 use crate::directory;
 use crate::identity::{self, Alone, IDENTITY_FILE};
@@ -23,6 +23,9 @@ use crate::version::VERSION;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
     let config = load(args, surroundings)?;
+    if path == Path::new("-") {
+        return Err(Failure::Refused("a backup can't be written to standard output; name a file".to_owned()));
+    }
     if fs::symlink_metadata(path).is_ok() && !archive::is_backup(path) {
         return Err(Failure::Refused(format!("{} exists and is not a backup; name another file", path.display())));
     }
@@ -43,9 +46,8 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     let unfinished = Unfinished::create(path).map_err(Failure::of("write", path))?;
     let (file, target) = (unfinished.file.try_clone().map_err(Failure::of("write", path))?, path.to_owned());
     let files = members.len() as u64;
-    let report = read_store(&config, move |store, meter| {
+    let report = read_store(&StatePaths::of(&config), move |store, meter| {
         let written = archive::write(&file, origin, &members, |file| store.append_to(file, meter));
-        let written = written.and_then(|report| report.map_err(io::Error::other));
         written.map_err(Failure::of("write", target))
     })
     .await?;
@@ -57,12 +59,15 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     }
     let bytes = unfinished.finish(path).map_err(Failure::of("write", path))?;
     let messages = report.total(|queue| queue.messages);
-    let text = format!(
+    let mut text = format!(
         "wrote {} with {} and {}; it holds private keys and passwords\n",
         path.display(),
         counted(messages, "message"),
         counted(files, "file")
     );
+    if normalized(path)?.starts_with(normalized(state_dir)?) {
+        text += "It is in the state directory, and would be lost with it: move it elsewhere.\n";
+    }
     let json = json!({ "file": path.display().to_string(), "bytes": bytes, "messages": messages, "files": files });
     Ok((Said::new(text, json), Exit::Done))
 }

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use super::configuration::{JsonArgs, show};
 use super::said::Said;
 use super::surroundings::{Exit, Surroundings, complain};
-use crate::config::{Config, Problems, Settings};
+use crate::config::{Config, Problems, Settings, StatePaths};
 
 /// Back up, restore, verify and salvage the state of this queue manager
 #[derive(Args, Debug)]
@@ -105,7 +105,13 @@ pub(super) async fn run(args: StoreArgs, surroundings: &mut Surroundings<'_>) ->
     }
 }
 
-/// Does not inspect the files that the configuration names: a missing password must not prevent a salvage.
+/// Other faults of the configuration, such as an unset variable for a password, must not prevent a salvage or a restore.
+fn locate(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<StatePaths, Failure> {
+    load(args, surroundings)
+        .map(|config| StatePaths::of(&config))
+        .or_else(|failure| StatePaths::read(&args.config.config, surroundings.environment).ok_or(failure))
+}
+
 fn load(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<Config, Failure> {
     Ok(Settings::load(&args.config.config, surroundings.environment).map_err(Failure::Configuration)?.config)
 }

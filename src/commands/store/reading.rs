@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Failure;
 use crate::admin::pin::RemotePin;
 use crate::commands::progress::Progress;
-use crate::config::Config;
+use crate::config::StatePaths;
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{Meter, StoreFile};
@@ -16,16 +16,16 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Gives `job` a consistent view of the store.
 pub(super) async fn read_store<T: Send + 'static>(
-    config: &Config,
+    state: &StatePaths,
     job: impl FnOnce(&StoreFile, &Meter) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    let path = config.queue_manager.state_dir.join(STORE_FILE);
+    let path = state.directory.join(STORE_FILE);
     let in_use = match StoreFile::lock(&path) {
         Ok(file) => return with_progress(None, move |meter| job(&file, meter)).await,
         Err(error @ StoreError::InUse { .. }) => error,
         Err(error) => return Err(error.into()),
     };
-    let pin = RemotePin::acquire(&config.admin.socket).await;
+    let pin = RemotePin::acquire(&state.socket).await;
     let mut pin = pin.map_err(|error| Failure::Refused(format!("{in_use}. It can't be read meanwhile: {error}")))?;
     let file = StoreFile::pinned(&path)?;
     let job = move |meter: &Meter| {

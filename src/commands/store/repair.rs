@@ -1,12 +1,12 @@
 //! `mqbridge store verify` and `mqbridge store salvage`.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::path::Path;
 
 use serde_json::json;
 
 use super::reading::{read_store, with_progress};
-use super::{Failure, Outcome, load};
+use super::{Failure, Outcome, locate};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::said::{Said, counted};
 use crate::commands::surroundings::{Exit, Surroundings};
@@ -15,9 +15,9 @@ use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
 
 pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
-    let config = load(args, surroundings)?;
-    let report = read_store(&config, |store, meter| Ok(store.verify(meter)?)).await?;
-    let mut said = describe(&config.queue_manager.state_dir.join(STORE_FILE), &report);
+    let state = locate(args, surroundings)?;
+    let report = read_store(&state, |store, meter| Ok(store.verify(meter)?)).await?;
+    let mut said = describe(&state.directory.join(STORE_FILE), &report);
     if !report.is_damaged() {
         return Ok((said, Exit::Done));
     }
@@ -26,7 +26,7 @@ pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> 
 }
 
 pub(super) async fn salvage(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
-    let path = load(args, surroundings)?.queue_manager.state_dir.join(STORE_FILE);
+    let path = locate(args, surroundings)?.directory.join(STORE_FILE);
     let store = StoreFile::lock(&path).map_err(|error| match error {
         StoreError::InUse { .. } => Failure::Refused(format!("{error}. Stop the bridge first")),
         error => error.into(),
@@ -66,26 +66,33 @@ fn describe(path: &Path, report: &Report) -> Said {
     }
     let mut lines = vec![format!("{} is damaged:", path.display())];
     lines.extend(report.damage.iter().map(|damage| format!("  {}", printable(damage))));
-    let affected: Vec<_> = report.queues.iter().filter(|queue| queue.is_affected()).map(queue_line).collect();
+    let affected: Vec<_> = report
+        .queues
+        .iter()
+        .filter(|queue| queue.is_affected())
+        .map(|queue| queue_line(queue, report.is_exact))
+        .collect();
     if !affected.is_empty() {
         lines.push("Affected queues:".to_owned());
         lines.extend(affected);
     }
-    lines.push(format!("In all: {} intact, {lost} lost, {may_repeat} may repeat.", counted(messages, "message")));
-    if !report.is_exact {
-        lines.push("The counts of the queues are damaged too, so more messages may be lost.".to_owned());
-    }
-    if may_repeat > 0 {
-        let text = "Messages that may repeat come from older pages. Each one that had left its queue hides a lost one.";
+    lines.push(format!("In all: {}.", counts(counted(messages, "message"), lost, may_repeat, report.is_exact)));
+    if may_repeat > 0 && report.is_exact {
+        let text =
+            "Messages that may repeat come from older copies of damaged pages. Up to as many others may be lost.";
         lines.push(text.to_owned());
     }
     lines.extend(report.consequences.iter().map(|&text| text.to_owned()));
     Said::new(lines.join("\n") + "\n", json)
 }
 
-fn queue_line(queue: &QueueReport) -> String {
-    let QueueReport { name, messages, lost, may_repeat, .. } = queue;
-    format!("  {}: {messages} intact, {lost} lost, {may_repeat} may repeat", printable(name))
+fn queue_line(queue: &QueueReport, is_exact: bool) -> String {
+    format!("  {}: {}", printable(&queue.name), counts(queue.messages, queue.lost, queue.may_repeat, is_exact))
+}
+
+fn counts(intact: impl Display, lost: u64, may_repeat: u64, is_exact: bool) -> String {
+    let lost = if is_exact { lost.to_string() } else { "an unknown number".to_owned() };
+    format!("{intact} intact, {lost} lost, {may_repeat} may repeat")
 }
 
 /// Senders choose the names of outgoing queues.

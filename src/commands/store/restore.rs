@@ -9,18 +9,15 @@ use serde_json::json;
 
 use super::archive::{Backup, Location, Member, Origin, Owner, normalized};
 use super::reading::with_progress;
-use super::{Failure, Outcome, load};
+use super::{Failure, Outcome, locate};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::said::{Said, counted};
 use crate::commands::surroundings::{Exit, Surroundings};
-use crate::config::Config;
-use crate::daemon::STORE_FILE;
+use crate::config::StatePaths;
+use crate::daemon::{RESTORING, STORE_FILE};
 use crate::identity::IDENTITY_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::StoreFile;
-
-/// Ends the names of files that are not complete.
-const UNFINISHED: &str = "restoring";
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
     let Backup { origin, members, store } = Backup::open(path)?;
@@ -28,7 +25,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
     // Before a running bridge can see a restored route.
     if main.exists() {
-        require_empty(&load(args, surroundings)?, &config_files)?;
+        require_empty(&locate(args, surroundings)?, &config_files)?;
     }
     let mut created = Created::default();
     let (present, missing): (Vec<_>, Vec<_>) =
@@ -36,8 +33,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     for (path, member) in &missing {
         created.file(path, &member.contents[..], member.mode, member.owner)?;
     }
-    let config = load(args, surroundings)?;
-    let state_dir = require_empty(&config, &config_files)?;
+    let state_dir = require_empty(&locate(args, surroundings)?, &config_files)?;
     // A directory that the package has made shows who runs the bridge here.
     let user = fs::metadata(&state_dir).map(|it| Owner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);
     created.directory(&state_dir, 0o700, Some(user))?;
@@ -49,6 +45,8 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
         created.file(&state_dir.join(name), &member.contents[..], 0o600, user)?;
     }
     created.keep(origin.owner, user)?;
+    let marker = state_dir.join(STORE_FILE).with_added_extension(RESTORING);
+    fs::remove_file(&marker).map_err(Failure::of("remove", marker))?;
 
     let mut lines: Vec<_> = missing.iter().map(|(path, _)| format!("restored {}", path.display())).collect();
     let mut differing = Vec::new();
@@ -95,10 +93,10 @@ fn state_path(member: &Member) -> Option<&Path> {
 }
 
 /// Returns the state directory.
-fn require_empty(config: &Config, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, Failure> {
-    let state_dir = normalized(&config.queue_manager.state_dir)?;
+fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, Failure> {
+    let state_dir = normalized(&state.directory)?;
     let is_locked = matches!(StoreFile::lock(&state_dir.join(STORE_FILE)), Err(StoreError::InUse { .. }));
-    if is_locked || std::os::unix::net::UnixStream::connect(&config.admin.socket).is_ok() {
+    if is_locked || std::os::unix::net::UnixStream::connect(&state.socket).is_ok() {
         return Err(Failure::Refused(format!(
             "{} is in use by a running bridge; stop it, and move the contents of the directory elsewhere first",
             state_dir.display()
@@ -110,7 +108,7 @@ fn require_empty(config: &Config, config_files: &[(PathBuf, &Member)]) -> Result
     };
     let is_state = |path: &PathBuf| {
         !path.ends_with("lost+found")
-            && path.extension().is_none_or(|extension| extension != UNFINISHED)
+            && path.extension().is_none_or(|extension| extension != RESTORING)
             && !config_files.iter().any(|(file, _)| file.starts_with(path))
     };
     match entries.iter().map(fs::DirEntry::path).filter(is_state).min() {
@@ -132,7 +130,7 @@ async fn restore_store(
     created: &mut Created,
 ) -> Result<(u64, StoreFile), Failure> {
     let path = state_dir.join(STORE_FILE);
-    let unfinished = path.with_added_extension(UNFINISHED);
+    let unfinished = path.with_added_extension(RESTORING);
     created.0.push((unfinished.clone(), None));
     let (backup, copy) = (backup.to_owned(), unfinished.clone());
     let restored = with_progress(None, move |meter| {
@@ -149,7 +147,8 @@ async fn restore_store(
         }
     })
     .await?;
-    created.name(&unfinished, &path, user)?;
+    // The unfinished name stays until the end, and keeps a bridge from starting on half a state.
+    created.link(&unfinished, &path, user)?;
     Ok(restored)
 }
 
@@ -174,24 +173,31 @@ impl Created {
             self.directory(parent, 0o755, None)?;
             DirBuilder::new().mode(mode).create(path).map_err(Failure::of("create", path))?;
             self.0.push((path.to_owned(), owner));
+            // Whatever the umask is: the bridge's user has to get in.
+            fs::set_permissions(path, Permissions::from_mode(mode)).map_err(Failure::of("create", path))?;
         }
         Ok(())
     }
 
     fn file(&mut self, path: &Path, contents: &[u8], mode: u32, owner: Owner) -> Result<(), Failure> {
         path.parent().map_or(Ok(()), |parent| self.directory(parent, 0o755, None))?;
-        let unfinished = path.with_added_extension(UNFINISHED);
+        let unfinished = path.with_added_extension(RESTORING);
         self.0.push((unfinished.clone(), None));
+        // Only a secret of root may be readable by its group.
+        let user = rustix::process::geteuid();
+        let changes_owner = !user.is_root() && owner.uid != user.as_raw();
+        let mode = if changes_owner && mode & 0o004 == 0 { mode & 0o600 } else { mode };
         write_new(&unfinished, contents, mode).map_err(Failure::of("write", path))?;
-        self.name(&unfinished, path, owner)
+        self.link(&unfinished, path, owner)?;
+        self.0.retain(|(created, _)| *created != unfinished);
+        fs::remove_file(&unfinished).map_err(Failure::of("remove", unfinished))
     }
 
-    /// Gives the last file its name. Unlike a rename, a link replaces nothing.
-    fn name(&mut self, unfinished: &Path, path: &Path, owner: Owner) -> Result<(), Failure> {
+    /// Unlike a rename, a link replaces nothing.
+    fn link(&mut self, unfinished: &Path, path: &Path, owner: Owner) -> Result<(), Failure> {
         fs::hard_link(unfinished, path).map_err(Failure::of("write", path))?;
-        self.0.pop();
         self.0.push((path.to_owned(), Some(owner)));
-        fs::remove_file(unfinished).map_err(Failure::of("remove", unfinished))
+        Ok(())
     }
 
     /// Makes everything durable. Root also restores the owners; the bridge's user may have another number here.

@@ -82,7 +82,7 @@ impl Copy<'_> {
             self.unreadable.insert(key);
             return Ok(());
         };
-        let may_repeat = may_repeat || !self.survey.root.is_exact;
+        let may_repeat = may_repeat || !self.survey.root.is_exact && self.survey.root.free.is_none();
         let queue = self.queues.entry(queue_of(&key)).or_default();
         queue.messages += 1;
         queue.bytes += u64::from(row.head.length);
@@ -139,9 +139,11 @@ impl Copy<'_> {
         let mut names: HashSet<_> = survey.queues.values().map(|queue| queue.name.to_lowercase()).collect();
         for number in numbers {
             let known = survey.queues.get(&number);
-            let older = || survey.found.queues.get(&number).filter(|row| names.insert(row.name.to_lowercase()));
+            let older =
+                survey.found.queues.get(&number).map(|row| &row.name).into_iter().chain(survey.names.get(&number));
             let name =
-                known.or_else(older).map_or_else(|| format!(r"private$\salvaged-{number}"), |row| row.name.clone());
+                known.map(|row| &row.name).or_else(|| older.into_iter().find(|name| names.insert(name.to_lowercase())));
+            let name = name.cloned().unwrap_or_else(|| format!(r"private$\salvaged-{number}"));
             let queue = self.queues.entry(number).or_default();
             queue.lost = known.map_or(0, |row| row.messages.saturating_sub(queue.messages));
             queue.recovered = if known.is_some() { queue.recovered } else { queue.messages };
@@ -171,7 +173,12 @@ impl Copy<'_> {
         } else if !report.is_damaged() && report.queues.iter().any(QueueReport::is_affected) {
             report.damage.push("the queues do not agree with their messages".to_owned());
         }
+        let was_stopped = survey.meta.get(schema::META_CLEAN) == Some(&1);
         let consequences = [
+            (
+                report.is_damaged() && !was_stopped,
+                "Messages that were on their way when the bridge ended may repeat, as after a crash.",
+            ),
             (
                 !survey.is_whole(&HISTORY) || !survey.is_whole(&SEQUENCES),
                 "Messages that Windows sends again may be published twice.",

@@ -34,7 +34,7 @@ use self::root::Root;
 use self::survey::{Survey, read_meta};
 use super::database::{Place, sync_directory};
 use super::fault::Fault;
-use super::{StoreError, schema, watermark};
+use super::{StoreError, queue_names, schema, watermark};
 
 pub(crate) use self::report::{QueueReport, Report};
 
@@ -92,12 +92,12 @@ impl StoreFile {
     }
 
     /// Appends a copy of the store to `target`, in the same format. The copy is of no use if the report shows damage.
-    pub(crate) fn append_to(&self, target: &File, meter: &Meter) -> Result<Report, StoreError> {
-        let survey = self.survey(meter).map_err(|fault| self.failed(&fault.why))?;
+    pub(crate) fn append_to(&self, target: &File, meter: &Meter) -> io::Result<Report> {
+        let survey = self.survey(meter).map_err(|fault| io::Error::other(self.failed(&fault.why)))?;
         if survey.report.is_damaged() {
             return Ok(survey.report);
         }
-        rebuild(&survey, target, Purpose::Backup).map_err(|fault| StoreError::Disk(fault.why))
+        rebuild(&survey, target, Purpose::Backup).map_err(|fault| io::Error::other(fault.why))
     }
 
     /// Replaces the store with one of all its valid rows, and keeps the old file as `kept`. A kill at any point leaves one of
@@ -138,7 +138,7 @@ impl StoreFile {
     }
 
     fn survey<'a>(&'a self, meter: &'a Meter) -> Result<Survey<'a>, Fault> {
-        Survey::new(PageFile::new(&self.file, meter)?, self.access)
+        Survey::new(PageFile::new(&self.file, meter)?, self.access, queue_names::read(&self.path))
     }
 
     fn failed(&self, why: &dyn std::fmt::Display) -> StoreError {

@@ -40,8 +40,7 @@ impl Store {
         shared.look_for_file()?;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let transaction =
-            guarded(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.place.failed(&fault.why))?;
+        let transaction = guarded(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.failed(&fault))?;
         let slot = Arc::new(Mutex::new(Some(transaction)));
         let mut pins = engine.pins.0.lock().unwrap_or_else(PoisonError::into_inner);
         pins.retain(|pin| pin.strong_count() > 0);

@@ -23,20 +23,30 @@ pub(super) struct Survey<'a> {
     pub(super) meta: BTreeMap<String, u64>,
     /// The queues of the chosen commit.
     pub(super) queues: BTreeMap<u32, QueueRow>,
+    /// From `store.queues`.
+    pub(super) names: BTreeMap<u32, String>,
     /// Its `messages` are the accepted ones, sorted by key.
     pub(super) found: Found,
 }
 
 impl<'a> Survey<'a> {
-    pub(super) fn new(file: PageFile<'a>, access: Access) -> Result<Self, Fault> {
+    pub(super) fn new(file: PageFile<'a>, access: Access, names: BTreeMap<u32, String>) -> Result<Self, Fault> {
         let mut report = Report::default();
-        let root = Root::find(&file, access, &mut report);
+        let mut root = Root::find(&file, access, &mut report);
         let meta = read_meta(&file, &root);
         report.format = meta.get(schema::META_VERSION).copied();
         if !root.catalog.is_empty() && !root.catalog.contains_key(META.name()) {
             return Err(Fault::new("it is a database of another program"));
         }
         report.format.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
+        let (mut queues, _) = read_queues(&file, root.table(&QUEUES));
+        if !root.is_exact && root.free.is_some() {
+            // The pages in use have exactly the current messages; an older commit's trees and counts would only mislead.
+            root.catalog.retain(|name, _| name != MESSAGES.name() && name != SLICES.name());
+            for queue in queues.values_mut() {
+                queue.messages = 0;
+            }
+        }
         let mut intact = Blocks::new(&file);
         let mut damage = BTreeMap::new();
         for (name, tree) in &root.catalog {
@@ -44,8 +54,7 @@ impl<'a> Survey<'a> {
             report.add_pages(&format!("table {name}"), &found);
             damage.insert(name.clone(), found);
         }
-        let (queues, _) = read_queues(&file, root.table(&QUEUES));
-        let mut survey = Self { file, root, report, damage, meta, queues, found: Found::default() };
+        let mut survey = Self { file, root, report, damage, meta, queues, names, found: Found::default() };
         survey.report.is_exact = survey.is_whole(&QUEUES);
         if !(survey.is_whole(&QUEUES) && survey.is_whole(&MESSAGES) && survey.is_whole(&SLICES)) {
             survey.found = survey.scan(&intact);

@@ -51,6 +51,8 @@ fn contents(store: &Store) -> Contents {
 /// A store's file, and what the oracle knows of it.
 struct Sample {
     bytes: Vec<u8>,
+    /// `store.queues`.
+    names: Vec<u8>,
     waiting: BTreeMap<u32, (String, StoredMessage)>,
     removed: BTreeMap<u32, StoredMessage>,
     /// The blocks with bytes of each message, including old copies.
@@ -86,7 +88,9 @@ impl Sample {
         }
         let (contents, crashed) = (contents(&store), fs::read(&path).unwrap());
         block_on(store.close(true)).unwrap();
-        [crashed, fs::read(&path).unwrap()].map(|bytes| Self::new(bytes, &contents, removed.clone()))
+        let names = fs::read(path.with_extension("queues")).unwrap();
+        [crashed, fs::read(&path).unwrap()]
+            .map(|bytes| Self { names: names.clone(), ..Self::new(bytes, &contents, removed.clone()) })
     }
 
     fn new(bytes: Vec<u8>, contents: &Contents, removed: BTreeMap<u32, StoredMessage>) -> Self {
@@ -98,7 +102,7 @@ impl Sample {
         }
         let waiting =
             contents.iter().flat_map(|(name, all)| all.iter().map(|it| (number_of(it), (name.clone(), it.clone()))));
-        Self { bytes, waiting: waiting.collect(), removed, blocks }
+        Self { bytes, names: Vec::new(), waiting: waiting.collect(), removed, blocks }
     }
 
     fn written_blocks(&self) -> Vec<usize> {
@@ -111,6 +115,7 @@ impl Sample {
         let folder = tempfile::tempdir().unwrap();
         let (path, kept) = (folder.path().join("store.redb"), folder.path().join("kept"));
         fs::write(&path, bytes).unwrap();
+        fs::write(path.with_extension("queues"), &self.names).unwrap();
         let file = StoreFile::lock(&path).unwrap();
         let report = file.verify(&Meter::default()).unwrap();
         let salvaged = file.salvage(&kept, NOW, &Meter::default()).unwrap();
@@ -122,6 +127,7 @@ impl Sample {
         let store = Store::open(&path, OPTIONS).unwrap();
         let (mut lost, mut repeats): (BTreeSet<u32>, u64) = (self.waiting.keys().copied().collect(), 0);
         for (queue, messages) in contents(&store) {
+            assert!(QUEUES.contains(&queue.as_str()), "{what}: {queue}");
             assert!(messages.is_sorted_by_key(|message| message.position));
             for message in messages {
                 let number = number_of(&message);
@@ -135,10 +141,7 @@ impl Sample {
                     (name, it.position, &it.reason) == (&queue, message.position, &message.reason)
                 });
                 if !is_in_place {
-                    assert!(
-                        message.may_be_repeated || queue.contains("salvaged"),
-                        "{what}: {number} in {queue} is unmarked"
-                    );
+                    assert!(message.may_be_repeated, "{what}: {number} in {queue} is unmarked");
                     repeats += u64::from(waiting.is_none());
                 }
             }
@@ -292,6 +295,20 @@ fn an_old_copy_is_reported_as_a_repeat_unless_it_would_take_the_sequence_number_
         with_two_lives(&path, queue);
         let (report, _) = salvage_without(&path, &marker(2));
         assert_eq!((report.total(|it| it.may_repeat), report.total(|it| it.lost)), expected, "{queue}");
+    }
+}
+
+#[test]
+fn a_queue_whose_name_is_nowhere_in_the_store_has_it_from_the_file_beside_it_or_gets_a_new_one() {
+    for (has_names, expected) in [(true, QUEUES[0]), (false, r"private$\salvaged-1")] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store.redb");
+        with_two_lives(&path, QUEUES[0]);
+        if !has_names {
+            fs::remove_file(path.with_extension("queues")).unwrap();
+        }
+        let (_, store) = salvage_without(&path, QUEUES[0].as_bytes());
+        assert!(contents(&store)[expected].iter().map(number_of).eq([2]));
     }
 }
 

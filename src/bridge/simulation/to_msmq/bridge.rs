@@ -123,6 +123,10 @@ impl Bridge {
             Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
                 self.disk = self.backup.clone();
+                // They may have been returned to the broker since, and sent with other ids.
+                for ((queue, _), row) in self.disk.rows.iter().filter(|_| !world.scenario.transactional) {
+                    world.audit.in_doubt[queue.0 as usize].insert(body(row));
+                }
                 if fault == Fault::Restore {
                     self.disk.restored_below = self.disk.next_arrival;
                 }
