@@ -21,8 +21,8 @@ pub(super) const LEAF: u8 = 1;
 const BRANCH: u8 = 2;
 /// No page of a store is larger than 16 MiB.
 const MAX_ORDER: u64 = 12;
-/// Pages in which a flipped bit is searched. Each search hashes its page 32,768 times.
-const MAX_REPAIR_ATTEMPTS: usize = 32;
+/// Pages in which a flipped bit is searched. Each search hashes its page 32,768 times, which would stall a fuzzer.
+const MAX_REPAIR_ATTEMPTS: usize = if cfg!(fuzzing) { 0 } else { 32 };
 
 /// A page as its parent describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
