@@ -23,6 +23,8 @@ const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long restored messages may delay later ones for lack of an order acknowledgment.
 const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same in expiries of the resend timer, 30 s each, if no later row waits. Restored rows can fill a route's prefetch.
+const RESTORED_EXPIRIES: u32 = 3;
 /// Seconds that a sequence waits for the clock to reach its time stamp. A larger lead means that the clock was set back.
 const MAX_STAMP_LEAD: u64 = 5;
 const STAMP_INTERVAL: Duration = Duration::from_millis(50);
@@ -129,6 +131,8 @@ pub(crate) struct Transmitter {
     restored_below: u64,
     /// The restored row whose order acknowledgment later rows wait for, and since when.
     blocked_by: Option<(u64, Moment)>,
+    /// The restored row for which the resend timer has expired, and how often.
+    expiries: (u64, u32),
     /// Whether a transactional row was sent since the last rewind.
     has_sent: bool,
 }
@@ -175,6 +179,7 @@ impl Transmitter {
             stamp_due: Default::default(),
             restored_below,
             blocked_by: None,
+            expiries: (0, 0),
             has_sent: false,
         }
     }
@@ -193,7 +198,10 @@ impl Transmitter {
             }
             context.sequence.is_due(context.now);
             self.rewind();
-            return Some(Action::ReportResend(context.sequence.unacknowledged()));
+            if self.count_expiry(context) < RESTORED_EXPIRIES {
+                return Some(Action::ReportResend(context.sequence.unacknowledged()));
+            }
+            context.sequence.abandon_unacknowledged();
         }
         while self.in_flight.len() < MAX_IN_FLIGHT && self.bytes_in_flight < MAX_BYTES_IN_FLIGHT {
             let Some(stored) = self.pending.pop_front() else { return self.poll_read(context) };
@@ -358,13 +366,23 @@ impl Transmitter {
         self.resume_at.is_some()
     }
 
+    /// The first row without an order acknowledgment, if it is restored and the receiver has read all that was sent.
+    fn unanswered_restored_row(&self, context: &Context<'_>) -> Option<u64> {
+        let first = context.sequence.first_unacknowledged();
+        first.filter(|first| *first < self.restored_below && self.in_flight.is_empty())
+    }
+
+    /// Returns how often the resend timer has expired for the same restored row.
+    fn count_expiry(&mut self, context: &Context<'_>) -> u32 {
+        let Some(first) = self.unanswered_restored_row(context) else { return 0 };
+        self.expiries = (first, if self.expiries.0 == first { self.expiries.1 + 1 } else { 1 });
+        self.expiries.1
+    }
+
     /// Abandons restored rows that the receiver has read and does not acknowledge. It may be in a later sequence without
     /// saying so.
     fn time_restored_rows(&mut self, context: &mut Context<'_>) {
-        let first = context.sequence.first_unacknowledged();
-        let Some(first) = first.filter(|first| *first < self.restored_below && self.in_flight.is_empty()) else {
-            return;
-        };
+        let Some(first) = self.unanswered_restored_row(context) else { return };
         let since = self.blocked_by.filter(|(row, _)| *row == first).map_or(context.now, |(_, since)| since);
         self.blocked_by = Some((first, since));
         if context.now >= since + RESTORED_TIMEOUT {

@@ -103,6 +103,21 @@ fn a_sequence_is_not_used_before_its_time_stamp_unless_the_clock_was_set_back() 
 }
 
 #[test]
+fn only_a_restored_row_is_in_doubt_after_two_unanswered_resends() {
+    for (restored_below, expected) in [(2, [1, 1, 1, 0]), (1, [1; 4])] {
+        let mut rig = Rig::new(&[true]);
+        rig.transmitter.restored_below = restored_below;
+        let sent = [1, 2, 3, 4].map(|token| {
+            let count = rig.sent().len();
+            rig.transmitter.on_acknowledged(token);
+            rig.now = rig.transmitter.deadline(&rig.sequence).unwrap_or(rig.now);
+            count
+        });
+        assert_eq!((sent, rig.sequence.is_in_doubt(1)), (expected, restored_below == 2));
+    }
+}
+
+#[test]
 fn an_idle_session_ends_without_a_resend() {
     let mut rig = Rig::new(&[true]);
     rig.sent();
