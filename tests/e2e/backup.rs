@@ -11,7 +11,7 @@ use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
 use crate::kept;
-use crate::process::{Bridge, NO_BROKER, RETURNING, Site, mqbridge, return_route, route, until};
+use crate::process::{Bridge, NO_BROKER, RETURNING, Site, eventually, mqbridge, return_route, route, until};
 use crate::receiver::{DESTINATION, OrderAcks, Receiver};
 use crate::sender::{deliver, message, runtime};
 
@@ -309,6 +309,38 @@ fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start
     fails(&config, &["init"], "a restore is running or was interrupted");
     succeeds(&config, &["store", "restore", text(&file)]);
     assert!(site.start().stop().success());
+}
+
+#[test]
+fn progress_is_shown_on_a_terminal_only() {
+    let site = site("q");
+    succeeds(&site.config(), &["init"]);
+    let backup = format!("'{}' store backup b.tar --config mqbridge.toml", env!("CARGO_BIN_EXE_mqbridge"));
+    for (program, flags, more, is_terminal) in [("script", "-qec", &["/dev/null"][..], true), ("sh", "-c", &[], false)]
+    {
+        let mut command = Command::new(program);
+        command.args([flags, &backup]).args(more).current_dir(site.path()).env("TERM", "xterm").env_remove("NO_COLOR");
+        let output = command.output().unwrap();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success() && said.contains(" 0 messages, ") == is_terminal, "{program}: {said:?}");
+    }
+}
+
+#[test]
+fn a_store_of_a_later_format_fails_the_check_and_is_not_salvaged() {
+    let site = site("q");
+    succeeds(&site.config(), &["init"]);
+    let database = redb::Database::open(site.path().join("state/store.redb")).unwrap();
+    let transaction = database.begin_write().unwrap();
+    transaction.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("version", 99).unwrap();
+    transaction.commit().unwrap();
+    drop(database);
+    let (code, said) = run(&site.config(), &["check"]);
+    assert!(code == 78 && said.contains("in format 99"), "{code}: {said}");
+    eventually("no child of another test has the file's lock", || {
+        let (code, said) = run(&site.config(), &["store", "salvage"]);
+        (!said.contains("in use")).then(|| assert!(code == 1 && said.contains("in format 99"), "{code}: {said}"))
+    });
 }
 
 #[test]
