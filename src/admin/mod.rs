@@ -6,6 +6,7 @@ pub(crate) mod pin;
 pub mod queues;
 pub mod reload;
 pub mod socket;
+pub(crate) mod stored_names;
 mod turn;
 
 // The commands were here before they had a place of their own, and their paths stay.

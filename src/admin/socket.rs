@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::pin::{self, PinRequest};
 use super::queues;
 use super::reload::Asked;
+use super::stored_names::{self, NamesRequest};
 use super::turn::Turn;
 use crate::bridge::{StatusReport, Stopping, View};
 use crate::config::LogLevel;
@@ -192,6 +193,9 @@ pub(crate) trait Answers {
 
     /// Answers a [`PinRequest`].
     async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+
+    /// The answer to a [`NamesRequest`].
+    async fn stored_names(&self) -> Value;
 }
 
 /// What is asked at the socket. Cheap to clone.
@@ -222,6 +226,12 @@ impl Answers for ControlDesk {
 
     async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         pin::answer(&self.view, lines).await
+    }
+
+    async fn stored_names(&self) -> Value {
+        let view = Arc::clone(&self.view);
+        let read = self.turn.read(move || stored_names::answer(&view)).await;
+        read.unwrap_or_else(|error| json!({ "error": error.to_string() }))
     }
 }
 
@@ -333,6 +343,9 @@ async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
         match serde_json::from_slice(&line) {
             Ok(request) => answers.answer(request, &mut lines).await?,
             Err(_) if serde_json::from_slice::<PinRequest>(&line).is_ok() => answers.pin(&mut lines).await?,
+            Err(_) if serde_json::from_slice::<NamesRequest>(&line).is_ok() => {
+                lines.send(&answers.stored_names().await).await?;
+            }
             Err(error) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
         }
     }
@@ -452,6 +465,10 @@ mod tests {
 
         async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
+        }
+
+        async fn stored_names(&self) -> Value {
+            json!({ "ok": self.0 })
         }
     }
 

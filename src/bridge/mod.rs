@@ -24,6 +24,7 @@ mod stored;
 pub mod translate;
 mod watching;
 
+pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acknowledging::Acknowledger;
 pub use acknowledging::ordinals::Ordinals;
 pub use arriving::admission::Admission;
@@ -33,6 +34,7 @@ pub use arriving::rejection::{Rejection, SendersList, Terms};
 pub use bodies::opener::{Opener, OpenerFigures};
 pub use bodies::resealer::Resealer;
 pub use bodies::sealer::{Credentials, Sealer};
+pub(crate) use explaining::StoredNames;
 pub use explaining::{Cannot, Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, Verdict};
 pub(crate) use internal::ReadableBody;
 pub use internal::{
@@ -40,7 +42,6 @@ pub use internal::{
     InternalQueues, Move, MoveOrder, Peek, Purge, QueueError, Record, RecordReason, Tally,
 };
 pub use outgoing::{Outgoing, OutgoingState};
-pub use routes::own_names::{OwnName, OwnNames};
 pub use routes::registered::QueueObject;
 pub use routes::replies::{OwnQueues, ReplyAddresses};
 pub use routes::{FIRST_PRIVATE_ID, Foundation, Handling, Listed, RouteEntry, RouteTable, RouteTableError};

@@ -23,7 +23,7 @@ pub(super) fn inspect(config: &Config, snapshot: &Snapshot) -> Vec<Problem> {
 /// Who may send by the lists of the directory, for the routes whose queues it has, a line each.
 pub(super) fn senders(config: &Config, snapshot: &Snapshot) -> String {
     let mut text = String::new();
-    for route in &config.routes {
+    for route in config.routes.iter().filter(|route| route.from.in_directory) {
         let path = PathName { machine: config.queue_manager.name.clone(), queue: route.from.queue.clone() };
         let Some(access) = snapshot.queue_by_path(&path).and_then(|queue| queue.access.as_ref()) else { continue };
         let both = match route.from.senders {

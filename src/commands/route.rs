@@ -16,9 +16,10 @@ use super::said::Said;
 use super::send::{Delivery, label, number};
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::socket::ask_status;
+use crate::admin::stored_names;
 use crate::bridge::{
-    Element, Example, ExampleDelivery, Explainer, FIRST_PRIVATE_ID, Line, Origin, Outcome, QueueStatus, StatusReport,
-    Terms, Verdict,
+    Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, QueueStatus, StatusReport, StoredNames, Terms,
+    Verdict,
 };
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::daemon::STORE_FILE;
@@ -28,7 +29,6 @@ use crate::directory::ldap::LdapDirectory;
 use crate::identity::Identity;
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, Sid};
 use crate::net::Clock;
-use crate::store::queues_in;
 
 pub use self::import::ImportArgs;
 
@@ -166,14 +166,14 @@ async fn explain(
 ) -> Result<(Vec<Element>, Vec<String>), String> {
     let clock = Clock::start();
     let mut notes = Vec::new();
-    let Queues { own, numbers, forsaken } = queues(&config, &mut notes).await?;
+    let Queues { own, stored, forsaken } = queues(&config, &mut notes).await?;
     let directory: Option<Arc<dyn Directory>> = match (&config.directory, snapshot) {
         (Some(DirectoryConfig::File(path)), Some(snapshot)) => Some(Arc::new(FileDirectory::of(path, snapshot))),
         (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
         (Some(DirectoryConfig::File(_)) | None, _) => None,
     };
     let explainer =
-        Explainer::with_settings(config, own, &numbers, directory, clock).await.map_err(|why| why.to_string())?;
+        Explainer::with_settings(config, own, &stored, directory, clock).await.map_err(|why| why.to_string())?;
     let example = Example {
         label: args.label.clone(),
         app_specific: args.app_specific,
@@ -203,8 +203,8 @@ async fn explain(
 struct Queues {
     /// Who this queue manager is.
     own: Guid,
-    /// The numbers of its private queues, by their paths in lower case.
-    numbers: BTreeMap<String, u32>,
+    /// The numbers of its queues, and what the directory has shown of them.
+    stored: StoredNames,
     /// How many messages wait in queues that no route has, as the running bridge says.
     forsaken: BTreeMap<String, u64>,
 }
@@ -220,7 +220,8 @@ async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, Stri
         let is_forsaken = |queue: &&QueueStatus| queue.has_no_route() && queue.messages > 0;
         let forsaken = report.queues.iter().filter(is_forsaken);
         let forsaken = forsaken.map(|queue| (queue.name.to_lowercase(), queue.messages)).collect();
-        return Ok(Queues { own, numbers: of_report(&report), forsaken });
+        let stored = or_note(stored_names::ask(&config.admin.socket).await, notes);
+        return Ok(Queues { own, stored, forsaken });
     }
     let identity = Identity::open(state_dir, config.keys.private_key_file.as_deref());
     let own = match identity {
@@ -231,16 +232,17 @@ async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, Stri
         }
     };
     let store = state_dir.join(STORE_FILE);
-    let found = if store.exists() { queues_in(&store) } else { Ok(Vec::new()) };
-    let numbers = found.map(|queues| {
-        let number = |(name, queue): (String, crate::store::QueueId)| (name, FIRST_PRIVATE_ID + queue.number());
-        queues.into_iter().map(number).collect()
-    });
-    let numbers = numbers.unwrap_or_else(|error| {
-        notes.push(format!("the numbers of private queues can't be read: {error}"));
-        BTreeMap::new()
-    });
-    Ok(Queues { own, numbers, forsaken: BTreeMap::new() })
+    let stored = if store.exists() { or_note(StoredNames::of_file(&store), notes) } else { StoredNames::default() };
+    Ok(Queues { own, stored, forsaken: BTreeMap::new() })
+}
+
+fn or_note(read: Result<StoredNames, impl Display>, notes: &mut Vec<String>) -> StoredNames {
+    read.unwrap_or_else(|error| {
+        notes.push(format!(
+            "the numbers of private queues can't be read, nor the GUIDs that the bridge has learnt from the directory: {error}"
+        ));
+        StoredNames::default()
+    })
 }
 
 /// Where messages wait in a queue that has no route any more, that is what its operator has to know, and not which other queue
@@ -257,15 +259,6 @@ fn tell_of_forsaken(element: &mut Element, queue: &str, forsaken: &BTreeMap<Stri
         );
         element.because.clone_from(why);
     }
-}
-
-fn of_report(report: &StatusReport) -> BTreeMap<String, u32> {
-    let number = |name: &String| match name.parse() {
-        Ok(FormatName::Private { id, .. }) => Some(id),
-        _ => None,
-    };
-    let routes = report.routes.iter();
-    routes.filter_map(|route| Some((route.queue.to_lowercase(), route.format_names.iter().find_map(number)?))).collect()
 }
 
 /// The bridge that runs may have been started with other files.
@@ -302,6 +295,7 @@ fn element_in_words(element: &Element) -> String {
     let verdict = match element.verdict {
         Verdict::Taken => "taken",
         Verdict::LeadsElsewhere => "leads to another machine",
+        Verdict::Refused if matches!(element.example, Some(Outcome::Held { .. })) => "undecided",
         Verdict::Refused => "refused",
     };
     let _ = writeln!(text, "{}: {verdict}", element.format_name);

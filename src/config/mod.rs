@@ -16,6 +16,7 @@ mod directory;
 mod environment;
 pub(crate) mod files;
 mod framework;
+pub(crate) mod own_names;
 pub(crate) mod problem;
 mod process;
 pub(crate) mod queue_name;

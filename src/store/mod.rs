@@ -75,6 +75,7 @@ pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, RowKey};
 pub use self::foreign::ForeignKey;
 pub use self::late::{HeadState, Offer, Waiter, Writing};
 pub use self::latest::Latest;
+pub(crate) use self::notes::notes_in;
 pub use self::notes::{Note, Noted, Subject};
 pub use self::pulse::Pulse;
 pub use self::reader::Reader;

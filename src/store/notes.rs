@@ -2,11 +2,12 @@
 //! what the directory has of the queues here. Small rows, written seldom.
 
 use std::future::Future;
+use std::path::Path;
 use std::sync::PoisonError;
 
 use redb::ReadableDatabase;
 
-use super::fault::guarded;
+use super::fault::{Fault, guarded};
 use super::line::Request;
 use super::{Store, StoreError, answer, schema};
 
@@ -58,19 +59,35 @@ impl Store {
         let shared = &self.writer.shared;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let rows = guarded(|| {
-            let table = engine.get()?.begin_read()?.open_table(schema::NOTES)?;
-            let mut rows = Vec::new();
-            let (first, end) = ([subject.prefix()], [subject.prefix() + 1]);
-            for entry in table.range::<&[u8]>(&first[..]..&end[..])? {
-                let (key, value) = entry?;
-                rows.push((key.value().get(1..).unwrap_or_default().to_vec(), value.value().to_vec()));
-            }
-            Ok(rows)
-        });
+        let rows = guarded(|| read(&engine.get()?.begin_read()?, subject));
         rows.map_err(|fault| {
             shared.suspect();
             shared.failed(&fault)
         })
     }
+}
+
+/// The notes of a subject in the file of a store that no bridge has open. The file is not changed.
+pub(crate) fn notes_in(path: &Path, subject: Subject) -> Result<Vec<Noted>, StoreError> {
+    let rows = guarded(|| {
+        let database = redb::Builder::new().open_read_only(path)?;
+        let reading = database.begin_read()?;
+        // Older formats have no such table.
+        if let Err(redb::TableError::TableDoesNotExist(_)) = reading.open_table(schema::NOTES) {
+            return Ok(Vec::new());
+        }
+        read(&reading, subject)
+    });
+    rows.map_err(|fault| StoreError::Disk(format!("{}: {}", path.display(), fault.why)))
+}
+
+fn read(reading: &redb::ReadTransaction, subject: Subject) -> Result<Vec<Noted>, Fault> {
+    let table = reading.open_table(schema::NOTES)?;
+    let mut rows = Vec::new();
+    let (first, end) = ([subject.prefix()], [subject.prefix() + 1]);
+    for entry in table.range::<&[u8]>(&first[..]..&end[..])? {
+        let (key, value) = entry?;
+        rows.push((key.value().get(1..).unwrap_or_default().to_vec(), value.value().to_vec()));
+    }
+    Ok(rows)
 }

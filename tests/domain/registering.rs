@@ -76,6 +76,33 @@ fn what_is_printed_is_accepted_unchanged_and_reads_back_equal() {
 }
 
 #[test]
+fn the_documented_steps_with_ldif_end_in_a_passing_verify() {
+    let Some(domain) = domain() else { return };
+    somebody_signs(&domain);
+    domain.add_user("printer").unwrap();
+    let machine = Machine::new(&domain, "brsteps", "printer@test.lan");
+    let ldif = |more: &[&str]| machine.run(&[&["directory", "register", "--ldif", "--create-computer"], more].concat());
+    let printed = ldif(&[]);
+    assert_eq!((printed.code, printed.err.as_str()), (Some(0), ""));
+    assert_eq!(ldif(&["--site", "Default-First-Site-Name"]).out, printed.out);
+    assert_contains(&ldif(&["--site", "Atlantis"]).err, &["there is no site Atlantis"]);
+    domain.ldapmodify(&printed.out).unwrap();
+
+    let first = machine.verify().out;
+    assert_eq!(first.matches("NO  ").count(), 1, "{first}");
+    let guid = first.split("mqbridge init --id ").nth(1).unwrap().lines().next().unwrap();
+    assert_eq!(machine.run(&["init", "--id", guid]).code, Some(0));
+    let verified = machine.verify();
+    assert_eq!(verified.code, Some(0), "{}", verified.out);
+
+    // A route that ignores its object still takes what is sent to the object's GUID.
+    let queue = object_guid(&domain, &format!("CN=orders,{}", machine.manager_dn()));
+    machine.route("orders", "orders", &format!("in_directory = false\nguid = \"{queue}\""));
+    let verified = machine.verify();
+    assert_eq!(verified.code, Some(0), "{}", verified.out);
+}
+
+#[test]
 fn applying_twice_changes_nothing_the_second_time() {
     let Some(domain) = domain() else { return };
     domain.add_user("twice").unwrap();
@@ -411,12 +438,13 @@ fn names_that_lead_to_a_refusal_are_found() {
             .unwrap();
     };
     name("brdns.elsewhere.lan");
-    let verified = machine.verify();
+    assert_contains(&machine.verify().out, &["ok  find the bridge's address: by the name brdns.elsewhere.lan"]);
+    name("alias.test.lan");
     assert_contains(
-        &verified.out,
+        &machine.verify().out,
         &[
-            "NO  find the bridge's address: by the name brdns.elsewhere.lan",
-            "write brdns.elsewhere.lan into queue_manager.accept_as",
+            "NO  find the bridge's address: by the name alias.test.lan",
+            "write alias.test.lan into queue_manager.accept_as and run mqbridge reload",
         ],
     );
     name("BRDNS.test.lan");
@@ -456,11 +484,8 @@ fn what_is_missing_is_told_from_what_is_wrong() {
         let outcome = machine.run(&["directory", command]);
         assert_contains(&outcome.err, &["warning: this login finds neither users"]);
     }
-    // What is only to be known is no error; what has to be chosen is named.
+    // What has to be chosen is named.
     machine.write("mqbridge.toml", &main);
-    let printed = machine.run(&["directory", "register", "--ldif"]);
-    assert_eq!(printed.code, Some(0));
-    assert!(printed.err.starts_with("warning: the queue manager is in no site"), "{}", printed.err);
     let neither = machine.run(&["directory", "register"]);
     assert_contains(&neither.err, &["--ldif", "--apply"]);
     assert_ne!(neither.code, Some(0));

@@ -9,9 +9,9 @@ use mqbridge::mqqb::wire::Guid;
 
 use crate::ber::entry;
 use crate::commands::{Site, counted};
-use crate::process::Bridge;
+use crate::process::{Bridge, mqbridge, until};
 use crate::server::{Answer, FakeServer, Searched};
-use crate::world::{BASE, PASSWORD, alice, but, descriptor, orders, queue_that_takes, senders, win01};
+use crate::world::{BASE, PASSWORD, WIN01_DN, alice, but, descriptor, orders, queue_that_takes, senders, win01};
 
 impl Site {
     fn route(&self, name: &str, from: &str) {
@@ -115,6 +115,66 @@ fn explaining_a_public_name_asks_the_domain_whose_it_is() {
     server.set_down(true);
     let text = explain();
     assert!(text.contains("the directory has not said so yet") && text.contains("stays with its sender"), "{text}");
+    assert!(text.starts_with(&format!("PUBLIC={:X}: undecided\n", orders())), "{text}");
+}
+
+#[test]
+fn explaining_knows_the_public_names_that_the_bridge_remembers() {
+    let server = counted();
+    let site = Site::new(&server, PASSWORD);
+    assert_eq!(site.run(&["init"]).0, 0);
+    let name = format!("PUBLIC={:X}", orders());
+    let bridge = site.start();
+    until("the bridge has learnt the GUID", || site.run(&["status", "--json"]).1.contains(&name));
+    assert!(bridge.stop().success());
+    server.set_down(true);
+    let assert_known = || {
+        let (_, text) = site.run(&["route", "explain", &name]);
+        assert!(text.starts_with(&format!("{name}: taken\n")) && text.contains("route orders"), "{text}");
+        // Its access list can't be read.
+        assert!(text.contains("stays with its sender") && !text.contains("note: "), "{text}");
+    };
+    assert_known();
+    let mut command = mqbridge(&["run", "--config", "mqbridge.toml"]);
+    command.current_dir(site.0.path());
+    let bridge = Bridge::follow(command);
+    assert_known();
+
+    // The bridge holds messages for a queue whose object has vanished.
+    server.set_down(false);
+    server.say(but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new()))));
+    let (code, text) = site.run(&["route", "explain", "orders"]);
+    assert!(code == 1 && text.contains("has shown an object of queue"), "{text}");
+    assert!(bridge.stop().success());
+}
+
+#[test]
+fn verify_accepts_the_full_name_without_accept_as() {
+    let server = FakeServer::new(but(|search| {
+        let computer: &[(&str, &[&[u8]])] =
+            &[("sAMAccountName", &[b"WIN01$"]), ("dNSHostName", &[b"win01.corp.example"])];
+        let found = if search.is_about(WIN01_DN) { vec![entry(WIN01_DN, computer)] } else { Vec::new() };
+        Some(Answer::Entries(found))
+    }));
+    let site = Site::new(&server, PASSWORD);
+    assert_eq!(site.run(&["init"]).0, 0);
+    let (_, text) = site.run(&["directory", "verify", "--computer-dn", WIN01_DN]);
+    assert!(text.contains("ok  find the bridge's address: by the name win01.corp.example"), "{text}");
+}
+
+#[test]
+fn ldif_is_printed_with_a_warning_when_the_site_cannot_be_looked_up() {
+    let server = counted();
+    let site = Site::new(&server, PASSWORD);
+    assert_eq!(site.run(&["init"]).0, 0);
+    server.set_down(true);
+    let (code, text) = site.run(&["directory", "register", "--ldif"]);
+    assert!(code == 0 && text.contains("objectClass: mSMQConfiguration"), "{text}");
+    assert!(text.contains("# INCOMPLETE") && text.contains("warning: the queue manager is in no site"), "{text}");
+    let (code, text) = site.run(&["directory", "register", "--ldif", "--site", &win01().to_string()]);
+    assert!(code == 0 && text.contains("\nmSMQSites:: ") && !text.contains("warning"), "{text}");
+    let (code, text) = site.run(&["directory", "register", "--ldif", "--site", "Berlin"]);
+    assert!(code == 1 && !text.contains("objectClass"), "{text}");
 }
 
 /// Who is asked for by the name of an account.

@@ -73,9 +73,14 @@ impl Admission {
 
     /// Why nobody can say now whether a message that no route takes is for a queue of this machine.
     pub(crate) fn undecided(&self, message: &UserMessage, rejection: &Rejection) -> Option<String> {
-        match (rejection, message.destination()) {
-            (Rejection::UnknownQueue { .. }, Some(FormatName::Public { queue, suffix: None })) => {
-                self.routes().undecided(queue)
+        self.undecided_name(&message.destination()?, rejection)
+    }
+
+    /// [`Self::undecided`] for a destination.
+    pub(crate) fn undecided_name(&self, name: &FormatName, rejection: &Rejection) -> Option<String> {
+        match (rejection, name) {
+            (Rejection::UnknownQueue { .. }, FormatName::Public { queue, suffix: None }) => {
+                self.routes().undecided(*queue)
             }
             _ => None,
         }

@@ -4,6 +4,7 @@
 //! message is made and goes the way of every other one, up to where it would be stored and where it would be published.
 
 mod memory;
+mod stored;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +15,13 @@ use std::time::Duration;
 use serde::Serialize;
 
 use self::memory::Memory;
+pub(crate) use self::stored::StoredNames;
 use super::arriving::examination::{Examiner, NotAdmitted, Session};
 use super::bodies::opener::{Asker, Repute};
 use super::outgoing::Locator;
 use super::outgoing::ReturnAddresses;
-use super::routes::registered::take_over;
-use super::routes::{FIRST_PRIVATE_ID, listed_access};
+use super::routes::registered::{Records, take_over};
+use super::routes::{FIRST_PRIVATE_ID, listed_access, private_id};
 use super::running::{admission, foundation, opener};
 use super::translate::{Contents, Found, to_amqp};
 use super::{Admission, Live, Marks, Rejection, RouteEntry, RouteTable, RouteTableError, Sealer};
@@ -42,6 +44,8 @@ pub struct Explainer {
     return_routes: Vec<ReturnRoute>,
     /// The names of the routes whose queues have no number yet.
     unnumbered: BTreeSet<String>,
+    /// The names of the routes that have `from.private_id` in their files.
+    fixed: BTreeSet<String>,
     own: Guid,
     clock: Clock,
 }
@@ -275,20 +279,23 @@ impl Explainer {
         directory: Option<Arc<dyn Directory>>,
         clock: Clock,
     ) -> Result<Self, Cannot> {
-        Self::with_settings(config.into(), own, numbers, directory, clock).await
+        Self::with_settings(config.into(), own, &StoredNames::of_numbers(numbers.clone()), directory, clock).await
     }
 
-    /// [`Self::new`] with the options of the routes.
+    /// [`Self::new`] with the options of the routes, and with what the bridge remembers of the directory.
     pub(crate) async fn with_settings(
         Settings { mut config, options }: Settings,
         own: Guid,
-        numbers: &BTreeMap<String, u32>,
+        stored: &StoredNames,
         directory: Option<Arc<dyn Directory>>,
         clock: Clock,
     ) -> Result<Self, Cannot> {
         /// None of the queues of this store ever has a message.
         const OPTIONS: StoreOptions =
             StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
+        let store = Store::open_on(Arc::new(Memory::default()), OPTIONS)?;
+        stored.copy_records(&store).await?;
+        let records = Records::load(&store)?;
         let mut unnumbered = BTreeSet::new();
         let fixed: BTreeSet<String> = config
             .routes
@@ -298,7 +305,8 @@ impl Explainer {
             .collect();
         let of_file = directory.as_ref().filter(|directory| !directory.is_kept_elsewhere());
         for (index, route) in config.routes.iter_mut().enumerate() {
-            let mut known = numbers.get(&route.from.queue.to_string().to_lowercase()).copied();
+            let queue = route.from.queue.to_string().to_lowercase();
+            let mut known = stored.numbers.get(&queue).map(|&id| private_id(id, &queue, &records));
             if let (None, Some(directory)) = (known, of_file) {
                 let path = PathName { machine: config.queue_manager.name.clone(), queue: route.from.queue.clone() };
                 known = directory.queue_by_path(&path).await?.and_then(|queue| queue.private_id);
@@ -310,7 +318,6 @@ impl Explainer {
             let unknown = u32::MAX.saturating_sub(u32::try_from(index).unwrap_or(FIRST_PRIVATE_ID));
             route.from.private_id = route.from.private_id.or(known).or(Some(unknown));
         }
-        let store = Store::open_on(Arc::new(Memory::default()), OPTIONS)?;
         let manager = &config.queue_manager;
         let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
         let opener = opener(&config, Keyring::default(), clock);
@@ -335,7 +342,7 @@ impl Explainer {
         }
         let admission = admission(manager, own, &Live::new(routes));
         let return_routes = config.return_routes;
-        Ok(Self { admission, examiner, locator, return_routes, unnumbered, own, clock })
+        Ok(Self { admission, examiner, locator, return_routes, unnumbered, fixed, own, clock })
     }
 
     /// What becomes of a message like the example to this name.
@@ -344,25 +351,17 @@ impl Explainer {
     /// When the directory can't be asked.
     pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<Element, Cannot> {
         let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
-        match self.admission.find(name, called) {
-            Ok(route) => Ok(self.taken(name, &route, example, called).await),
-            Err(rejection) => match (self.way(name).await?, self.undecided(name)) {
-                (Some(way), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
-                (_, Some(why)) => Ok(Element {
-                    because: why.clone(),
-                    example: Some(Outcome::Held { why }),
-                    ..refused(name, &rejection)
-                }),
-                _ => Ok(refused(name, &rejection)),
-            },
-        }
-    }
-
-    /// Why nobody can say whether a public name is one of this machine.
-    fn undecided(&self, name: &FormatName) -> Option<String> {
-        match name {
-            FormatName::Public { queue, suffix: None } => self.admission.routes().undecided(*queue),
-            _ => None,
+        let rejection = match self.admission.find(name, called) {
+            Ok(route) => return Ok(self.taken(name, &route, example, called).await),
+            Err(rejection) => rejection,
+        };
+        let undecided = self.admission.undecided_name(name, &rejection);
+        match (self.way(name).await, undecided) {
+            (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
+            (_, Some(why)) => {
+                Ok(Element { because: why.clone(), example: Some(Outcome::Held { why }), ..refused(name, &rejection) })
+            }
+            (way, None) => way.map(|_| refused(name, &rejection)),
         }
     }
 
@@ -370,6 +369,13 @@ impl Explainer {
         let config = &route.config;
         let mut notes = words::notes(config);
         let mut format_names = route.format_names(self.own);
+        // Every route has a `from.private_id` here, which would hide the directory's number.
+        let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));
+        for name in &mut format_names {
+            if let (FormatName::Private { id, .. }, Some(registered)) = (name, registered) {
+                *id = registered;
+            }
+        }
         if self.unnumbered.contains(&config.name) {
             notes.push("its queue gets the number for PRIVATE= when the bridge first runs with this route".to_owned());
             format_names.retain(|name| !matches!(name, FormatName::Private { .. }));

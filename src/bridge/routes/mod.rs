@@ -1,7 +1,6 @@
 //! Which queue has which route, and by which names.
 
 pub(super) mod floor;
-pub(super) mod own_names;
 pub(super) mod registered;
 pub(super) mod replies;
 pub(super) mod return_entry;
@@ -103,7 +102,10 @@ impl RouteEntry {
             trust: trust(&config)?,
             access: Live::new(access_lists(&config, listed)),
             object,
-            private_id: config.from.private_id.unwrap_or_else(|| private_id(queue, &path, records)),
+            private_id: config
+                .from
+                .private_id
+                .unwrap_or_else(|| private_id(FIRST_PRIVATE_ID + queue.number(), &path, records)),
             guid: config.from.guid_at(on.own),
             clock_skew: on.clock_skew,
             replies: on.replies.clone(),
@@ -234,9 +236,8 @@ pub const FIRST_PRIVATE_ID: u32 = 0x100;
 /// In those of new queues whose number senders know as another one's, by a directory.
 const ANOTHER_NUMBER: u32 = 0x4000_0000;
 
-/// The number of a queue that the configuration gives none.
-fn private_id(queue: QueueId, path: &str, records: &Records) -> u32 {
-    let id = FIRST_PRIVATE_ID + queue.number();
+/// The number of a queue that the configuration gives none. `id` is the store's number for it.
+pub(super) fn private_id(id: u32, path: &str, records: &Records) -> u32 {
     let is_another_ones = records.queue_of_private_id(id).is_some_and(|known| known != path);
     if is_another_ones { id | ANOTHER_NUMBER } else { id }
 }

@@ -14,7 +14,7 @@ use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::init::adopt;
 use crate::commands::said::said_as_json;
 use crate::commands::surroundings::{Exit, Surroundings, complain};
-use crate::config::Config;
+use crate::config::{Config, DirectoryConfig};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
 use crate::directory::registration::{Change, Finding, Found, Object, as_foreign, changes, render, report};
@@ -44,7 +44,7 @@ pub struct RegisterArgs {
     /// Take over the object of another queue manager. The bridge replaces its keys and flags, and adopts its GUID
     #[arg(long)]
     pub take_over: bool,
-    /// The site of the bridge: its name, or with --ldif its GUID. Repeat the option for more
+    /// The site of the bridge: its name or GUID. By default the only site of the forest. Repeat the option for more
     #[arg(long = "site", value_name = "SITE")]
     pub sites: Vec<String>,
     /// Which object.
@@ -58,9 +58,40 @@ pub struct RegisterArgs {
     pub json: bool,
 }
 
-/// `directory register --ldif`: prints what whoever may do so is to apply.
+/// `directory register --ldif` without a look at the directory: the sites are the GUIDs in `--site`.
 pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
-    match ldif(config, args) {
+    print_ldif_for(config, args, site_guids(args), surroundings)
+}
+
+/// The sites of `--site`, if each is a GUID and there is one.
+fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, String> {
+    if args.sites.is_empty() {
+        return Err("no Active Directory is configured that could be asked for it".to_owned());
+    }
+    let guid = |text: &String| {
+        text.parse()
+            .map_err(|_| format!("without Active Directory in [directory] a site must be a GUID, not \"{text}\""))
+    };
+    args.sites.iter().map(guid).collect()
+}
+
+/// The sites for `--ldif`. The directory is asked only if `--site` does not give their GUIDs.
+async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid>, String> {
+    let given = site_guids(args);
+    if given.is_ok() || !matches!(config.directory, Some(DirectoryConfig::Ldap(_))) {
+        return given;
+    }
+    let look_up = async { sites(&open(config, &args.object, &args.login).await?, &args.sites).await };
+    look_up.await.map_err(Failure::into_reason)
+}
+
+fn print_ldif_for(
+    config: &Config,
+    args: &RegisterArgs,
+    sites: Result<Vec<Guid>, String>,
+    surroundings: &mut Surroundings<'_>,
+) -> Exit {
+    match ldif(config, args, sites) {
         Ok((text, notes)) => {
             warn(&notes, surroundings);
             // A reader that is gone has seen enough.
@@ -71,29 +102,37 @@ pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Surro
     }
 }
 
-fn ldif(config: &Config, args: &RegisterArgs) -> Result<(String, Vec<String>), String> {
+fn ldif(
+    config: &Config,
+    args: &RegisterArgs,
+    sites: Result<Vec<Guid>, String>,
+) -> Result<(String, Vec<String>), String> {
     permit(config, &args.object)?;
     let computer_dn = match &args.object.computer_dn {
         Some(dn) => dn.clone(),
         None => default_computer_dn(config, args.object.base_dn.as_deref())?,
     };
-    let site = |text: &String| text.parse().map_err(|_| format!("with --ldif a site must be a GUID, not \"{text}\""));
-    let sites = args.sites.iter().map(site).collect::<Result<Vec<Guid>, _>>()?;
+    // LDIF can be printed before the bridge may log in, so a site that was not asked for is no condition.
+    let (sites, why_no_site) = match sites {
+        Ok(sites) => (sites, None),
+        Err(why) if args.sites.is_empty() => (Vec::new(), Some(why)),
+        Err(why) => return Err(why),
+    };
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
     let Prepared { registration, own, mut notes, .. } = prepare(config, &args.object, &choices)?;
     let there = if args.create_computer { Found::default() } else { Found::computer_alone(&choices.computer_dn) };
     let changes = changes(&registration, &there).map_err(|error| error.to_string())?;
-    if choices.sites.is_empty() {
-        notes.push(
-            "the queue manager is in no site, so that senders would not find it: add --site with the objectGUID of its site, or use \
-             --apply, which looks it up"
-                .to_owned(),
-        );
-    }
     let mut text = format!(
         "{}# For a directory that has none of it yet. Later \"--ldif --missing\" prints only what is missing.\n",
         head(&registration, own)
     );
+    if let Some(why) = why_no_site {
+        notes.push(format!(
+            "the queue manager is in no site, so that senders would not find it and verify fails: {why}. Add --site with the \
+             objectGUID of its site"
+        ));
+        text.push_str("# INCOMPLETE: mSMQSites is missing. Print this file again with --site.\n");
+    }
     if !args.create_computer && registration.certificate.is_some() {
         // Writing to a string does not fail.
         let _ = writeln!(
@@ -111,7 +150,8 @@ pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Ex
         Err(exit) => return exit,
     };
     if args.ldif && !args.missing {
-        return print_ldif(&config, args, surroundings);
+        let sites = sites_for_ldif(&config, args).await;
+        return print_ldif_for(&config, args, sites, surroundings);
     }
     let register = async |surroundings: &mut Surroundings<'_>| {
         let outcome = register(&config, args, surroundings).await;

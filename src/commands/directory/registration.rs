@@ -197,6 +197,10 @@ impl From<String> for Failure {
 }
 
 impl Failure {
+    pub(super) fn into_reason(self) -> String {
+        self.1
+    }
+
     pub(super) fn tell(&self, surroundings: &mut Surroundings<'_>) -> Exit {
         let Self(exit, why) = self;
         complain(surroundings, why);

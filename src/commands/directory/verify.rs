@@ -43,9 +43,13 @@ async fn verify(config: &Config, args: &VerifyArgs, surroundings: &mut Surroundi
     needs_reader(&args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
-    let found = registrar.find(&computer_dn).await?;
+    let mut found = registrar.find(&computer_dn).await?;
     let choices = choices(computer_dn, false, &args.object, Vec::new());
     let Prepared { registration, own, published, mut notes, .. } = prepare(config, &args.object, &choices)?;
+    // The bridge does not look at the object of such a queue, but takes what is sent to its GUID.
+    let unlisted = config.routes.iter().filter(|route| !route.from.in_directory);
+    let served: Vec<_> = unlisted.map(|route| Some(route.from.guid_at(own))).collect();
+    found.queues.retain(|queue| !served.contains(&queue.guid()));
     let (unread, unknown) = unread(config, &published).await;
     notes.extend(unknown);
     let signers = registrar.signers().await;

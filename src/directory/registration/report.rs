@@ -1,13 +1,16 @@
 //! What a Windows sender can do with what is registered, and what it can't, and why.
 
+use std::net::Ipv4Addr;
+
 use bytes::Bytes;
 
 use super::{
     Attribute, Found, MAX_COMPUTER_NAME, Object, RegisteredQueue, Registration, UnreadKey, has_too_long_a_name,
 };
+use crate::config::own_names::OwnNames;
 use crate::directory::PublicKeys;
 use crate::directory::published::{access_list, read_public_keys, read_sign_certificates};
-use crate::mqqb::wire::Guid;
+use crate::mqqb::wire::{DirectName, Guid, Protocol, QueuePath};
 use crate::security::{Provider, PublicKey};
 
 /// One thing that a sender can do, or can't.
@@ -154,11 +157,11 @@ impl Report<'_> {
                 "find the bridge's address: by the name {} alone, for {} has no dNSHostName",
                 wanted.name, computer.dn
             )),
-            [name] if !wanted.accepted.iter().any(|ours| ours.as_bytes().eq_ignore_ascii_case(name)) => {
+            [name] if !is_accepted(wanted, &String::from_utf8_lossy(name)) => {
                 let name = text(std::slice::from_ref(name));
                 self.bad(format!(
                     "find the bridge's address: by the name {name} (dNSHostName of {}), and the bridge refuses what is addressed to \
-                     that; write {name} into queue_manager.accept_as and restart the bridge, or correct dNSHostName",
+                     that; write {name} into queue_manager.accept_as and run mqbridge reload, or correct dNSHostName",
                     computer.dn
                 ));
             }
@@ -186,7 +189,8 @@ impl Report<'_> {
     fn manager(&mut self, wanted: &Registration, manager: &Object) {
         if manager.values("mSMQSites").is_empty() {
             self.bad(format!(
-                "{} is in no site (mSMQSites): senders know no way to it; {}, and with --site where there are several",
+                "{} is in no site (mSMQSites): senders know no way to it; {}, and with --site where there are several. For an \
+                 administrator, --ldif --missing prints the change instead of --apply",
                 manager.dn, self.register
             ));
         }
@@ -331,6 +335,13 @@ impl Report<'_> {
             "send to {path}: nobody may by its access list: {why}; give msmq-Send there to whom it belongs"
         ));
     }
+}
+
+/// Whether the bridge takes messages that are addressed to this host name.
+fn is_accepted(wanted: &Registration, host: &str) -> bool {
+    let queue = QueuePath::Public { name: String::new(), suffix: None };
+    let name = DirectName { protocol: Protocol::Os, address: host.to_owned(), queue };
+    OwnNames::new(&wanted.name, wanted.accepted.iter().map(String::as_str)).mean(&name, Ipv4Addr::LOCALHOST.into())
 }
 
 /// What makes the running bridge read a key.

@@ -156,6 +156,10 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
     let (_, out, _) = run(&site, &["check"]);
     let line = "\ndirectory: bridge01\\private$\\orders of route orders takes messages from orders-senders; the route's own list must";
     assert!(out.contains(line), "{out}");
+    // The bridge ignores the directory's list then.
+    route("orders", "[\"ORDERS-senders\"]\nin_directory = false", "reseal_for = \"WIN01\"");
+    let (_, out, _) = run(&site, &["check"]);
+    assert!(out.contains("orders") && !out.contains("takes messages from"), "{out}");
     back("out", "DIRECT=OS:win01\\private$\\in", "aes256");
     assert_eq!(warnings(), [] as [String; 0]);
 

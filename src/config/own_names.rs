@@ -1,3 +1,5 @@
+//! The names that mean this machine. The running bridge and the diagnostic commands both ask here.
+
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;

@@ -1,0 +1,34 @@
+//! Gives `route explain` the queue numbers and directory records of the running bridge.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::socket::{Answer, AskError, Conversation};
+use crate::bridge::{StoredNames, View};
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "command", rename_all = "kebab-case")]
+pub(super) enum NamesRequest {
+    StoredNames,
+}
+
+/// The answer's only line. Reads the disk.
+pub(super) fn answer(view: &View) -> Value {
+    match StoredNames::of_store(view.store()) {
+        Ok(names) => json!({ "ok": names }),
+        Err(error) => json!({ "error": error.to_string() }),
+    }
+}
+
+/// Asks the bridge at this control socket.
+pub(crate) async fn ask(socket: &Path) -> Result<StoredNames, AskError> {
+    let mut conversation = Conversation::begin(socket, &NamesRequest::StoredNames).await?;
+    match conversation.next().await {
+        Ok(Answer::End(names)) => serde_json::from_value(names).map_err(|_| conversation.unknown()),
+        Err(AskError::Refused(why)) if why.starts_with("not a request") => Err(conversation.unknown()),
+        Err(error) => Err(error),
+        Ok(_) => Err(conversation.unknown()),
+    }
+}
