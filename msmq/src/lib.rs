@@ -19,3 +19,4 @@ pub mod timers;
 pub mod wire;
 
 pub use moment::Moment;
+pub use net::{Sender, SenderError};

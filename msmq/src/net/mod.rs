@@ -1,6 +1,6 @@
 //! Sessions over TCP. The only module with sockets, a clock and tasks.
 //!
-//! * [`dial`] opens one session, to send a few messages.
+//! * [`Sender`] sends messages to one queue. [`dial`] opens the session below it.
 //! * [`Listener`] accepts sessions. A [`Reception`] gets each message with a [`Verdict`], and answers when it has the message.
 //! * [`Lanes`] keeps a session with each of many machines, calls again after a failure, and shares sessions that others
 //!   have opened.
@@ -15,6 +15,7 @@ mod listener;
 mod ping;
 mod ports;
 mod reception;
+mod sender;
 mod sessions;
 mod stop;
 mod tally;
@@ -34,6 +35,7 @@ pub use ports::ListenError;
 #[doc(hidden)]
 pub use ports::open_port;
 pub use reception::{Arrival, Peer};
+pub use sender::{Sender, SenderError};
 pub use sessions::{Places, SessionReport, SessionRole, Sessions};
 pub use stop::{Stop, StopSwitch};
 pub use tally::SessionTally;

@@ -5,16 +5,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::bridge::Credentials;
-use crate::mqqb::session::{SendToken, SessionSettings};
+use crate::mqqb::session::SessionSettings;
 use crate::mqqb::wire::{
-    AckRequest, DeliveryMode, DirectField, FinalAckBody, FormatName, Guid, Malformed, MessageClass, MessageId,
-    MessageProperties, OrderAckBody, Protocol, QueueField, Sid, TransactionHeader, TxSequenceId, UserHeader, UserKind,
-    UserMessage, WideText,
+    AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, Malformed, MessageClass, MessageId, MessageProperties,
+    OrderAckBody, Protocol, QueueField, Sid, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage,
+    WideText,
 };
-use crate::net::{Clock, DialError, Dialed, dial};
+use crate::net::{Clock, DialError, Dialed, Sender, SenderError};
 use crate::security::{
     CannotSeal, CannotSign, Cipher, HashAlgorithm, Provider, PublicKey, SealingKey, SignatureForm, SignatureVersion,
     Signer,
@@ -157,8 +157,8 @@ pub enum SendError {
     },
 }
 
-/// Each attempt to connect.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the last acknowledgments to be written.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends and waits for the acknowledgments: an express message was received then, a recoverable one is on disk, a
 /// transactional one had its turn.
@@ -168,8 +168,13 @@ pub async fn send(request: &SendRequest, clock: Clock) -> Result<Sent, SendError
 
 /// The same, and whether all messages are known to have reached their queue. Otherwise they are there, or were refused.
 pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent, bool), SendError> {
-    let mut acknowledged = 0;
-    match tokio::time::timeout(request.timeout, converse(request, clock, &mut acknowledged)).await {
+    let mut sender = None;
+    let outcome = tokio::time::timeout(request.timeout, converse(request, clock, &mut sender)).await;
+    let acknowledged = u32::try_from(sender.as_ref().map_or(0, Sender::acknowledged)).unwrap_or(u32::MAX);
+    if let Some(sender) = sender {
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, sender.close()).await;
+    }
+    match outcome {
         // Where nothing can be reached, and of a single message, that says it all.
         Ok(Err(SendError::Dial(
             why @ (DialError::Lost(_) | DialError::PeerClosed | DialError::Session(_) | DialError::Malformed(_)),
@@ -180,21 +185,21 @@ pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent
     }
 }
 
-async fn converse(request: &SendRequest, clock: Clock, acknowledged: &mut u32) -> Result<(Sent, bool), SendError> {
+/// Leaves the sender in `slot`, where its count outlives a timeout.
+async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>) -> Result<(Sent, bool), SendError> {
     let addresses = resolve(request).await?;
     let settings = SessionSettings {
-        local: request.source,
-        window: 64,
-        ack_timeout: Duration::from_secs(20),
         initialization_timeout: request.timeout,
         cleanup_timeout: request.timeout.max(Duration::from_mins(5)),
+        ..SessionSettings::new(request.source)
     };
-    let server = match &request.to {
-        FormatName::Private { machine, .. } => *machine,
-        _ => Guid::NULL,
+    let failed = |error| match error {
+        SenderError::Session(error) => SendError::Dial(error),
+        SenderError::Message(error) => SendError::Message(error),
+        _ => SendError::Destination { name: request.to.to_string(), expected: "names without a suffix can" },
     };
-    let mut dialed = dial(clock, &addresses, server, settings, CONNECT_TIMEOUT).await?;
-    let mut message = build(request, dialed.remote(), clock)?;
+    let sender = slot.insert(Sender::connect_with(clock, &request.to, &addresses, settings).await.map_err(failed)?);
+    let message = build(request, sender.message())?;
     let first = message.id();
     let mut arrivals = (request.admin_queue == Some(own_queue(request.source))).then(|| Arrivals {
         waiting: (0..request.count).map(|number| first.ordinal.wrapping_add(number)).collect(),
@@ -205,30 +210,24 @@ async fn converse(request: &SendRequest, clock: Clock, acknowledged: &mut u32) -
         Mode::Express | Mode::Recoverable => None,
     };
     if sequence.is_some() || arrivals.is_some() {
-        dialed.take_messages();
+        sender.session().take_messages();
     }
-    let mut sent = 0;
-    while *acknowledged < request.count {
-        while sent < request.count && dialed.window_left() > 0 {
-            message.user.message_id = first.ordinal.wrapping_add(sent);
-            if let Some(sequence) = &sequence {
-                sequence.number(&mut message, sent + 1);
-            }
-            if !hand_over(&mut dialed, &message, sent)? {
-                break;
-            }
-            sent += 1;
+    let copies = (0..request.count).map(|number| {
+        let mut copy = message.clone();
+        copy.user.message_id = first.ordinal.wrapping_add(number);
+        if let Some(sequence) = &sequence {
+            sequence.number(&mut copy, number + 1);
         }
-        *acknowledged += dialed.acknowledged().await?.len() as u32;
-    }
-    let taken_by = dialed.remote();
-    let outcome = match (&mut sequence, &mut arrivals) {
-        (Some(sequence), _) => sequence.wait(&mut dialed).await.map(|()| true),
-        (None, Some(arrivals)) => arrivals.wait(&mut dialed).await,
-        (None, None) => Ok(false),
+        copy
+    });
+    sender.send_all(copies).await.map_err(failed)?;
+    let session = sender.session();
+    let have_arrived = match (&mut sequence, &mut arrivals) {
+        (Some(sequence), _) => sequence.wait(session).await.map(|()| true)?,
+        (None, Some(arrivals)) => arrivals.wait(session).await?,
+        (None, None) => false,
     };
-    dialed.close().await;
-    Ok((Sent { first, count: request.count, taken_by }, outcome?))
+    Ok((Sent { first, count: request.count, taken_by: session.remote() }, have_arrived))
 }
 
 /// A queue of the sender itself. Acknowledgment messages for it come on the session that the messages went by.
@@ -341,13 +340,6 @@ impl Sequence {
     }
 }
 
-/// Says whether the window had room.
-fn hand_over(dialed: &mut Dialed, message: &UserMessage, number: u32) -> Result<bool, SendError> {
-    let mut packet = BytesMut::new();
-    message.encode(&mut packet)?;
-    Ok(dialed.send(SendToken(u64::from(number)), packet.freeze(), message.is_recoverable()).is_ok())
-}
-
 async fn resolve(request: &SendRequest) -> Result<Vec<SocketAddr>, SendError> {
     let unreachable = |expected| SendError::Destination { name: request.to.to_string(), expected };
     let named = match &request.to {
@@ -357,25 +349,24 @@ async fn resolve(request: &SendRequest) -> Result<Vec<SocketAddr>, SendError> {
         _ => return Err(unreachable("DIRECT=, PRIVATE= and PUBLIC= names can")),
     };
     let host = request.host.as_ref().or(named).ok_or_else(|| unreachable("say with --host which machine has it"))?;
+    let (host, port) = split_port(host).unwrap_or((host.as_str(), request.port));
     // "." is this machine in MSMQ's names.
     let host = if host == "." { "localhost" } else { host.trim_matches(['[', ']']) };
     let failed = |source| SendError::Dial(DialError::Resolve { host: host.to_owned(), source });
-    let addresses: Vec<_> = tokio::net::lookup_host((host, request.port)).await.map_err(failed)?.collect();
+    let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(failed)?.collect();
     if addresses.is_empty() {
         return Err(failed(io::Error::new(io::ErrorKind::NotFound, "the name has no address")));
     }
     Ok(addresses)
 }
 
-fn build(request: &SendRequest, remote: Guid, clock: Clock) -> Result<UserMessage, SendError> {
-    let (machine, destination) = match &request.to {
-        FormatName::Private { machine, id, .. } => (*machine, QueueField::PrivateOnDestination(*id)),
-        FormatName::Public { queue, .. } => (remote, QueueField::Public(*queue)),
-        direct => (Guid::NULL, direct_field(direct)),
-    };
-    let id = MessageId { source: request.source, ordinal: 1 };
-    // Seconds fit until 2106.
-    let mut message = UserMessage::new(id, clock.unix_now() as u32, machine, destination);
+/// Splits `host:port` and `[IPv6]:port`. A bare IPv6 address has no port.
+fn split_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !host.contains(':'))?;
+    Some((host, port.parse().ok()?))
+}
+
+fn build(request: &SendRequest, mut message: UserMessage) -> Result<UserMessage, SendError> {
     message.base.flags = u16::from(request.priority.min(7));
     // A transactional message gets its place when it is sent, and nothing overtakes it.
     message.delivery =
@@ -443,20 +434,6 @@ fn protect(message: &mut UserMessage, request: &SendRequest) -> Result<(), SendE
 }
 
 fn queue_field(name: Option<&FormatName>) -> Result<QueueField, SendError> {
-    match name {
-        None => Ok(QueueField::None),
-        Some(direct @ FormatName::Direct(_)) => Ok(direct_field(direct)),
-        Some(FormatName::Public { queue, suffix: None }) => Ok(QueueField::Public(*queue)),
-        Some(FormatName::Private { machine, id, suffix: None }) => {
-            Ok(QueueField::Private { machine: *machine, id: *id })
-        }
-        Some(other) => Err(SendError::Queue(other.to_string())),
-    }
-}
-
-/// The wire has direct names without their prefix.
-fn direct_field(name: &FormatName) -> QueueField {
-    let text = name.to_string();
-    let bare = text.strip_prefix("DIRECT=").unwrap_or(&text);
-    QueueField::Direct(DirectField { name: WideText::from_text(bare), ..Default::default() })
+    let Some(name) = name else { return Ok(QueueField::None) };
+    QueueField::naming(name, Guid::NULL).ok_or_else(|| SendError::Queue(name.to_string()))
 }
