@@ -26,6 +26,7 @@ mod watching;
 
 pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acknowledging::Acknowledger;
+pub(crate) use acknowledging::consumed::ConsumedAcks;
 pub use acknowledging::ordinals::Ordinals;
 pub use arriving::admission::Admission;
 pub use arriving::desk::Desk;

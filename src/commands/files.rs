@@ -35,6 +35,19 @@ pub(super) fn certificate(path: &Path) -> Result<Certificate, String> {
     Certificate::from_der(der).map_err(|why| format!("{} is of no use: {why}", path.display()))
 }
 
+/// Text in UTF-8 or UTF-16, as PowerShell and Notepad save it, without its byte order mark.
+pub(super) fn text(bytes: &[u8]) -> Option<String> {
+    // The texts read here begin with ASCII, so a NUL shows the byte order even without a mark.
+    let unit = match bytes {
+        [0xFF, 0xFE, ..] | [_, 0, ..] => u16::from_le_bytes,
+        [0xFE, 0xFF, ..] | [0, ..] => u16::from_be_bytes,
+        _ => return str::from_utf8(bytes).ok().map(|text| text.trim_start_matches('\u{FEFF}').to_owned()),
+    };
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    let units = pairs.iter().copied().map(unit).skip_while(|unit| *unit == 0xFEFF);
+    char::decode_utf16(units).map(Result::ok).collect()
+}
+
 /// A public key, PEM or PUBLICKEYBLOB.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, String> {
     material::public_key(&read(path)?).map_err(|why| format!("{} {why}", path.display()))

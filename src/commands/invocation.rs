@@ -4,9 +4,11 @@ use std::ffi::OsString;
 
 use clap::{Args, CommandFactory, FromArgMatches};
 
+use super::receive::ReceiveArgs;
 use super::store::StoreArgs;
 use super::{Cli, Command, Exit};
 
+const RECEIVE: &str = "receive";
 const STORE: &str = "store";
 
 /// A parsed command line.
@@ -18,6 +20,7 @@ pub struct Invocation {
 #[derive(Debug)]
 pub(super) enum Action {
     Released(Command),
+    Receive(ReceiveArgs),
     Store(StoreArgs),
 }
 
@@ -25,17 +28,22 @@ impl Invocation {
     /// All commands and flags. The parser, the manual pages and the completions are built from it.
     pub fn definition() -> clap::Command {
         let released = Cli::command();
-        let beside_queue = released.find_subcommand("queue").map_or(0, clap::Command::get_display_order);
-        released.subcommand(StoreArgs::augment_args(clap::Command::new(STORE)).display_order(beside_queue))
+        let beside = |name| released.find_subcommand(name).map_or(0, clap::Command::get_display_order);
+        let added = [
+            ReceiveArgs::augment_args(clap::Command::new(RECEIVE)).display_order(beside("send")),
+            StoreArgs::augment_args(clap::Command::new(STORE)).display_order(beside("queue")),
+        ];
+        released.subcommands(added)
     }
 
     /// Parses a command line. Prints help, version or a usage error, and then returns the exit code.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
         let mut definition = Self::definition();
         let matches = definition.try_get_matches_from_mut(arguments).map_err(|error| report(&error))?;
-        let action = match matches.subcommand_matches(STORE) {
-            Some(matches) => StoreArgs::from_arg_matches(matches).map(Action::Store),
-            None => Command::from_arg_matches(&matches).map(Action::Released),
+        let action = match matches.subcommand() {
+            Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
+            Some((STORE, matches)) => StoreArgs::from_arg_matches(matches).map(Action::Store),
+            _ => Command::from_arg_matches(&matches).map(Action::Released),
         };
         Ok(Self { action: action.map_err(|error| report(&error.format(&mut definition)))? })
     }

@@ -11,8 +11,10 @@ pub(crate) mod init;
 mod invocation;
 pub(crate) mod key;
 pub(crate) mod man;
+mod printed_body;
 mod progress;
 pub(crate) mod queue;
+mod receive;
 pub(crate) mod references;
 pub(crate) mod reload;
 pub(crate) mod route;
@@ -213,6 +215,7 @@ impl Invocation {
     pub fn execute(self, built_in: &BuiltIn, shielded: &io::Result<()>, surroundings: &mut Surroundings<'_>) -> Exit {
         let command = match self.action {
             Action::Released(command) => command,
+            Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),
         };
         match command {

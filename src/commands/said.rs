@@ -1,12 +1,13 @@
 //! What commands print: in words, or as JSON.
 
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 use std::io::Write;
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::surroundings::{Exit, Surroundings};
+use crate::config::problem::breaks_lines;
 
 /// What a command says when it has done something: in words, or as the object of `--json`.
 pub struct Said {
@@ -32,6 +33,20 @@ impl Said {
 /// Prints an object as all commands do.
 pub fn print_json(value: &impl Serialize, out: &mut dyn Write) -> std::io::Result<()> {
     writeln!(out, "{}", serde_json::to_string_pretty(value).unwrap_or_default())
+}
+
+/// One line of a command that prints a stream of objects.
+pub(super) fn json_line(value: &impl Serialize) -> String {
+    let mut line = String::new();
+    // JSON allows some control characters in strings. A terminal would obey them.
+    for character in serde_json::to_string(value).unwrap_or_default().chars() {
+        if breaks_lines(character) {
+            let _ = write!(line, "\\u{:04x}", u32::from(character));
+        } else {
+            line.push(character);
+        }
+    }
+    line + "\n"
 }
 
 /// Has a command that says in lines what it does say the same as an object: `done`, and the lines as `said`. `more` comes

@@ -127,8 +127,8 @@ fn told_failures(told: &Value) -> Vec<String> {
     lines.map(|line| format!("{}: {}", line["what"], line["is"])).collect()
 }
 
-/// Those that need Active Directory are compared where there is one.
-const OF_A_DOMAIN: [&str; 2] = ["directory register", "directory verify"];
+/// Compared in `tests/domain`, which has Active Directory, and in `tests/tools`.
+const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive"];
 
 #[test]
 fn every_command_prints_the_object_that_the_document_says() {
@@ -228,7 +228,7 @@ fn every_command_prints_the_object_that_the_document_says() {
 
     let compared = compared.into_inner();
     let left: Vec<_> = json_table::commands().into_iter().filter(|command| !compared.contains(command)).collect();
-    assert_eq!(left, OF_A_DOMAIN, "every command of the table was run");
+    assert_eq!(left, COMPARED_ELSEWHERE, "every command of the table was run");
 }
 
 #[test]

@@ -66,11 +66,11 @@ async fn keys_that_are_none_are_named() {
     let site = Site::start(&route(""), ALL_KEYS).await;
     let private = vector("user-a-1024.pem");
     let other = pair(&private, &vector("user-b-1024-internal.der"));
-    let private_for_public = format!("aes256,{}", private.display());
+    let certificate_for_key = format!("aes256,{}", vector("user-a-1024-internal.der").display());
     for (more, expected) in [
         (["--sign", &other], "user-b-1024-internal.der is the certificate of another key than "),
         (["--sign", "absent.pem,absent.der"], "absent.pem can't be read: "),
-        (["--encrypt", &private_for_public], "user-a-1024.pem holds a private key; only its public half is wanted"),
+        (["--encrypt", &certificate_for_key], "user-a-1024-internal.der is not an RSA public key"),
     ] {
         let output = send(&site, &more);
         let err = String::from_utf8(output.stderr).unwrap();

@@ -1,6 +1,7 @@
 //! Who is told what became of a message: acknowledgments that its sender asked for, and those that the protocol has.
 
 pub(super) mod answers_first;
+pub(super) mod consumed;
 pub(super) mod delivery_wait;
 pub(super) mod ordered;
 pub(super) mod ordinals;

@@ -45,7 +45,7 @@ impl ReadableBody {
     }
 
     /// The same where nothing else shows the bytes.
-    pub(super) fn or_raw(body: &[u8], body_type: u32) -> Self {
+    pub(crate) fn or_raw(body: &[u8], body_type: u32) -> Self {
         let readable = Self::of(body, body_type);
         Self { raw: readable.unread.is_some().then(|| preview(body, body_type, RAW_BYTES)), ..readable }
     }

@@ -26,8 +26,8 @@ pub(super) const ANY_SIGNATURE: SignaturePolicy =
 impl Looking {
     /// Adds what was found out, and takes out what is not to be seen.
     pub(super) fn look_into(&self, message: &UserMessage, shown: &mut Value) {
-        let body = self.open(message);
-        let signature = signature(message, body.as_ref());
+        let mut body = self.open(message);
+        let signature = check_signature(message, body.as_mut());
         let Some(fields) = shown.as_object_mut() else { return };
         if let Some(signature) = signature {
             fields.insert("signature_check".to_owned(), signature);
@@ -56,7 +56,7 @@ impl Looking {
     }
 
     /// The body, when it is clear or there is a key to open it with.
-    pub(super) fn open(&self, message: &UserMessage) -> Option<Result<ClearBody, String>> {
+    pub(in crate::commands) fn open(&self, message: &UserMessage) -> Option<Result<ClearBody, String>> {
         if let Some(clear) = ClearBody::of(message) {
             return Some(Ok(clear));
         }
@@ -66,8 +66,11 @@ impl Looking {
     }
 }
 
-/// `None` when the message is not signed.
-fn signature(message: &UserMessage, body: Option<&Result<ClearBody, String>>) -> Option<Value> {
+/// `None` when the message is not signed. Where two plaintexts are possible, `body` becomes the signed one.
+pub(in crate::commands) fn check_signature(
+    message: &UserMessage,
+    body: Option<&mut Result<ClearBody, String>>,
+) -> Option<Value> {
     if !message.is_signed() {
         return None;
     }
@@ -76,7 +79,7 @@ fn signature(message: &UserMessage, body: Option<&Result<ClearBody, String>>) ->
         Some(Err(_)) => return Some(json!({ "genuine": null, "why": "the key given does not open the body" })),
         None => return Some(json!({ "genuine": null, "why": "the body is encrypted; --key opens it" })),
     };
-    Some(match Authenticity::of(message, &mut body.clone(), &ANY_SIGNATURE) {
+    Some(match Authenticity::of(message, body, &ANY_SIGNATURE) {
         Ok(authenticity) => {
             let proof = authenticity.proof()?;
             json!({

@@ -1,8 +1,9 @@
 //! `mqbridge send`.
 
 pub(crate) mod client;
+mod receiver_key;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
     pub to: FormatName,
 
-    /// Connect to this machine instead of the one in the queue's name
+    /// Connect to this machine instead of the one in the queue's name, as HOST or HOST:PORT. PUBLIC= and PRIVATE= names need it
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
 
@@ -118,7 +119,8 @@ pub struct SendArgs {
     #[arg(long, value_name = "KEY,CERT", value_parser = SignWith::from_str)]
     pub sign: Option<SignWith>,
 
-    /// Encrypt the body with aes128, aes192, aes256, rc2 or rc4 for the receiver's public key (PEM or PUBLICKEYBLOB)
+    /// Encrypt the body with aes128, aes192, aes256, rc2 or rc4 for the receiver's key. KEYFILE holds the output of
+    /// "mqbridge id", a public key (PEM or PUBLICKEYBLOB) or a private key; - is standard input
     #[arg(long, value_name = "CIPHER,KEYFILE", value_parser = EncryptWith::from_str)]
     pub encrypt: Option<EncryptWith>,
 
@@ -232,6 +234,10 @@ pub async fn run(args: SendArgs, surroundings: &mut Surroundings<'_>) -> Exit {
         );
         return Exit::Usage;
     }
+    if readers_of_stdin(&args) > 1 {
+        complain(surroundings, &"only one option can read standard input (-); name a file for the others");
+        return Exit::Usage;
+    }
     let request = match request(args) {
         Ok(request) => request,
         Err(why) => return complain(surroundings, &why),
@@ -272,6 +278,12 @@ pub async fn run(args: SendArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
     Said::new(text, json).print(as_json, surroundings.out);
     Exit::Done
+}
+
+fn readers_of_stdin(args: &SendArgs) -> usize {
+    let signing = args.sign.iter().flat_map(|sign| [&sign.key, &sign.certificate]);
+    let files = args.body_file.iter().chain(&args.extension_file).chain(args.encrypt.iter().map(|with| &with.key));
+    files.chain(signing).filter(|file| *file == Path::new("-")).count()
 }
 
 /// What there is to say when an acknowledgment message was asked for and none came.
@@ -366,7 +378,8 @@ fn credentials(args: &SendArgs) -> Result<Option<Credentials>, String> {
 /// What `--encrypt` names.
 fn receiver(args: &SendArgs) -> Result<Option<(Cipher, PublicKey)>, String> {
     let Some(EncryptWith { cipher, key: file }) = &args.encrypt else { return Ok(None) };
-    Ok(Some((*cipher, files::public_key(file)?)))
+    let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
+    Ok(Some((*cipher, receiver_key::read(file, *cipher).map_err(|why| format!("{name} {why}"))?)))
 }
 
 /// Whole seconds, rounded up; a time beyond what the protocol can say is no limit.

@@ -7,6 +7,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use crate::commands::files;
 use crate::config::files::read_bytes;
 
 /// Some thousand queues, in UTF-16 and with PowerShell's deep indentation.
@@ -73,9 +74,9 @@ pub(super) struct Outgoing {
 impl Inventory {
     /// The error is the second half of a sentence about the file.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let text = decoded(&read_bytes(path, LARGEST)?).ok_or("is neither UTF-8 nor UTF-16; save it as UTF-8")?;
+        let text = files::text(&read_bytes(path, LARGEST)?).ok_or("is neither UTF-8 nor UTF-16; save it as UTF-8")?;
         let other_file = |error: &dyn Display| format!("is not a file of inventory.ps1: {error}");
-        let mut json = serde_json::Deserializer::from_str(text.trim_start_matches('\u{FEFF}'));
+        let mut json = serde_json::Deserializer::from_str(&text);
         let inventory = serde_path_to_error::deserialize(&mut json).map_err(|error| other_file(&error))?;
         json.end().map_err(|error| other_file(&error))?;
         Ok(inventory)
@@ -90,17 +91,6 @@ impl Queue {
     pub(super) fn is_called(&self, name: &str) -> bool {
         [self.name.to_lowercase(), self.path().to_lowercase()].contains(&name.to_lowercase())
     }
-}
-
-fn decoded(bytes: &[u8]) -> Option<String> {
-    // JSON begins with ASCII, so a NUL shows the byte order even without a mark.
-    let unit = match bytes {
-        [0xFF, 0xFE, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xFE, 0xFF, ..] | [0, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes.to_vec()).ok(),
-    };
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
 /// PowerShell writes a list of one as its element, an empty one as null or `{}`, and some as `{"value": […], "Count": 2}`.

@@ -1,0 +1,44 @@
+//! Recognises repeated messages, and keeps transactional ones in order.
+
+use std::num::NonZeroUsize;
+
+use lru::LruCache;
+
+use crate::mqqb::sequence::{IncomingSequence, Place, Turn};
+use crate::mqqb::wire::{Guid, UserMessage};
+
+/// Message ids and sequences that are remembered, each. A few megabytes.
+const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(u16::MAX as usize);
+
+/// What has been received since the start.
+pub(super) struct History {
+    ids: LruCache<(Guid, u32), ()>,
+    sequences: LruCache<Guid, IncomingSequence>,
+}
+
+impl History {
+    pub(super) fn new() -> Self {
+        Self { ids: LruCache::new(REMEMBERED), sequences: LruCache::new(REMEMBERED) }
+    }
+
+    /// Records a message if its turn is [`Turn::Now`]. For a transactional one, also returns how far its sequence is.
+    pub(super) fn admit(&mut self, message: &UserMessage) -> (Turn, Option<IncomingSequence>) {
+        // One key of fixed size for sender and destination.
+        let destination = message.destination_text().unwrap_or_default().to_lowercase();
+        let stream = Guid::derived(message.id().source, &destination);
+        let Some(place) = message.transaction().map(Place::of) else {
+            let is_repeat = self.ids.put((stream, message.id().ordinal), ()).is_some();
+            return (if is_repeat { Turn::Past } else { Turn::Now }, None);
+        };
+        // An unknown sequence starts anywhere: an earlier run may have received its first messages.
+        let known = self.sequences.get(&stream).copied();
+        match known.map_or(Turn::Now, |sequence| sequence.turn(place)) {
+            Turn::Now => {
+                let sequence = IncomingSequence::after(place);
+                self.sequences.put(stream, sequence);
+                (Turn::Now, Some(sequence))
+            }
+            turn => (turn, known),
+        }
+    }
+}
