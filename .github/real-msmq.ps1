@@ -8,6 +8,12 @@ function Invoke-Docker([string[]] $Words) {
     if ($LASTEXITCODE -ne 0) { throw "docker $Words failed." }
 }
 
+function Save-ContainerLog([string] $Container, [string] $Path) {
+    # Windows PowerShell makes an error of each redirected line of stderr, and 'Stop' would end at the first.
+    $ErrorActionPreference = 'Continue'
+    docker logs $Container 2>&1 | ForEach-Object { "$_" } | Set-Content -LiteralPath $Path -Encoding UTF8
+}
+
 $results = (New-Item -ItemType Directory -Force target\pilot).FullName
 $examples = Resolve-Path target\debug\examples
 $image = 'mcr.microsoft.com/windows/servercore:ltsc2022'
@@ -32,7 +38,7 @@ try {
     $body = [IO.StreamReader]::new($queue.Receive([timespan]::FromSeconds(30)).BodyStream).ReadToEnd()
     if ($body -cne 'order-4711') { throw "The example's message arrived as '$body'." }
 } finally {
-    docker logs peer | Set-Content "$results\receiver.log"
+    Save-ContainerLog peer "$results\receiver.log"
     docker rm --force peer
 }
 exit $pilot

@@ -2,7 +2,7 @@
 .SYNOPSIS
 Sends every kind of MSMQ message through mqbridge and back, and shows what worked.
 .DESCRIPTION
-Run it in Windows PowerShell 5.1, against a bridge with the configuration config/examples/pilot. See docs/pilot.md.
+Run it in Windows PowerShell 5.1, against a bridge from "mqbridge new --template pilot". See docs/pilot.md.
 Exit codes: 0 no row failed, 1 a row failed, 2 the pilot could not run.
 .EXAMPLE
 .\pilot.ps1 -Bridge bridge01
@@ -16,6 +16,8 @@ param(
     [string] $ReplyTo = $env:COMPUTERNAME,
     # The GUID of the bridge's public queue "pilot". Encrypted messages need it.
     [guid] $PublicQueue = [guid]::Empty,
+    # The bridge's directory has your certificate, so a refused signature is a failure. -PublicQueue implies this.
+    [switch] $CertificateAdded,
     # Leaves out the row that asks you to replace the bridge.
     [switch] $SkipRestart,
     # Leaves out rows by name, such as 'signed*'.
@@ -35,14 +37,15 @@ $ErrorActionPreference = 'Stop'
 $Causes = @{
     Connection = 'The bridge does not run, DNS does not know it, or a firewall blocks TCP 1801.', 'windows.md#the-network'
     Silence = "The bridge can't find or reach $ReplyTo on TCP 1801 (try -ReplyTo with this machine's address), or does not accept the name that it was called by.", 'troubleshooting.md#nothing-arrives'
-    Broker = 'The bridge has the message, but RabbitMQ is away or has no queue "pilot".', 'troubleshooting.md#on-the-side-of-rabbitmq'
-    Answer = 'RabbitMQ has the message, but the route "pilot-answers" fails or another consumer took it.', 'troubleshooting.md#replies-dont-come-back'
+    Broker = 'The bridge has the message, but RabbitMQ is away or lacks one of the queues "pilot*".', 'troubleshooting.md#on-the-side-of-rabbitmq'
+    Answer = 'RabbitMQ has the message, but a route "pilot-answers*" fails, another consumer took it, or Windows refused it.', 'troubleshooting.md#replies-dont-come-back'
+    KeptId = 'Windows drops messages that have one of its own ids. Write message_id = "new" into [to] of routes/pilot-answers.toml.', 'sending.md#message-ids'
     Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not take it.', 'concepts.md#withheld-acknowledgments'
     FinalAcknowledgment = 'Windows did not get the final acknowledgment, or did not take it.', 'transactional.md'
     Changed = 'A route changes messages, or Windows and the bridge read the protocol differently.', 'pilot.md#capture-and-report'
-    Order = 'The queue "pilot" in RabbitMQ has a second consumer.', 'troubleshooting.md#messages-are-out-of-order'
+    Order = 'A queue "pilot*" in RabbitMQ has a second consumer.', 'troubleshooting.md#messages-are-out-of-order'
     Refused = 'The routes are not those of the pilot, or the bridge has another name. Its log gives the reason.', 'troubleshooting.md#refused'
-    BadSignature = "The bridge's directory does not have this user's certificate.", 'pilot.md#signed-and-encrypted-messages'
+    BadSignature = "The bridge's directory does not have this user's certificate, or the bridge computes another hash than Windows. Its log says which.", 'pilot.md#signed-and-encrypted-messages'
     BadEncryption = 'Active Directory has an old key of the bridge, or the route does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     CouldNotEncrypt = 'Windows found no key of the bridge, or does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     ReachQueueTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
@@ -55,9 +58,15 @@ $AllScripts = [regex]::Unescape('\u00e4\u00df \u03a9\u03bb \u0416\u044f \u05e9\u
 
 $RunId = [guid]::NewGuid().ToString()
 $AnswerPath = "private$\mqbridge-pilot-$($RunId.Substring(0, 8))"
+$TransactionalPath = "$AnswerPath-transactional"
 $Timeout = [timespan]::FromSeconds($TimeoutSeconds)
 $Rows = [Collections.ArrayList]::new()
-$State = @{ Row = ''; Serial = 0; Address = $null; Answers = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false }
+# The queues for answers, by path.
+$Queues = @{}
+$State = @{
+    Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false
+    NewIdWorks = $false; CertificateKnown = $CertificateAdded -or $PublicQueue -ne [guid]::Empty; Advice = @()
+}
 
 # Ends the current row. $Kind is a key of $Causes, or 'Skipped'.
 function Exit-Row([string] $Kind, [string] $Detail) {
@@ -152,7 +161,8 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bri
     $State.Serial += 1
     $message = [System.Messaging.Message]::new()
     if ($null -ne $Formatter) {
-        $Formatter.Write($message, $AllScripts)
+        $message.Formatter = $Formatter
+        $message.Body = $AllScripts
     } else {
         $bytes = [byte[]]::new($Size)
         [random]::new($State.Serial).NextBytes($bytes)
@@ -170,27 +180,24 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bri
     $message.AdministrationQueue = Open-Queue (Get-DirectName $ReplyTo $AnswerPath)
     $message.AcknowledgeType = [System.Messaging.AcknowledgeTypes] 'FullReachQueue, FullReceive'
     foreach ($property in $With.Keys) { $message.$property = $With[$property] }
-    $sent = Get-Fingerprint $message
     $queue = Open-Queue $To
     try {
-        if ($null -eq $Transaction) {
-            $queue.Send($message)
-        } else {
-            $queue.Send($message, $Transaction)
-            # MSMQ gives every transactional message this priority.
-            $sent['priority'] = 'Lowest'
-        }
+        if ($null -eq $Transaction) { $queue.Send($message) } else { $queue.Send($message, $Transaction) }
     } finally {
         $queue.Close()
     }
+    # Only now has the formatter run. Reading BodyStream earlier can replace its output with an empty body.
+    $sent = Get-Fingerprint $message
+    # MSMQ gives every transactional message this priority.
+    if ($null -ne $Transaction) { $sent['priority'] = 'Lowest' }
     @{ Id = $message.Id; Sent = $sent; Awaited = @('ReachQueue', 'Receive', 'echo'); Echo = $null }
 }
 
 # Waits for the echo and the acknowledgments of each probe. Repeats, and late answers to other rows, are dropped.
-function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout) {
+function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout, [string] $Path = $AnswerPath) {
     while ($open = @($Probes | Where-Object { $_.Awaited })) {
         try {
-            $answer = $State.Answers.Receive($Wait)
+            $answer = $Queues[$Path].Receive($Wait)
         } catch {
             if ((Get-ErrorCode $_) -ne 'IOTimeout') { throw }
             Exit-SilentRow $open[0].Awaited $Wait
@@ -203,7 +210,7 @@ function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout) {
 function Exit-SilentRow([string[]] $Missing, [timespan] $Wait) {
     $State.Timeouts += 1
     if ($State.Echoes -eq 0 -and $State.Timeouts -ge 2) { $State.GivenUp = 'no message comes back' }
-    $kind = 'Answer'
+    $kind = if ($State.NewIdWorks -and $State.Echoes -eq 0) { 'KeptId' } else { 'Answer' }
     if ($Missing -contains 'Receive') { $kind = 'Broker' }
     if ($Missing -contains 'ReachQueue') { $kind = 'Silence' }
     if ($Missing -notcontains 'echo') { $kind = 'Acknowledgment' }
@@ -255,7 +262,29 @@ function Test-Bridge {
     }
 }
 
+# Other answers keep the id that Windows gave the message. This row comes first, to show whether Windows minds that.
+function Test-NewId {
+    $probe = Send-Probe -To (Get-DirectName $Bridge 'private$\pilot-new-id')
+    Wait-Answer $probe
+    if ($probe.Echo.Id.Split('\')[0] -eq $probe.Id.Split('\')[0]) { Exit-Row Refused 'the answer has an id of this machine' }
+    $State.NewIdWorks = $true
+    $State.Echoes = 0
+}
+
+# A transactional queue takes no other messages, so an answer in it was transactional.
+function Test-TransactionalAnswer {
+    $to = Get-DirectName $Bridge 'private$\pilot-transactional'
+    $with = @{ ResponseQueue = Open-Queue (Get-DirectName $ReplyTo $TransactionalPath) }
+    $probes = 1..5 | ForEach-Object { Send-Probe $with -To $to -Transaction $Single }
+    # Acknowledgments are not transactional, and come to the other queue.
+    foreach ($probe in $probes) { $probe.Awaited = @('ReachQueue', 'Receive') }
+    Wait-Answer $probes
+    foreach ($probe in $probes) { $probe.Awaited = @('echo') }
+    Wait-Answer $probes -Path $TransactionalPath
+}
+
 function Test-Delivery {
+    Invoke-Row "answer with the bridge's id" { Test-NewId }
     foreach ($protocol in 'OS', 'TCP') {
         foreach ($mode in 'express', 'recoverable', 'transactional') {
             Invoke-Row "$mode by DIRECT=$protocol" {
@@ -279,6 +308,7 @@ function Test-Delivery {
         }
         Wait-Answer $probes
     }
+    Invoke-Row 'transactional to Windows' { Test-TransactionalAnswer }
 }
 
 function Test-Content {
@@ -329,17 +359,62 @@ function Test-Option {
     }
 }
 
+# Writes the certificate that Windows signs with into a file, and returns the commands that give it to the bridge.
+function Export-SigningCertificate {
+    # A signed message to this machine shows both the certificate and the SID.
+    $message = [System.Messaging.Message]::new()
+    $message.Label = $State.Row
+    $message.UseAuthentication = $true
+    $queue = $Queues[$AnswerPath]
+    $queue.Send($message)
+    try {
+        $signed = $queue.ReceiveById($message.Id, $Timeout)
+    } catch {
+        if ((Get-ErrorCode $_) -ne 'IOTimeout') { throw }
+        Exit-Row Skipped 'this machine refuses your MSMQ certificate too: register it in the domain'
+    }
+    $sid = (New-Object System.Security.Principal.SecurityIdentifier $signed.SenderId, 0).Value
+    $file = Join-Path ([IO.Path]::GetDirectoryName($ReportFile)) "$sid.der"
+    [IO.File]::WriteAllBytes($file, $signed.SenderCertificate)
+    # For single quotes in the bridge's shell.
+    $name = "$env:USERDOMAIN\$env:USERNAME".Replace("'", "'\''")
+    ''
+    "For the signed rows, copy $file into the pilot's folder on the bridge, and run there:"
+    "    mqbridge directory add-cert $sid $sid.der --name '$name' --config mqbridge.toml"
+    '    mqbridge reload --config mqbridge.toml'
+    'Then run this script again with -CertificateAdded.'
+}
+
+# $Optional: Windows may be set up not to sign like this.
+function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
+    $unknown = "the bridge's directory needs your certificate: see below"
+    if ($State.Advice) { Exit-Row Skipped $unknown }
+    try {
+        $probe = Send-Probe ($With + @{ UseAuthentication = $true }) -To $To
+    } catch {
+        $code = Get-ErrorCode $_
+        if ($code -in 'NoInternalUserCertificate', 'UnsupportedOperation') { Exit-Row Skipped 'this user has no MSMQ certificate' }
+        if ($code -eq 'UnsupportedFormatNameOperation') { Exit-Row Skipped "Windows does not sign for $To" }
+        if ($code -and $Optional) { Exit-Row Skipped "Windows does not sign with this hash: $code" }
+        throw
+    }
+    try {
+        Wait-Answer $probe
+    } catch {
+        # An unknown certificate and a wrong signature get the same acknowledgment.
+        if ($State.CertificateKnown -or $_.Exception.GetBaseException().Data['Kind'] -ne 'BadSignature') { throw }
+        $State.Advice = Export-SigningCertificate
+        Exit-Row Skipped $unknown
+    }
+    $State.CertificateKnown = $true
+}
+
 function Test-Security {
-    $hashes = [ordered]@{ 'MD5' = 'Md5'; 'SHA-1' = 'Sha'; 'SHA-256' = 'Sha256'; 'SHA-512' = 'Sha512' }
+    # SHA-512 is the default of Windows. The others may be switched off (MS-MQQB, note 1).
+    $hashes = [ordered]@{ 'SHA-512' = 'Sha512'; 'SHA-256' = 'Sha256'; 'SHA-1' = 'Sha'; 'MD5' = 'Md5' }
     foreach ($hash in $hashes.Keys) {
         Invoke-Row "signed with $hash" {
-            try {
-                $probe = Send-Probe @{ UseAuthentication = $true; HashAlgorithm = $hashes[$hash] } -To (Get-DirectName $Bridge 'private$\pilot-signed')
-            } catch {
-                if ((Get-ErrorCode $_) -in 'NoInternalUserCertificate', 'UnsupportedOperation') { Exit-Row Skipped 'this user has no MSMQ certificate' }
-                throw
-            }
-            Wait-Answer $probe
+            Test-Signature @{ HashAlgorithm = $hashes[$hash] } (Get-DirectName $Bridge 'private$\pilot-signed') ($hash -ne 'SHA-512')
         }
     }
     # System.Messaging has no other ciphers.
@@ -348,6 +423,11 @@ function Test-Security {
             if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
             Wait-Answer (Send-Probe @{ UseEncryption = $true; EncryptionAlgorithm = $cipher } -To "PUBLIC=$PublicQueue")
         }
+    }
+    # With the hash and cipher that a program gets if it names none.
+    Invoke-Row 'signed and encrypted' {
+        if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
+        Test-Signature @{ UseEncryption = $true } "PUBLIC=$PublicQueue" $false
     }
 }
 
@@ -388,19 +468,21 @@ function Stop-Capture {
     "The capture is $pcapng. Read it with: mqbridge decode --report FILE"
 }
 
-function Open-AnswerQueue {
+function Open-AnswerQueue([string] $Path, [bool] $Transactional) {
     try {
-        $State.Answers = [System.Messaging.MessageQueue]::Create(".\$AnswerPath")
+        $queue = [System.Messaging.MessageQueue]::Create(".\$Path", $Transactional)
     } catch {
         throw "No private queue can be made. Does the service Message Queuing run? $($_.Exception.GetBaseException().Message)"
     }
-    foreach ($property in 'Acknowledgment', 'AppSpecific', 'Body', 'CorrelationId', 'Extension', 'Label', 'Priority', 'TimeToBeReceived') {
-        $State.Answers.MessageReadPropertyFilter.$property = $true
+    $Queues[$Path] = $queue
+    # Beyond the default filter. PowerShell reads a property that is not in the filter as $null.
+    foreach ($property in 'AppSpecific', 'CorrelationId', 'Extension', 'Priority', 'SenderCertificate', 'SenderId', 'TimeToBeReceived') {
+        $queue.MessageReadPropertyFilter.$property = $true
     }
     # Everyone and Anonymous Logon, whose names depend on the language of Windows.
     foreach ($sid in 'S-1-1-0', 'S-1-5-7') {
         $account = (New-Object System.Security.Principal.SecurityIdentifier $sid).Translate([Security.Principal.NTAccount]).Value
-        $State.Answers.SetPermissions($account, [System.Messaging.MessageQueueAccessRights]::WriteMessage)
+        $queue.SetPermissions($account, [System.Messaging.MessageQueueAccessRights]::WriteMessage)
     }
 }
 
@@ -430,7 +512,8 @@ try {
     # A file that can't be written should show now, not after the last row.
     Save-Report
     try {
-        Open-AnswerQueue
+        Open-AnswerQueue $AnswerPath $false
+        Open-AnswerQueue $TransactionalPath $true
         if ($Capture) { Start-Capture }
         '{0,-28} {1,-8} {2,9}' -f 'What', 'Result', 'Time'
         Invoke-Row 'connection' { Test-Bridge }
@@ -444,9 +527,9 @@ try {
             Save-Report
             if ($State.Capturing) { Stop-Capture }
         } finally {
-            if ($null -ne $State.Answers) {
-                $State.Answers.Close()
-                [System.Messaging.MessageQueue]::Delete(".\$AnswerPath")
+            foreach ($path in $Queues.Keys) {
+                $Queues[$path].Close()
+                [System.Messaging.MessageQueue]::Delete(".\$path")
             }
         }
     }
@@ -458,5 +541,6 @@ try {
 $results = @($Rows | ForEach-Object { $_.result })
 ''
 '{0} ok, {1} failed, {2} skipped. The report is {3}' -f @($results -eq 'ok').Count, @($results -eq 'failed').Count, @($results -eq 'skipped').Count, $ReportFile
+$State.Advice
 if ($results -contains 'failed') { exit 1 }
 exit 0

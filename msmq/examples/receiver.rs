@@ -16,7 +16,7 @@ use msmq::sequence::{IncomingSequence, Place, Turn};
 use msmq::session::SessionSettings;
 use msmq::wire::{
     AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, OrderAckBody,
-    QueueField, TransactionHeader, UserHeader, UserKind, UserMessage, WideText,
+    QueueField, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
 use tokio::sync::mpsc;
 
@@ -27,9 +27,14 @@ Listens for MSMQ sessions and prints the messages that come. Port 0 takes a free
 and fails when they have not come after --timeout seconds (60).
 
 With --echo it answers windows/pilot.ps1 as a bridge does: it acknowledges messages for QUEUE, such as private$\\pilot, and
-returns them to their response queue. It refuses all others.
+returns them to their response queue. Those for QUEUE-new-id come back with an id of the receiver, and those for
+QUEUE-transactional as transactional messages. It refuses all others.
 
 example: receiver 127.0.0.1:1801";
+
+/// Suffixes of the queue of `--echo`.
+const NEW_ID: &str = "-new-id";
+const TRANSACTIONAL: &str = "-transactional";
 
 pub(crate) struct Arguments {
     address: SocketAddr,
@@ -72,7 +77,8 @@ pub(crate) async fn receive(arguments: &Arguments) -> Result<(), Box<dyn std::er
     let sessions = Sessions::new(Places::new(100));
     let listening = tokio::spawn(listener.run(Clock::start(), settings, reception, sessions.clone(), stop));
     let last = MessageId { source: settings.session.local, ordinal: 0 };
-    let mut echo = arguments.echo.clone().map(|queue| Echo { queue, last, sequences: HashMap::new() });
+    let mut echo =
+        arguments.echo.clone().map(|queue| Echo { queue, last, sequences: HashMap::new(), sent: HashMap::new() });
     let mut seen = 0;
     while arguments.count.is_none_or(|count| seen < count) {
         let Some(arrival) = messages.recv().await else { break };
@@ -119,13 +125,18 @@ struct Echo {
     last: MessageId,
     /// By sender and destination.
     sequences: HashMap<(Guid, String), IncomingSequence>,
+    /// The id and the last number of the transactional answers, by response queue.
+    sent: HashMap<String, (TxSequenceId, u32)>,
 }
 
 impl Echo {
     fn answers(&mut self, arrival: &Arrival) -> Vec<UserMessage> {
         let message = arrival.message.as_ref();
         let destination = message.destination_text().unwrap_or_default();
-        let is_known = destination.split_once('\\').is_some_and(|(_, queue)| queue.eq_ignore_ascii_case(&self.queue));
+        let path = destination.split_once('\\').map_or("", |(_, path)| path);
+        let suffixes = ["", NEW_ID, TRANSACTIONAL];
+        let suffix = suffixes.into_iter().find(|suffix| path.eq_ignore_ascii_case(&format!("{}{suffix}", self.queue)));
+        let is_known = suffix.is_some();
         let mut answers = Vec::new();
         if let Some(header) = message.transaction() {
             let sequence = self.sequences.entry((message.id().source, destination)).or_default();
@@ -152,16 +163,38 @@ impl Echo {
             }
         }
         if is_known && let Some(FormatName::Direct(queue)) = message.response_queue() {
-            // With the same id, as from the bridge.
-            let mut echo =
-                UserMessage::new(message.id(), message.user.sent_time, Guid::NULL, QueueField::direct(&queue));
+            let mut echo = self.next(message, QueueField::direct(&queue), MessageClass::NORMAL);
+            if suffix == Some("") {
+                // With the same id, as from the bridge.
+                echo = UserMessage::new(message.id(), message.user.sent_time, Guid::NULL, QueueField::direct(&queue));
+            }
             echo.base.set_priority(message.base.priority());
             echo.user.time_to_be_received = message.user.time_to_be_received;
             echo.properties = message.properties.clone();
             echo.properties.ack_request = AckRequest(0);
+            if suffix == Some(TRANSACTIONAL) {
+                self.make_transactional(&mut echo);
+            }
             answers.push(echo);
         }
         answers
+    }
+
+    /// Makes the answer a transaction of its own, and the next one in its queue's sequence.
+    fn make_transactional(&mut self, answer: &mut UserMessage) {
+        let first = TxSequenceId { timestamp: answer.user.sent_time, ordinal: answer.id().ordinal };
+        let (sequence_id, last) = self.sent.entry(answer.destination_text().unwrap_or_default()).or_insert((first, 0));
+        let mut header = TransactionHeader {
+            flags: TransactionHeader::FIRST | TransactionHeader::LAST,
+            sequence_id: *sequence_id,
+            sequence_number: last.wrapping_add(1),
+            previous_sequence_number: *last,
+            connector_queue_manager: None,
+        };
+        *last = header.sequence_number;
+        header.set_transaction_index(answer.id().ordinal);
+        answer.delivery = DeliveryMode::Transactional(header);
+        answer.base.set_priority(0);
     }
 
     fn order_ack(&mut self, arrival: &Arrival, header: &TransactionHeader) -> Option<UserMessage> {

@@ -14,11 +14,12 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 use testkit::{PortBlock, SharedBroker};
 
-use self::fault::{FAULTS, SILENCE};
+use self::fault::{ECHO, FAULTS, Fault, SILENCE};
 use self::message::{BRIDGE_KEY, USER, USER_CERTIFICATE};
 use self::powershell::{PowerShell, value};
 use self::queue_manager::QueueManager;
@@ -52,15 +53,23 @@ impl Pilot {
         Some(Self { bridge: None, shell, windows, address, pktmon: Vec::new(), _ports: ports })
     }
 
-    /// With the shipped configuration, moved to this test's port and queue.
+    /// With the user's certificate in the directory.
     fn new() -> Option<Self> {
+        Self::with_users(&format!("[[user]]\nsid = '{USER}'\nname = 'CORP\\alice'\ncertificates = ['alice.der']\n"))
+    }
+
+    /// With the shipped configuration, moved to this test's port and queues.
+    fn with_users(users: &str) -> Option<Self> {
         let mut pilot = Self::without_bridge()?;
         let (uri, queue) = (SharedBroker::uri().unwrap(), unique("pilot"));
-        runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+        for suffix in ["", "-new-id", "-transactional"] {
+            let queue = format!("{queue}{suffix}");
+            runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+        }
         let (example, file) = (Path::new("config/examples/pilot"), |name| pilot.shell.file(name));
         fs::create_dir(file("routes")).unwrap();
         for route in fs::read_dir(example.join("routes")).unwrap().map(Result::unwrap) {
-            let text = fs::read_to_string(route.path()).unwrap().replace("\"pilot\"", &format!("\"{queue}\""));
+            let text = fs::read_to_string(route.path()).unwrap().replace("= \"pilot", &format!("= \"{queue}"));
             fs::write(file("routes").join(route.file_name()), text).unwrap();
         }
         let mut main: toml_edit::DocumentMut =
@@ -74,8 +83,7 @@ impl Pilot {
         fs::set_permissions(file("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
         fs::copy(USER_CERTIFICATE, file("alice.der")).unwrap();
         let directory = format!(
-            "[[user]]\nsid = '{USER}'\nname = 'CORP\\alice'\ncertificates = ['alice.der']\n\
-             [[machine]]\nguid = '{}'\nname = 'win01'\naddresses = ['{}']\n\
+            "{users}[[machine]]\nguid = '{}'\nname = 'win01'\naddresses = ['{}']\n\
              [[queue]]\npath = 'bridge01\\pilot'\nguid = '{PUBLIC_QUEUE}'\n",
             pilot.windows.guid, pilot.windows.network.address
         );
@@ -118,11 +126,64 @@ fn every_row_passes() {
     let Some(mut pilot) = Pilot::new() else { return };
     let outcome = pilot.run(&format!("-Bridge bridge01 -PublicQueue {PUBLIC_QUEUE} -Capture"));
     assert_eq!(outcome.code, 0);
-    assert!(outcome.said.contains("30 ok, 0 failed, 0 skipped"));
+    assert!(outcome.said.contains("33 ok, 0 failed, 0 skipped"));
     pilot.bridge.as_ref().unwrap().wait_for_event("sequence_resumed");
     assert_eq!(pilot.pktmon[..5], ["filter list", "filter add", "start --capture", "stop", "filter remove"]);
     assert!(pilot.shell.file("pilot-report.pcapng").exists() && !pilot.shell.file("pilot-report.etl").exists());
     assert_eq!(pilot.windows.sent.iter().filter(|message| !message.is_recoverable()).count(), 2);
+    // An empty body would come back unchanged, too.
+    for (row, body_type, text) in [
+        ("XML formatter", 0, "äß".as_bytes()),
+        ("ActiveX formatter", 31, b"\xE4\0\xDF\0".as_slice()),
+        ("binary formatter", 0x300, "äß".as_bytes()),
+    ] {
+        let sent = &pilot.windows.sent.iter().find(|sent| queue_manager::row(sent) == row).unwrap().properties;
+        assert!(sent.body.windows(text.len()).any(|part| part == text), "{row} has sent {:?}", sent.body);
+        assert_eq!(sent.body_type, body_type, "{row}");
+    }
+}
+
+#[test]
+fn a_domain_user_gets_the_commands_that_make_the_signed_rows_pass() {
+    let Some(mut pilot) = Pilot::with_users("") else { return };
+    let signed: Vec<_> = FAULTS.iter().map(|fault| fault.0).filter(|row| row.starts_with("signed with")).collect();
+    let arguments = "-Bridge bridge01 -SkipRestart -Skip 'body*'";
+    let outcome = pilot.run(&format!("{arguments} -CertificateAdded"));
+    assert_eq!((outcome.code, outcome.with("failed")), (1, signed.clone()));
+
+    let outcome = pilot.run(arguments);
+    assert_eq!(outcome.code, 0);
+    assert!(signed.iter().all(|row| outcome.with("skipped").contains(row)));
+    let commands: Vec<_> = outcome.said.lines().filter_map(|line| line.strip_prefix("    mqbridge ")).collect();
+    assert_eq!(commands.len(), 2);
+    for command in commands {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("\"$0\" {command}"), env!("CARGO_BIN_EXE_mqbridge")]);
+        let output = shell.current_dir(pilot.shell.file("")).output().unwrap();
+        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    let outcome = pilot.run(&format!("{arguments} -CertificateAdded"));
+    assert!(outcome.code == 0 && signed.iter().all(|row| outcome.with("ok").contains(row)));
+}
+
+#[test]
+fn a_hash_that_windows_has_switched_off_is_skipped() {
+    let Some(mut pilot) = Pilot::new() else { return };
+    let refusal = Fault::Error("CorruptedSecurityData");
+    pilot.windows.faults = [("signed with SHA-512", refusal), ("signed with MD5", refusal)].into();
+    let outcome = pilot.run("-Bridge bridge01 -SkipRestart -Skip 'body*'");
+    assert_eq!(outcome.with("failed"), ["signed with SHA-512"]);
+    assert!(outcome.with("skipped").contains(&"signed with MD5"));
+}
+
+#[test]
+fn a_machine_that_drops_its_own_ids_is_recognized() {
+    let Some(mut pilot) = Pilot::new() else { return };
+    pilot.windows.faults = FAULTS[1..].iter().map(|(row, ..)| (*row, Fault::Lost(&[ECHO]))).collect();
+    let outcome = pilot.run("-Bridge bridge01");
+    assert_eq!((outcome.with("ok"), outcome.with("failed").len()), (vec!["connection", FAULTS[0].0], 2));
+    assert_eq!(outcome.said.matches(r#"message_id = "new""#).count(), 2);
 }
 
 /// Every second row has its fault, so that the rows between show that a failure stays in its row.
@@ -179,7 +240,21 @@ fn the_example_receiver_answers_the_pilot() {
     runtime.spawn(async move { receiver::receive(&arguments).await.unwrap() });
     until("the receiver listens", || TcpStream::connect(pilot.address).is_ok());
     let outcome = pilot.run("-Bridge bridge01 -SkipRestart -Skip 'signed*'");
-    assert_eq!((outcome.code, outcome.with("ok").len()), (0, 23));
+    assert_eq!((outcome.code, outcome.with("ok").len()), (0, 25));
+}
+
+#[test]
+fn the_workflow_keeps_both_outputs_of_the_receiver() {
+    let Some(shell) = PowerShell::new() else { return };
+    fs::write(shell.file("docker"), "#!/bin/sh\necho \"$2 listens\"; echo an answer is lost >&2\n").unwrap();
+    let line = "$ErrorActionPreference = 'Stop'; function docker { sh ./docker @args }; \
+                $script = [scriptblock]::Create((Get-Content -Raw $env:PROJECT/.github/real-msmq.ps1)); \
+                Invoke-Expression ($script.Ast.EndBlock.Statements | Where-Object Name -eq Save-ContainerLog); \
+                Save-ContainerLog peer receiver.log";
+    let output = shell.command(line).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let log = fs::read_to_string(shell.file("receiver.log")).unwrap();
+    assert!(log.contains("peer listens") && log.contains("an answer is lost"), "{log}");
 }
 
 #[test]
@@ -195,10 +270,10 @@ fn a_wrong_name_or_powershell_is_explained() {
 #[test]
 fn the_scripts_have_no_syntax_of_later_powershells() {
     let Some(shell) = PowerShell::new() else { return };
-    fs::write(shell.file("later.ps1"), "$a ?? 1\n'ä'\n").unwrap();
+    fs::write(shell.file("later.ps1"), "$a ?? 1\n'ä'\ncertutil -ca.cert ca.cer\n").unwrap();
     let line = "$files = (Get-Item $env:PROJECT/windows/*.ps1, $env:PROJECT/.github/*.ps1, later.ps1).FullName; \
                 & $env:PROJECT/tests/e2e/pilot/syntax.ps1 @files";
     let output = shell.command(line).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(said.lines().map(|line| line.contains("later.ps1: ")).collect::<Vec<_>>(), [true; 2], "{said}");
+    assert_eq!(said.lines().map(|line| line.contains("later.ps1: ")).collect::<Vec<_>>(), [true; 3], "{said}");
 }

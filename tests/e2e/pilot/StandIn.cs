@@ -1,10 +1,14 @@
-// The part of System.Messaging that the scripts use, with the names and signatures of Microsoft's reference.
+// The part of System.Messaging that the scripts use, with the names, values, defaults and exceptions of the real one.
 // The queues themselves are in queue_manager.rs.
 using System;
 using System.Collections;
+using System.Collections.Generic;
+using System.ComponentModel;
 using System.IO;
 using System.Net;
 using System.Net.Sockets;
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Json;
 using System.Text.Json.Nodes;
@@ -51,6 +55,12 @@ namespace Mqbridge
 
     public record Account(string Value)
     {
+        // MS-DTYP 2.4.2.2.
+        public Account(byte[] sid, int offset) : this($"S-{sid[offset]}-{sid[offset + 7]}")
+        {
+            for (var at = 0; at < sid[offset + 1]; at++) Value += $"-{BitConverter.ToUInt32(sid, offset + 8 + 4 * at)}";
+        }
+
         public Account Translate(Type target) => new(Value switch
         {
             "S-1-1-0" => "Jeder",
@@ -65,21 +75,34 @@ namespace System.Messaging
 {
     using static Mqbridge.QueueManager;
 
-    [Flags] public enum AcknowledgeTypes { None = 0, FullReachQueue = 5, FullReceive = 14 }
+    [Flags]
+    public enum AcknowledgeTypes
+    {
+        None = 0, PositiveArrival = 1, PositiveReceive = 2, NotAcknowledgeReachQueue = 4, FullReachQueue = 5,
+        NegativeReceive = 8, NotAcknowledgeReceive = 12, FullReceive = 14,
+    }
     public enum Acknowledgment
     {
-        None = 0, ReachQueue = 2, Receive = 0x4000, BadDestinationQueue = 0x8000, ReachQueueTimeout = 0x8002,
-        BadSignature = 0x8006, BadEncryption = 0x8007, NotTransactionalQueue = 0x8009,
+        None = 0, ReachQueue = 2, Receive = 0x4000,
+        BadDestinationQueue = 0x8000, Purged, ReachQueueTimeout, QueueExceedMaximumSize, AccessDenied, HopCountExceeded,
+        BadSignature, BadEncryption, CouldNotEncrypt, NotTransactionalQueue, NotTransactionalMessage,
+        QueueDeleted = 0xC000, QueuePurged, ReceiveTimeout,
     }
-    public enum EncryptionAlgorithm { Rc2 = 0x6602, Rc4 = 0x6801 }
+    public enum EncryptionAlgorithm { None = 0, Rc2 = 0x6602, Rc4 = 0x6801 }
     public enum EncryptionRequired { None, Optional, Body }
-    public enum HashAlgorithm { Md5 = 0x8003, Sha = 0x8004, Sha256 = 0x800C, Sha512 = 0x800E }
+    public enum HashAlgorithm { None = 0, Md2 = 0x8001, Md4, Md5, Sha, Mac, Sha256 = 0x800C, Sha384, Sha512 }
     public enum MessagePriority { Lowest, VeryLow, Low, Normal, AboveNormal, High, VeryHigh, Highest }
     public enum MessageQueueAccessRights { WriteMessage = 4 }
-    public enum MessageQueueErrorCode { AccessDenied, InsufficientResources, IOTimeout, NoInternalUserCertificate, UnsupportedOperation }
-    public enum MessageQueueTransactionType { Single = 3 }
+    public enum MessageQueueErrorCode
+    {
+        IOTimeout = unchecked((int)0xC00E001B), UnsupportedFormatNameOperation = unchecked((int)0xC00E0020),
+        AccessDenied = unchecked((int)0xC00E0025), InsufficientResources = unchecked((int)0xC00E0027),
+        NoInternalUserCertificate = unchecked((int)0xC00E002F), CorruptedSecurityData = unchecked((int)0xC00E0030),
+        UnsupportedOperation = unchecked((int)0xC00E006A),
+    }
+    public enum MessageQueueTransactionType { None = 0, Automatic = 1, Single = 3 }
 
-    public class MessageQueueException : Exception
+    public class MessageQueueException : ExternalException
     {
         internal MessageQueueException(string code) : base("Message Queuing reports an error.") =>
             MessageQueueErrorCode = Enum.Parse<MessageQueueErrorCode>(code);
@@ -88,67 +111,162 @@ namespace System.Messaging
 
     public class Message
     {
-        public AcknowledgeTypes AcknowledgeType { get; set; }
-        public Acknowledgment Acknowledgment { get; internal set; }
-        public MessageQueue AdministrationQueue { get; set; }
-        public int AppSpecific { get; set; }
-        public Stream BodyStream { get; set; }
-        public int BodyType { get; set; }
-        public string CorrelationId { get; set; }
-        public EncryptionAlgorithm EncryptionAlgorithm { get; set; }
-        public byte[] Extension { get; set; } = new byte[0];
-        public HashAlgorithm HashAlgorithm { get; set; }
-        public string Id { get; internal set; }
-        public string Label { get; set; }
-        public MessagePriority Priority { get; set; } = MessagePriority.Normal;
-        public bool Recoverable { get; set; }
-        public MessageQueue ResponseQueue { get; set; }
-        public TimeSpan TimeToBeReceived { get; set; } = TimeSpan.FromSeconds(uint.MaxValue);
-        public TimeSpan TimeToReachQueue { get; set; } = TimeSpan.FromSeconds(uint.MaxValue);
-        public bool UseAuthentication { get; set; }
-        public bool UseDeadLetterQueue { get; set; }
-        public bool UseEncryption { get; set; }
-        public bool UseJournalQueue { get; set; }
+        static readonly TimeSpan Infinite = TimeSpan.FromSeconds(uint.MaxValue);
 
-        internal void SetBody(byte[] body, int type) => (BodyStream, BodyType) = (new MemoryStream(body), type);
+        // Only these reach MSMQ, which has its own defaults for the others.
+        internal readonly Dictionary<string, object> Given = new();
+        // Null unless the message was received.
+        internal MessagePropertyFilter Filter;
+        // The body that MSMQ gets. A stream replaces it when the message is sent.
+        internal byte[] Bytes = new byte[0];
+        internal int Type;
+        bool hasBody;
+        object body;
+        Stream stream;
+
+        public AcknowledgeTypes AcknowledgeType { get => Get(AcknowledgeTypes.None); set => Set(value); }
+        public Acknowledgment Acknowledgment => Received<Acknowledgment>();
+        public MessageQueue AdministrationQueue { get => Get<MessageQueue>(null); set => Given[nameof(AdministrationQueue)] = value; }
+        public int AppSpecific { get => Get(0); set => Set(value); }
+        public string CorrelationId { get => Get(""); set => Set(value == "" ? value : Normalized(value)); }
+        public EncryptionAlgorithm EncryptionAlgorithm { get => Get(EncryptionAlgorithm.Rc2); set => Set(Defined(value)); }
+        public byte[] Extension { get => Get(new byte[0]); set => Set(value); }
+        public IMessageFormatter Formatter { get; set; }
+        // What a program for .NET Framework 4.7 or older reads, although Windows signs with its own default.
+        public HashAlgorithm HashAlgorithm { get => Get(HashAlgorithm.Md5); set => Set(Defined(value)); }
+        public string Id => Get($"{Guid.Empty}\\0");
+        public string Label { get => Get(""); set => Set(value); }
+        public MessagePriority Priority { get => Get(MessagePriority.Normal); set => Set(Defined(value)); }
+        public bool Recoverable { get => Get(false); set => Set(value); }
+        public MessageQueue ResponseQueue { get => Get<MessageQueue>(null); set => Given[nameof(ResponseQueue)] = value; }
+        public byte[] SenderCertificate => Get(new byte[0]);
+        public byte[] SenderId => Received<byte[]>();
+        public TimeSpan TimeToBeReceived { get => Get(Infinite); set => Set(value); }
+        public TimeSpan TimeToReachQueue { get => Get(Infinite); set => Set(value); }
+        public bool UseAuthentication { get => Get(false); set => Set(value); }
+        public bool UseDeadLetterQueue { get => Get(false); set => Set(value); }
+        public bool UseEncryption { get => Get(false); set => Set(value); }
+        public bool UseJournalQueue { get => Get(false); set => Set(value); }
+
+        public object Body
+        {
+            get => Filter == null ? body : throw new InvalidOperationException("The stand-in's formatters do not read.");
+            set => (hasBody, body) = (true, value);
+        }
+
+        // Until Body or BodyStream is set, reading this makes an empty stream the body, whatever a formatter has written.
+        public Stream BodyStream
+        {
+            get
+            {
+                Demand(nameof(Body));
+                stream ??= hasBody || Filter != null ? new MemoryStream(Bytes) : new MemoryStream();
+                hasBody = true;
+                return stream;
+            }
+            set => (hasBody, stream) = (value != null, value);
+        }
+
+        public int BodyType
+        {
+            get
+            {
+                Demand(nameof(Body));
+                return hasBody || Filter != null ? Type : 0;
+            }
+            set => Type = value;
+        }
+
+        internal void PrepareToSend()
+        {
+            if (hasBody && body != null) (Formatter ??= new XmlMessageFormatter()).Write(this, body);
+            if (!hasBody || stream == null) return;
+            stream.Position = 0;
+            stream.ReadExactly(Bytes = new byte[stream.Length]);
+        }
+
+        void Demand(string name)
+        {
+            if (Filter?.Has(name) == false) throw new InvalidOperationException($"The filter did not ask for {name}.");
+        }
+
+        T Get<T>(T otherwise, [CallerMemberName] string name = "")
+        {
+            Demand(name);
+            return Given.TryGetValue(name, out var value) ? (T)value : otherwise;
+        }
+
+        T Received<T>([CallerMemberName] string name = "") =>
+            Filter != null ? Get<T>(default, name) : throw new InvalidOperationException($"Only a received message has {name}.");
+
+        void Set(object value, [CallerMemberName] string name = "") => Given[name] = value ?? throw new ArgumentNullException(name);
+
+        static T Defined<T>(T value) where T : struct, Enum => Enum.IsDefined(value) ? value : throw new InvalidEnumArgumentException();
+
+        static string Normalized(string id) =>
+            id.Split('\\') is [var guid, var number] && Guid.TryParse(guid, out var source) && int.TryParse(number, out var ordinal)
+                ? $"{source}\\{ordinal}"
+                : throw new InvalidOperationException("An id is a GUID, a backslash and a number.");
     }
 
-    public class XmlMessageFormatter
+    public interface IMessageFormatter
     {
-        public void Write(Message message, object obj) =>
-            message.SetBody(Encoding.UTF8.GetBytes($"<?xml version=\"1.0\"?>\r\n<string>{(string)obj}</string>"), 0);
+        void Write(Message message, object obj);
     }
 
-    public class ActiveXMessageFormatter
+    public class XmlMessageFormatter : IMessageFormatter
     {
-        public void Write(Message message, object obj) => message.SetBody(Encoding.Unicode.GetBytes((string)obj), 31);
+        public void Write(Message message, object obj)
+        {
+            var xml = $"<?xml version=\"1.0\"?>\r\n<string>{(string)obj}</string>";
+            (message.BodyStream, message.BodyType) = (new MemoryStream(Encoding.UTF8.GetBytes(xml)), 0);
+        }
     }
 
-    public class BinaryMessageFormatter
+    public class ActiveXMessageFormatter : IMessageFormatter
+    {
+        // Unlike the other formatters, it writes a string past BodyStream.
+        public void Write(Message message, object obj) => (message.Bytes, message.Type) = (Encoding.Unicode.GetBytes((string)obj), 31);
+    }
+
+    public class BinaryMessageFormatter : IMessageFormatter
     {
         // MS-NRBF: header, one string, end.
         public void Write(Message message, object obj)
         {
-            var stream = new MemoryStream();
-            var writer = new BinaryWriter(stream);
+            var writer = new BinaryWriter(new MemoryStream());
             writer.Write(Convert.FromHexString("0001000000FFFFFFFF01000000000000000601000000"));
             writer.Write((string)obj);
             writer.Write((byte)11);
-            message.SetBody(stream.ToArray(), 0x300);
+            (message.BodyStream, message.BodyType) = (writer.BaseStream, 0x300);
         }
     }
 
     public class MessagePropertyFilter
     {
-        public bool Acknowledgment, AppSpecific, Body, CorrelationId, Extension, Label, Priority, TimeToBeReceived;
+        public bool Acknowledgment = true, Body = true, Id = true, Label = true;
+        public bool AppSpecific, CorrelationId, Extension, Priority, SenderCertificate, SenderId, TimeToBeReceived;
+
+        internal bool Has(string name) => GetType().GetField(name)?.GetValue(this) is true;
+        internal MessagePropertyFilter Copy() => (MessagePropertyFilter)MemberwiseClone();
     }
 
     public class MessageQueueTransaction : IDisposable
     {
         internal bool Pending;
-        public void Begin() => Pending = true;
-        public void Commit() => Ask("commit", "");
-        public void Dispose() => Pending = false;
+        public void Begin() => Pending = Pending ? throw new InvalidOperationException("The transaction has begun.") : true;
+        public void Commit() => End(Pending ? "commit" : throw new InvalidOperationException("The transaction has not begun."));
+
+        public void Dispose()
+        {
+            if (Pending) End("abort");
+        }
+
+        void End(string call)
+        {
+            Pending = false;
+            Ask(call, "");
+        }
     }
 
     public class MessageQueue : IEnumerable
@@ -166,14 +284,14 @@ namespace System.Messaging
         public bool Transactional => (bool?)Settings["transactional"] ?? false;
         public bool UseJournalQueue => (bool?)Settings["journal"] ?? false;
 
-        public static MessageQueue Create(string path)
+        public static MessageQueue Create(string path, bool transactional)
         {
-            Ask("create", path);
+            Call(new { call = "create", name = path, transactional });
             return new MessageQueue(path);
         }
 
         public static void Delete(string path) => Ask("delete", path);
-        public void SetPermissions(string user, MessageQueueAccessRights rights) => Ask("allow", user);
+        public void SetPermissions(string user, MessageQueueAccessRights rights) => Call(new { call = "allow", name = FormatName, user });
         public void Close() { }
         public IEnumerator GetEnumerator() => throw new InvalidOperationException("PowerShell has unrolled a queue.");
 
@@ -183,23 +301,27 @@ namespace System.Messaging
 
         public void Send(object obj, MessageQueueTransactionType transactionType)
         {
-            Post((Message)obj, true);
-            Ask("commit", "");
+            var single = transactionType == MessageQueueTransactionType.Single;
+            Post((Message)obj, single);
+            if (single) Ask("commit", "");
         }
 
         void Post(Message m, bool transactional)
         {
+            m.PrepareToSend();
             var request = new
             {
                 call = "send", name = FormatName, transactional,
-                m.AcknowledgeType, m.AppSpecific, m.BodyType, m.CorrelationId, m.EncryptionAlgorithm, m.Extension, m.HashAlgorithm,
+                m.AcknowledgeType, m.AppSpecific, m.CorrelationId, m.Extension, BodyType = m.Type,
                 m.Label, m.Priority, m.Recoverable, m.UseAuthentication, m.UseDeadLetterQueue, m.UseEncryption, m.UseJournalQueue,
+                EncryptionAlgorithm = m.Given.GetValueOrDefault(nameof(m.EncryptionAlgorithm)),
+                HashAlgorithm = m.Given.GetValueOrDefault(nameof(m.HashAlgorithm)),
                 AdministrationQueue = m.AdministrationQueue?.FormatName,
                 ResponseQueue = m.ResponseQueue?.FormatName,
                 TimeToBeReceived = (uint)m.TimeToBeReceived.TotalSeconds,
                 TimeToReachQueue = (uint)m.TimeToReachQueue.TotalSeconds,
             };
-            m.Id = (string)Call(request, ((MemoryStream)m.BodyStream).ToArray()).Fields["value"];
+            m.Given[nameof(m.Id)] = (string)Call(request, m.Bytes).Fields["value"];
         }
 
         public Message ReceiveById(string id, TimeSpan timeout) => Take(id, timeout);
@@ -209,15 +331,21 @@ namespace System.Messaging
         Message Take(string id, TimeSpan timeout)
         {
             var (fields, body) = Call(new { call = "receive", name = FormatName, id, wait = timeout > TimeSpan.Zero });
-            var (m, wanted) = (new Message(), MessageReadPropertyFilter);
-            if (wanted.Acknowledgment) m.Acknowledgment = (Acknowledgment)(int)fields["Acknowledgment"];
-            if (wanted.AppSpecific) m.AppSpecific = (int)fields["AppSpecific"];
-            if (wanted.Body) m.SetBody(body, (int)fields["BodyType"]);
-            if (wanted.CorrelationId) m.CorrelationId = (string)fields["CorrelationId"];
-            if (wanted.Extension) m.Extension = Convert.FromBase64String((string)fields["Extension"]);
-            if (wanted.Label) m.Label = (string)fields["Label"] ?? "";
-            if (wanted.Priority) m.Priority = (MessagePriority)(int)fields["Priority"];
-            if (wanted.TimeToBeReceived) m.TimeToBeReceived = TimeSpan.FromSeconds((uint)fields["TimeToBeReceived"]);
+            var m = new Message
+            {
+                Filter = MessageReadPropertyFilter.Copy(),
+                Bytes = body,
+                Type = (int)fields["BodyType"],
+                AppSpecific = (int)fields["AppSpecific"],
+                Extension = Convert.FromBase64String((string)fields["Extension"]),
+                Label = (string)fields["Label"] ?? "",
+                Priority = (MessagePriority)(int)fields["Priority"],
+                TimeToBeReceived = TimeSpan.FromSeconds((uint)fields["TimeToBeReceived"]),
+            };
+            m.Given[nameof(m.Acknowledgment)] = (Acknowledgment)(int)fields["Acknowledgment"];
+            foreach (var name in new[] { nameof(m.CorrelationId), nameof(m.Id) }) m.Given[name] = (string)fields[name];
+            foreach (var name in new[] { nameof(m.SenderCertificate), nameof(m.SenderId) })
+                m.Given[name] = Convert.FromBase64String((string)fields[name] ?? "");
             return m;
         }
     }

@@ -14,7 +14,7 @@ function Add-Type($AssemblyName, $Namespace, $Name, $MemberDefinition) {
 
 function New-Object([string] $TypeName, [object[]] $ArgumentList) {
     switch ($TypeName) {
-        System.Security.Principal.SecurityIdentifier { [Mqbridge.Account]::new($ArgumentList[0]) }
+        System.Security.Principal.SecurityIdentifier { Microsoft.PowerShell.Utility\New-Object Mqbridge.Account $ArgumentList }
         System.Security.AccessControl.RawSecurityDescriptor {
             $entries = ConvertFrom-Json ([Text.Encoding]::UTF8.GetString($ArgumentList[0]).TrimEnd([char] 0))
             @{ DiscretionaryAcl = @($entries | ForEach-Object {

@@ -17,7 +17,7 @@ pub(super) enum Fault {
     FinalAckLost,
 }
 
-const ECHO: MessageClass = MessageClass::NORMAL;
+pub(super) const ECHO: MessageClass = MessageClass::NORMAL;
 pub(super) const SILENCE: Fault = Fault::Lost(&[ECHO, MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]);
 
 const BODY: Fault = Fault::Altered(|message| {
@@ -40,7 +40,8 @@ const NO_LIMIT: Fault = Fault::Altered(|message| message.user.time_to_be_receive
 const PROVIDER: Fault = Fault::Altered(|message| message.properties.privacy_level = 2);
 
 /// Each row behind "connection": its fault, how its detail ends, and a word of its probable cause.
-pub(super) const FAULTS: [(&str, Fault, &str, &str); 29] = [
+pub(super) const FAULTS: [(&str, Fault, &str, &str); 32] = [
+    ("answer with the bridge's id", Fault::Misdirected("pilot"), "an id of this machine", "routes"),
     ("express by DIRECT=OS", Fault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),
     ("recoverable by DIRECT=OS", SLOW_CLOCK, "refused: ReachQueueTimeout", "clocks"),
     ("transactional by DIRECT=OS", Fault::Lost(&[ECHO]), "s: echo", "pilot-answers"),
@@ -48,6 +49,7 @@ pub(super) const FAULTS: [(&str, Fault, &str, &str); 29] = [
     ("recoverable by DIRECT=TCP", Fault::Lost(&[ECHO, MessageClass::ACK_RECEIVE]), "s: Receive, echo", "is away"),
     ("transactional by DIRECT=TCP", Fault::Lost(&[MessageClass::ACK_RECEIVE]), "s: Receive", "withheld"),
     ("20 in one transaction", Fault::Gap(19), "overtook 1 before it", "consumer"),
+    ("transactional to Windows", Fault::Gap(2), "overtook 1 before it", "consumer"),
     ("XML formatter", BODY, "changed: body", "changes"),
     ("ActiveX formatter", BODY_TYPE, "changed: body type", "changes"),
     ("binary formatter", BODY, "changed: body", "changes"),
@@ -63,11 +65,12 @@ pub(super) const FAULTS: [(&str, Fault, &str, &str); 29] = [
     ("dead-letter option", Fault::Error("InsufficientResources"), "InsufficientResources", "quota"),
     ("unknown queue", Fault::Misdirected("pilot"), "delivered instead of refused", "routes"),
     ("dead letter", Fault::FinalAckLost, "no dead letter", "final"),
-    ("signed with MD5", BODY, "refused: BadSignature", "certificate"),
-    ("signed with SHA-1", APPLICATION, "refused: BadSignature", "certificate"),
-    ("signed with SHA-256", Fault::Altered(|message| message.security = None), "refused: BadSignature", "certificate"),
     ("signed with SHA-512", CORRELATION, "refused: BadSignature", "certificate"),
+    ("signed with SHA-256", Fault::Altered(|message| message.security = None), "refused: BadSignature", "certificate"),
+    ("signed with SHA-1", APPLICATION, "refused: BadSignature", "certificate"),
+    ("signed with MD5", BODY, "refused: BadSignature", "certificate"),
     ("encrypted with RC2", PROVIDER, "refused: BadEncryption", "key"),
     ("encrypted with RC4", BODY, "changed: body", "changes"),
+    ("signed and encrypted", APPLICATION, "refused: BadSignature", "certificate"),
     ("bridge with an empty state", Fault::Gap(6), "overtook 1 before it", "consumer"),
 ];

@@ -2,7 +2,10 @@
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, MessageId, QueueField, UserHeader, UserMessage, WideText};
+use mqbridge::mqqb::wire::{
+    AckRequest, DeliveryMode, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
+    UserMessage, WideText,
+};
 use mqbridge::net::Clock;
 use mqbridge::security::{
     Certificate, Cipher, HashAlgorithm, PrivateKey, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
@@ -21,7 +24,9 @@ pub(super) fn queue(name: &str) -> QueueField {
 pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage {
     let text = |name: &str| call[name].as_str().unwrap();
     let number = |name: &str| call[name].as_u64().unwrap() as u32;
-    let mut message = UserMessage::new(id, Clock::start().unix_now() as u32, Guid::NULL, queue(text("name")));
+    let chosen = |name: &str| call[name].as_u64().map(|algorithm| algorithm as u32);
+    let destination = queue(&text("name").replace(r".\private", r"DIRECT=OS:win01\private"));
+    let mut message = UserMessage::new(id, Clock::start().unix_now() as u32, Guid::NULL, destination);
     message.base.set_priority(number("Priority") as u8);
     message.base.time_to_reach_queue = number("TimeToReachQueue");
     message.user.time_to_be_received = number("TimeToBeReceived");
@@ -42,7 +47,9 @@ pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage
     let properties = &mut message.properties;
     properties.ack_request = AckRequest(number("AcknowledgeType") as u8);
     properties.app_specific = number("AppSpecific");
-    properties.correlation_id = text("CorrelationId").parse::<MessageId>().unwrap().to_wire();
+    if !text("CorrelationId").is_empty() {
+        properties.correlation_id = text("CorrelationId").parse::<MessageId>().unwrap().to_wire();
+    }
     properties.extension = Base64::decode_vec(text("Extension")).unwrap().into();
     properties.label = Some(WideText::from_text(text("Label")));
     properties.set_body(body, number("BodyType"));
@@ -51,28 +58,46 @@ pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage
     let key = |file| PrivateKey::from_file(&std::fs::read(file).unwrap()).unwrap();
     if call["UseAuthentication"] == true {
         let certificate = Certificate::from_der(std::fs::read(USER_CERTIFICATE).unwrap().into()).unwrap();
-        let hash = HashAlgorithm::from_calg(number("HashAlgorithm")).unwrap();
+        let hash = chosen("HashAlgorithm").map_or(HashAlgorithm::Sha512, |id| HashAlgorithm::from_calg(id).unwrap());
         let signer = Signer { key: &key(USER_KEY), certificate: &certificate, hash, form: SignatureForm::Property };
         signer.sign(&mut message, SignatureVersion::V1, &mut rand::rng()).unwrap();
     }
     if call["UseEncryption"] == true {
-        let cipher = Cipher::from_calg(number("EncryptionAlgorithm")).unwrap();
-        let sealing = SealingKey::generate(Provider::Enhanced, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
+        let cipher = chosen("EncryptionAlgorithm").map_or(Cipher::Rc2, |id| Cipher::from_calg(id).unwrap());
+        // System.Messaging asks for 40-bit keys.
+        let sealing = SealingKey::generate(Provider::Base, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
         sealing.unwrap().seal(&mut message).unwrap();
     }
     message
 }
 
+/// MS-MQQB 2.2.4.
+pub(super) fn order_ack(id: MessageId, header: &TransactionHeader) -> UserMessage {
+    let TransactionHeader { sequence_id, sequence_number, previous_sequence_number, .. } = *header;
+    let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
+    let destination = queue(&format!(r"DIRECT=TCP:127.0.0.1\{}", UserMessage::ORDER_QUEUE_NAME));
+    let mut ack = UserMessage::new(id, Clock::start().unix_now() as u32, Guid::NULL, destination);
+    ack.base.set_priority(0);
+    ack.properties.class = MessageClass::ORDER_ACK;
+    ack.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
+    ack.properties.set_body(body.encode(), 0);
+    ack
+}
+
 pub(super) fn to_answer(message: &UserMessage) -> (Value, Bytes) {
     let properties = &message.properties;
+    let security = message.security.as_ref();
     let fields = json!({
         "Acknowledgment": properties.class.0,
         "AppSpecific": properties.app_specific,
         "BodyType": properties.body_type,
         "CorrelationId": MessageId::from_wire(properties.correlation_id).to_string(),
         "Extension": Base64::encode_string(&properties.extension),
+        "Id": message.id().to_string(),
         "Label": properties.label.as_ref().map(WideText::to_text),
         "Priority": message.base.priority(),
+        "SenderCertificate": security.map(|header| Base64::encode_string(&header.sender_certificate.data)),
+        "SenderId": security.map(|header| Base64::encode_string(&header.sender_id.data)),
         "TimeToBeReceived": message.user.time_to_be_received,
     });
     (fields, properties.body.clone())

@@ -51,6 +51,7 @@ impl Network {
 
 async fn deliver(lanes: Lanes, peer: SocketAddr, mut to_send: mpsc::UnboundedReceiver<UserMessage>) {
     let mut kept = BTreeMap::<u64, UserMessage>::new();
+    let mut count = 0;
     let (acknowledged, mut tokens) = mpsc::unbounded_channel();
     loop {
         let located = Located { addresses: vec![peer], server: Guid::NULL };
@@ -72,7 +73,10 @@ async fn deliver(lanes: Lanes, peer: SocketAddr, mut to_send: mpsc::UnboundedRec
                 biased;
                 Some(token) = tokens.recv() => drop(kept.remove(&token)),
                 () = lane.closed() => break,
-                Some(message) = to_send.recv() => drop(kept.insert(message.id().ordinal.into(), message)),
+                Some(message) = to_send.recv() => {
+                    count += 1;
+                    kept.insert(count, message);
+                }
             }
         }
     }

@@ -47,6 +47,8 @@ impl PowerShell {
         command.envs([
             ("PROJECT", env!("CARGO_MANIFEST_DIR")),
             ("COMPUTERNAME", "WIN01"),
+            ("USERDOMAIN", "CORP"),
+            ("USERNAME", "o'brien"),
             ("POWERSHELL_TELEMETRY_OPTOUT", "1"),
             ("POWERSHELL_UPDATECHECK", "Off"),
             ("DOTNET_SYSTEM_GLOBALIZATION_INVARIANT", "1"),

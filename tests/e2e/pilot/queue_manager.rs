@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
 
 use bytes::Bytes;
+use mqbridge::mqqb::sequence::{IncomingSequence, Place, Turn};
 use mqbridge::mqqb::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, TransactionHeader, TxSequenceId, UserHeader, UserKind,
     UserMessage,
@@ -28,6 +29,9 @@ pub(super) struct QueueManager {
     /// Whether the user has a certificate and may read the system queues.
     pub(super) is_privileged: bool,
     queues: BTreeMap<String, Vec<UserMessage>>,
+    /// Of the transactional queues, by path.
+    incoming: BTreeMap<String, IncomingSequence>,
+    order_acks: u32,
     writers: BTreeSet<String>,
     /// By ordinal, from 1.
     pub(super) sent: Vec<UserMessage>,
@@ -47,6 +51,8 @@ impl QueueManager {
             faults: BTreeMap::new(),
             is_privileged: true,
             queues: [JOURNAL, DEAD_LETTERS].map(|name| (name.to_owned(), Vec::new())).into(),
+            incoming: BTreeMap::new(),
+            order_acks: 0,
             writers: BTreeSet::new(),
             sent: Vec::new(),
             uncommitted: Vec::new(),
@@ -66,13 +72,21 @@ impl QueueManager {
             "connect" => return value(TcpStream::connect(self.peer).is_ok()),
             "send" => return self.send(call, body),
             "receive" => return self.receive(path(name), call["id"].as_str(), call["wait"] == true),
-            "create" => assert!(self.queues.insert(path(name).to_owned(), Vec::new()).is_none()),
+            "create" => self.create(path(name), call["transactional"] == true),
             "delete" => assert!(self.queues.remove(path(name)).is_some()),
-            "allow" => assert!(self.writers.insert(name.to_owned())),
+            "allow" => assert!(self.writers.insert(format!("{}: {}", path(name), call["user"].as_str().unwrap()))),
             "commit" => self.commit(),
+            "abort" => self.uncommitted.clear(),
             other => panic!("unexpected call: {other}"),
         }
         value(json!(null))
+    }
+
+    fn create(&mut self, queue: &str, is_transactional: bool) {
+        assert!(self.queues.insert(queue.to_owned(), Vec::new()).is_none());
+        if is_transactional {
+            self.incoming.insert(queue.to_owned(), IncomingSequence::default());
+        }
     }
 
     fn fault(&self, sent: &UserMessage) -> Option<Fault> {
@@ -82,7 +96,12 @@ impl QueueManager {
     fn send(&mut self, call: &Value, body: Bytes) -> (Value, Bytes) {
         let id = MessageId { source: self.guid, ordinal: self.sent.len() as u32 + 1 };
         let mut message = message::from_call(id, call, body);
+        let name = call["name"].as_str().unwrap();
         match self.fault(&message) {
+            // MS-MQMP 3.1.5.2.
+            _ if call["UseEncryption"] == true && name.starts_with("DIRECT=") => {
+                return error("UnsupportedFormatNameOperation");
+            }
             _ if message.is_signed() && !self.is_privileged => return error("NoInternalUserCertificate"),
             Some(Fault::Error(code)) => return error(code),
             Some(Fault::Altered(alter)) => alter(&mut message),
@@ -94,6 +113,8 @@ impl QueueManager {
         self.sent.push(message.clone());
         if call["transactional"] == true {
             self.uncommitted.push(message);
+        } else if name.starts_with('.') {
+            self.queues.get_mut(path(name)).unwrap().push(message);
         } else {
             self.network.outgoing.send(message).unwrap();
         }
@@ -155,10 +176,22 @@ impl QueueManager {
     }
 
     fn take(&mut self, answer: UserMessage) {
-        assert!(self.writers.contains("ANONYMOUS-ANMELDUNG"), "the queue does not admit the bridge");
+        let queue = path(&answer.destination_text().unwrap()).to_owned();
+        assert!(self.writers.contains(&format!("{queue}: ANONYMOUS-ANMELDUNG")), "{queue} does not admit the bridge");
+        assert_eq!(answer.transaction().is_some(), self.incoming.contains_key(&queue), "{queue} refuses this kind");
+        if answer.transaction().is_some_and(|header| !self.is_next(&queue, header)) {
+            return;
+        }
         let class = answer.properties.class;
         let is_echo = class == MessageClass::NORMAL;
-        let id = if is_echo { answer.id() } else { MessageId::from_wire(answer.properties.correlation_id) };
+        let correlation = answer.properties.correlation_id;
+        let id = if !is_echo {
+            MessageId::from_wire(correlation)
+        } else if answer.id().source == self.guid {
+            answer.id()
+        } else {
+            self.sent.iter().find(|sent| sent.properties.correlation_id == correlation).unwrap().id()
+        };
         let so_far = &self.sent[..id.ordinal as usize];
         let original = so_far.last().unwrap();
         *self.answers.entry(row(original)).or_default() += 1;
@@ -168,8 +201,22 @@ impl QueueManager {
             _ => false,
         };
         if !is_lost {
-            self.queues.get_mut(path(&answer.destination_text().unwrap())).unwrap().push(answer);
+            self.queues.get_mut(&queue).unwrap().push(answer);
         }
+    }
+
+    /// Takes and acknowledges a transactional message if it is the next one of its sequence.
+    fn is_next(&mut self, queue: &str, header: &TransactionHeader) -> bool {
+        let sequence = self.incoming.get_mut(queue).unwrap();
+        if !matches!(sequence.turn(Place::of(header)), Turn::Now) {
+            return false;
+        }
+        *sequence = IncomingSequence::after(Place::of(header));
+        // Apart from the ordinals of `sent`.
+        self.order_acks += 1;
+        let id = MessageId { source: self.guid, ordinal: 1_000_000 + self.order_acks };
+        self.network.outgoing.send(message::order_ack(id, header)).unwrap();
+        true
     }
 
     fn settle(&mut self, ack: &UserMessage) {
@@ -186,7 +233,7 @@ impl QueueManager {
 }
 
 /// The pilot begins each label with the name of its row.
-fn row(sent: &UserMessage) -> String {
+pub(super) fn row(sent: &UserMessage) -> String {
     sent.properties.label.as_ref().unwrap().to_text().split(':').next().unwrap().to_owned()
 }
 
