@@ -15,6 +15,8 @@ mod events;
 mod links;
 #[path = "documentation/pages.rs"]
 mod pages;
+#[path = "documentation/powershell.rs"]
+mod powershell;
 #[path = "support/shell.rs"]
 mod shell;
 #[path = "support/table.rs"]

@@ -1,0 +1,79 @@
+//! Commands for Windows parse, and destroy no settings.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use crate::pages;
+
+/// A command, a word that makes it destructive ("" if it always is), and what it then does.
+const DESTRUCTIVE: [(&str, &str, &str); 6] = [
+    ("new-item", "-force", "replaces an existing registry key or file with an empty one"),
+    ("remove-item", "-recurse", "removes a key or folder with all that is in it"),
+    ("clear-item", "", "removes all values of a registry key"),
+    ("reg", "delete", "removes a registry key unless it names a value: use Remove-ItemProperty"),
+    ("clear-msmqqueue", "", "deletes messages"),
+    ("clear-msmqoutgoingqueue", "", "deletes messages"),
+];
+
+fn harm(line: &str) -> Option<&'static str> {
+    let line = line.to_lowercase();
+    let words: Vec<&str> = line.split(|letter: char| letter.is_whitespace() || "(){};|".contains(letter)).collect();
+    // An existing folder keeps its content.
+    if words.windows(2).any(|pair| pair == ["-itemtype", "directory"]) {
+        return None;
+    }
+    let found = DESTRUCTIVE
+        .iter()
+        .find(|(command, word, _)| words.contains(command) && (word.is_empty() || words.contains(word)));
+    found.map(|(.., effect)| *effect)
+}
+
+#[test]
+fn no_command_destroys_settings_or_messages() {
+    let mut lines = Vec::new();
+    for page in pages::all() {
+        let blocks = page.blocks.iter().map(|block| block.text.clone());
+        lines.extend(blocks.chain(page.code_words().into_iter().map(|(_, word)| word)).map(|text| (page.name(), text)));
+    }
+    for folder in ["windows", ".github", ".github/workflows"] {
+        let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+        lines.extend(files.map(|path| (path.display().to_string(), fs::read_to_string(path).unwrap())));
+    }
+    let mut wrong = Vec::new();
+    for (file, text) in lines {
+        // A backtick continues a line.
+        for line in text.replace("`\n", " ").lines() {
+            wrong.extend(harm(line).map(|effect| format!("{file}: {line}: {effect}")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_destructive_command_is_found() {
+    assert!(harm(r"New-Item HKLM:\SOFTWARE\Microsoft\MSMQ\Parameters\Security -Force | Out-Null").is_some());
+    assert!(harm("$null = (new-item -force $key)").is_some());
+    assert!(harm("if (-not (Test-Path $key)) { New-Item $key | Out-Null }").is_none());
+    assert!(harm(r"New-Item -ItemType Directory -Force target\pilot").is_none());
+}
+
+#[test]
+fn every_block_of_powershell_parses_in_version_5() {
+    let Ok(powershell) = testkit::powershell().inspect_err(|why| testkit::left_out(why)) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let mut files = Vec::new();
+    for page in pages::all() {
+        for block in page.blocks.iter().filter(|block| block.language == "powershell") {
+            let file = folder.path().join(format!("{}-{}.ps1", page.name().replace('/', "-"), block.line));
+            fs::write(&file, &block.text).unwrap();
+            files.push(file);
+        }
+    }
+    assert!(files.len() > 8, "only {} were found", files.len());
+    let mut check = Command::new(powershell);
+    check.args(["-NoProfile", "-NonInteractive", "-File", "tests/e2e/pilot/syntax.ps1"]).args(files);
+    check.env("HOME", folder.path()).env("POWERSHELL_TELEMETRY_OPTOUT", "1");
+    let output = check.env("DOTNET_SYSTEM_GLOBALIZATION_INVARIANT", "1").stdin(Stdio::null()).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success() && said.is_empty(), "{said}");
+}
