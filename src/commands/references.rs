@@ -1,5 +1,7 @@
 //! What routes expect of the directory: names that it has to know, and keys that it has to have.
 
+mod no_sender;
+
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
@@ -47,6 +49,10 @@ impl References<'_> {
         if let Senders::Listed(listed) = &route.from.senders {
             let texts = listed.iter().filter_map(|sender| self.of_sender(sender));
             found.extend(texts.map(|text| route_warning(self.config, &route.name, "from.senders", text)));
+        }
+        if found.is_empty() {
+            let nobody = no_sender::warning(route, &self.config.queue_manager.name, self.snapshot);
+            found.extend(nobody.map(|(key, text)| route_warning(self.config, &route.name, key, text)));
         }
         if let Some(text) = route.reseal.as_ref().and_then(|reseal| self.of_reseal(reseal)) {
             found.push(route_warning(self.config, &route.name, "security.reseal_for", text));

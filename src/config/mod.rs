@@ -9,6 +9,7 @@
 
 mod access;
 mod address;
+pub(crate) mod admissibility;
 mod body;
 mod comparison;
 mod connector;
@@ -60,6 +61,7 @@ pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
 pub use senders::Senders;
 pub use settings::{Options, Settings};
 pub(crate) use settings::{ReturnOptions, RouteOptions};
+pub(crate) use strength::ciphers_line;
 pub use strength::{CipherChoice, Hash, Signature};
 pub use summary::Summary;
 pub use values::{NotAQuantity, parse_size, parse_time};
@@ -109,8 +111,7 @@ pub struct Config {
 impl Config {
     /// The file of a route; the main file if there is no such route.
     pub(crate) fn route_file(&self, route: &str) -> PathBuf {
-        let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
-        self.source_files.iter().skip(1).find(is_it).or(self.source_files.first()).cloned().unwrap_or_default()
+        route_file(&self.source_files, route)
     }
 
     /// The file of the directory, where that is one.
@@ -180,6 +181,7 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
     }
     if let Some(main) = &main {
         warn_of_room(main.process.store, &routes, path, &context);
+        warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
     let Some(Main { process, mut connectors }) = main.filter(|_| problems.is_fine()) else { return Err(problems) };
@@ -384,6 +386,20 @@ fn warn_of_room(store: StoreConfig, routes: &[Route], path: &Path, context: &Con
         );
         context.report(Severity::Warning, path, None, None, text);
     }
+}
+
+fn warn_of_refusals(routes: &[Route], has_directory: bool, source_files: &[PathBuf], context: &Context<'_>) {
+    for route in routes {
+        for (key, text) in admissibility::warnings(route, has_directory) {
+            let file = route_file(source_files, &route.name);
+            context.report(Severity::Warning, &file, None, Some(key.to_owned()), text);
+        }
+    }
+}
+
+fn route_file(source_files: &[PathBuf], route: &str) -> PathBuf {
+    let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
+    source_files.iter().skip(1).find(is_it).or(source_files.first()).cloned().unwrap_or_default()
 }
 
 /// What asks who somebody is, and nobody can say.

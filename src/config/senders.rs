@@ -1,4 +1,5 @@
 use crate::mqqb::wire::Sid;
+use crate::security::{Access, AccessEntry, AccessList, Trustee};
 
 use super::problem::{Quoted, breaks_lines, with_backslash};
 use super::raw::{At, Section};
@@ -20,6 +21,16 @@ impl Senders {
             Self::Listed(listed) => listed,
         };
         listed.iter().map(String::as_str).filter(|name| !is_meant_as_sid(name))
+    }
+
+    /// `None` for everyone. SIDs are users or groups; anything else is a name in the directory.
+    pub(crate) fn access_list(&self) -> Option<AccessList> {
+        let Self::Listed(listed) = self else { return None };
+        let entry = |text: &String| {
+            let trustee = text.parse().map_or_else(|_| Trustee::Group(text.clone()), Trustee::Sid);
+            AccessEntry { access: Access::Allow, trustee }
+        };
+        Some(AccessList::new(listed.iter().map(entry)))
     }
 }
 

@@ -1,5 +1,7 @@
 //! What signatures and ciphers have to be worth to a route.
 
+use crate::security::Cipher;
+
 /// `from.min_hash`, weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
@@ -48,4 +50,29 @@ pub enum CipherChoice {
 impl CipherChoice {
     /// What is allowed when nothing is written.
     pub const DEFAULT: [Self; 3] = [Self::Aes128, Self::Aes192, Self::Aes256];
+
+    /// The shortest RSA key that `rsa512` admits.
+    pub(crate) const SHORT_KEY_BITS: usize = 512;
+
+    pub(crate) const fn of(cipher: Cipher) -> Self {
+        match cipher {
+            Cipher::Aes128 => Self::Aes128,
+            Cipher::Aes192 => Self::Aes192,
+            Cipher::Aes256 => Self::Aes256,
+            Cipher::Rc2 => Self::Rc2,
+            Cipher::Rc4 => Self::Rc4,
+        }
+    }
+
+    /// `None` for `rsa512`, which is a key length.
+    pub(crate) fn cipher(self) -> Option<Cipher> {
+        Cipher::ALL.into_iter().find(|cipher| Self::of(*cipher) == self)
+    }
+}
+
+/// The line of a route file that allows these.
+pub(crate) fn ciphers_line(choices: impl Iterator<Item = CipherChoice>) -> String {
+    let words: Vec<_> =
+        choices.map(|choice| format!("\"{}\"", choice.cipher().map_or("rsa512", Cipher::name))).collect();
+    format!("from.ciphers = [{}]", words.join(", "))
 }

@@ -25,9 +25,12 @@ impl fmt::Display for Summary<'_> {
 }
 
 impl Settings {
-    /// The [`Summary`], including the options.
+    /// The [`Summary`], including the options, and notes on default senders that the routes refuse.
     pub fn summary(&self) -> impl fmt::Display {
-        fmt::from_fn(|f| Summary(&self.config).write(f, &self.options))
+        fmt::from_fn(|f| {
+            Summary(&self.config).write(f, &self.options)?;
+            super::admissibility::notes(&self.config).iter().try_for_each(|note| writeln!(f, "note: {note}"))
+        })
     }
 }
 

@@ -174,33 +174,43 @@ impl KeyCache {
 
     /// Looks for the key of `body`.
     pub fn look_up(&self, body: &SealedBody, now: Moment) -> Lookup {
-        if let Some(key) = self.find(body.source(), body.key_id(), now) {
+        self.search(body, now, 1)
+    }
+
+    /// Like [`Self::look_up`], for a body whose hit or miss has been counted.
+    pub(crate) fn look_up_again(&self, body: &SealedBody, now: Moment) -> Lookup {
+        self.search(body, now, 0)
+    }
+
+    /// Adds `count` to the counter of the result.
+    fn search(&self, body: &SealedBody, now: Moment, count: u64) -> Lookup {
+        if let Some(key) = self.find(body.source(), body.key_id(), now, count) {
             return Lookup::Hit(key);
         }
         match self.flights.entry(body.source(), body.key_id().clone()) {
             Entry::Occupied(flying) => {
-                self.joined.fetch_add(1, Ordering::Relaxed);
+                self.joined.fetch_add(count, Ordering::Relaxed);
                 Lookup::Joined(flying.get().landing())
             }
             Entry::Vacant(place) => {
                 // The key may have come since it was looked for: whoever brings one ends the flight afterwards.
                 let (source, id) = place.key();
-                if let Some(key) = self.find(*source, id, now) {
+                if let Some(key) = self.find(*source, id, now, count) {
                     return Lookup::Hit(key);
                 }
-                self.misses.fetch_add(1, Ordering::Relaxed);
+                self.misses.fetch_add(count, Ordering::Relaxed);
                 Lookup::Miss(Flight::begin(&self.flights, place))
             }
         }
     }
 
-    fn find(&self, source: Guid, id: &KeyId, now: Moment) -> Option<UnwrappedKeys> {
+    fn find(&self, source: Guid, id: &KeyId, now: Moment, count: u64) -> Option<UnwrappedKeys> {
         let machine = self.machines.get(&source)?;
         machine.last_used.store(nanoseconds(now), Ordering::Relaxed);
         let mut keys = lock(&machine.keys);
         let (key, since) = keys.get(id)?;
         if now.saturating_since(since) < self.limits.lifetime {
-            machine.hits.store(machine.hits.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+            machine.hits.store(machine.hits.load(Ordering::Relaxed) + count, Ordering::Relaxed);
             return Some(key);
         }
         keys.held.pop(id);

@@ -188,7 +188,8 @@ impl OutwardCounters {
 /// What the bridge has done since it started.
 #[derive(Debug)]
 pub struct Counters {
-    rejected: Mutex<BTreeMap<Refusal, u64>>,
+    /// The count of each kind, and the advice for its latest message.
+    rejected: Mutex<BTreeMap<Refusal, (u64, Option<Advice>)>>,
     /// How often the configuration was read anew and taken, and how often it was faulty.
     reloads: [AtomicU64; 2],
     /// Signatures that were looked into, by what came out.
@@ -241,15 +242,32 @@ pub struct Refusal {
     pub class: MessageClass,
 }
 
+/// The cause of a refusal and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Advice {
+    pub(crate) cause: String,
+    pub(crate) remedy: String,
+}
+
 impl Counters {
     /// A message was refused.
     pub fn rejected(&self, route: &str, reason: &'static str, class: MessageClass) {
+        self.rejected_with(route, reason, class, None);
+    }
+
+    pub(crate) fn rejected_with(&self, route: &str, reason: &'static str, class: MessageClass, advice: Option<Advice>) {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        *rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default() += 1;
+        let entry = rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default();
+        *entry = (entry.0 + 1, advice);
     }
 
     /// All refusals.
     pub fn refusals(&self) -> BTreeMap<Refusal, u64> {
+        self.advised_refusals().into_iter().map(|(refusal, (count, _))| (refusal, count)).collect()
+    }
+
+    /// All refusals, with the advice for the latest of each kind.
+    pub(crate) fn advised_refusals(&self) -> BTreeMap<Refusal, (u64, Option<Advice>)> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -266,7 +284,7 @@ impl Counters {
     /// The refusals of one route.
     pub fn rejected_by(&self, route: &str) -> u64 {
         let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, count)| count).sum()
+        rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, (count, _))| count).sum()
     }
 }
 

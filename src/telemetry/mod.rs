@@ -14,6 +14,7 @@ mod sink;
 mod skew;
 
 pub use crate::net::WordCounters;
+pub(crate) use counters::Advice;
 pub use counters::{
     Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,

@@ -222,7 +222,7 @@ fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged()
     assert!(bridge.stop().success());
 }
 
-fn http(address: &str, path: &str) -> (u16, String) {
+pub(crate) fn http(address: &str, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();

@@ -51,6 +51,7 @@ mod reload;
 mod replies;
 mod round_trip;
 mod secrets;
+mod security_advice;
 #[path = "../support/dialed_sender.rs"]
 mod sender;
 mod source;

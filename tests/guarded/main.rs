@@ -13,8 +13,10 @@ mod bad_input;
 #[path = "../support/bridge.rs"]
 mod bridge;
 mod by_hand;
+mod dotnet;
 #[path = "../support/flaky.rs"]
 mod flaky;
+mod key_cache;
 mod log;
 #[path = "../support/machine.rs"]
 mod machine;

@@ -25,6 +25,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("accept_failed", "tests/e2e/abuse.rs"),
     ("sessions_limited", "tests/e2e/abuse.rs"),
     ("bodies_slowed", "tests/guarded/oracle.rs"),
+    ("key_cache_miss", "tests/e2e/security_advice.rs"),
+    ("key_cache_summary", "tests/e2e/security_advice.rs"),
     ("connector_up", "connectors/amqp091/tests/rabbitmq/events.rs"),
     ("connector_down", "connectors/amqp091/tests/rabbitmq/events.rs"),
     ("connector_closed", "connectors/amqp091/tests/rabbitmq/events.rs"),
@@ -96,7 +98,6 @@ const NOT_SEEN: &[(&str, &str)] = &[
     ("directory_lost", "tests/ldap has the case without its log"),
     ("directory_unavailable", "a directory that is away just while the process starts"),
     ("history_not_expired", "needs a disk that fails for this commit alone"),
-    ("key_cache_summary", "ten seconds of real time with encrypted messages; tests/guarded has the figures in status"),
     ("keys_slowed", "tests/guarded/main.rs has the case without its log"),
     ("message_unreadable", "a defect, or a damaged disk: tests/store has the reader's side"),
     (

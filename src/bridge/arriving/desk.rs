@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::BoxFuture;
 
 use super::duplicate_key::known_as;
-use super::examination::Examiner;
+use super::examination::{Examined, Examiner};
 use super::outcome::{Offered, Particulars, Reply};
 use super::session::SessionDesk;
 use super::unreadable::Sightings;
@@ -15,7 +15,7 @@ use crate::bridge::acknowledging::ordered::{DestinationKeys, in_sequence};
 use crate::bridge::acknowledging::trace_report::report_queue;
 use crate::bridge::running::SESSION_WINDOW;
 use crate::bridge::running::ground::Ground;
-use crate::bridge::{Admission, Marks, Rejection, RouteEntry};
+use crate::bridge::{Admission, Rejection, RouteEntry};
 use crate::config::{Acknowledge, OnQuota};
 use crate::mqqb::wire::{AckRequest, MessageClass, MessageId, UserKind, UserMessage};
 use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
@@ -138,7 +138,8 @@ impl Desk {
     }
 
     /// Puts a message into its queue. Its session is told when it is safe.
-    pub(crate) fn store(&self, judged: Judged, route: Arc<RouteEntry>, marks: Marks, stream: &Stream) {
+    pub(crate) fn store(&self, judged: Judged, route: Arc<RouteEntry>, examined: Examined, stream: &Stream) {
+        let Examined { marks, decrypted } = examined;
         let Judged { arrival: Arrival { message, frame, peer }, sequence, verdict, now, .. } = judged;
         let size = frame.bytes().len();
         let mut new = NewMessage {
@@ -173,13 +174,15 @@ impl Desk {
         let may_be_repeated = writing == Writing::Never && is_early;
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
         let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.ground.counters), self.ground.clock);
-        let particulars = Some(Particulars { route, message, size, peer, stream, is_to_be_kept, counters, clock });
+        let decrypted = decrypted.filter(|_| writing != Writing::AtOnce);
+        let particulars =
+            Some(Particulars { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
         self.ground.store.offer(Offer {
             message: new,
             id,
             writing,
             may_be_repeated,
-            waiter: Box::new(Offered { particulars, reply }),
+            waiter: Box::new(Offered { particulars, decrypted: None, reply }),
         });
     }
 

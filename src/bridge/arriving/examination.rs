@@ -27,6 +27,14 @@ pub(crate) struct Examiner {
     counters: Arc<Counters>,
 }
 
+/// An admitted message.
+#[derive(Debug, Default)]
+pub(crate) struct Examined {
+    pub(crate) marks: Marks,
+    /// The body, if it had to be decrypted.
+    pub(crate) decrypted: Option<ClearBody>,
+}
+
 /// Why a message was not admitted.
 #[derive(Debug)]
 pub(crate) enum NotAdmitted {
@@ -106,7 +114,7 @@ impl Examiner {
         route: &RouteEntry,
         asker: Asker,
         session: &mut Session,
-    ) -> Result<Marks, NotAdmitted> {
+    ) -> Result<Examined, NotAdmitted> {
         let outcome = self.look_into(message, route, asker, session).await;
         if let Err(NotAdmitted::Refused(rejection)) = &outcome {
             match rejection {
@@ -126,7 +134,7 @@ impl Examiner {
         route: &RouteEntry,
         asker: Asker,
         session: &mut Session,
-    ) -> Result<Marks, NotAdmitted> {
+    ) -> Result<Examined, NotAdmitted> {
         let from = &route.config.from;
         if from.privacy == Privacy::Required && !message.is_encrypted() {
             return Err(Rejection::NotEncrypted.into());
@@ -171,9 +179,12 @@ impl Examiner {
             }
         };
         // An attempt whose hash differs has failed, too.
-        let authenticity = match (signature, body) {
-            (Some(signature), Some(body)) => self.verify(message, signature, body).await?,
-            _ => Authenticity::Unsigned,
+        let (authenticity, body) = match (signature, body) {
+            (Some(signature), Some(body)) => {
+                let (authenticity, body) = self.verify(message, signature, body).await?;
+                (authenticity, Some(body))
+            }
+            (_, body) => (Authenticity::Unsigned, body),
         };
         attempt.map(Attempt::forgive).unwrap_or_default();
         let owner = claimant.owner(&authenticity);
@@ -193,7 +204,8 @@ impl Examiner {
                 "the signature of a message can't be read; the message is delivered as not authenticated"
             );
         }
-        Ok(Marks { signature_unread: unread.is_some(), ..Marks::of(&authenticity, &owner) })
+        let marks = Marks { signature_unread: unread.is_some(), ..Marks::of(&authenticity, &owner) };
+        Ok(Examined { marks, decrypted: body.filter(|_| message.is_encrypted()) })
     }
 
     /// Everything that keeps a message out whatever is in its body, and whatever its signature is worth.
@@ -253,7 +265,7 @@ impl Examiner {
             _ => None,
         };
         if demands.proof && !claimant.is_registered() && trusted.is_none() {
-            return Err(Rejection::Unproven { signed: claim.is_some() }.into());
+            return Err(Rejection::Unproven { signed: message.is_signed() }.into());
         }
         let of_route = of_route.iter().map(|(list, access)| (*list, access));
         for (list, access) in of_route.chain(listed.map(|access| (SendersList::Descriptor, access))) {
@@ -291,21 +303,21 @@ impl Examiner {
         opened.map_err(|bad| Rejection::BadSignature(bad).into())
     }
 
-    /// Compares the hashes.
+    /// Compares the hashes. Returns the body too: where two plaintexts are possible, the signature selects one.
     async fn verify(
         &self,
         message: &UserMessage,
         signature: OpenedSignature,
         mut body: ClearBody,
-    ) -> Result<Authenticity, NotAdmitted> {
-        let verified = if is_short(message, signature.certificate()) {
-            signature.verify(message, &mut body)
+    ) -> Result<(Authenticity, ClearBody), NotAdmitted> {
+        let (verified, body) = if is_short(message, signature.certificate()) {
+            (signature.verify(message, &mut body), body)
         } else {
             let message = message.clone();
-            let verify = move || signature.verify(&message, &mut body);
+            let verify = move || (signature.verify(&message, &mut body), body);
             self.processors.run(verify).await.ok_or_else(broken)?
         };
-        verified.map_err(|bad| Rejection::BadSignature(bad).into())
+        Ok((verified.map_err(Rejection::BadSignature)?, body))
     }
 
     async fn look_up(&self, sender: &SenderId, answers: Answers) -> Result<Sender, Unavailable> {
@@ -459,7 +471,7 @@ mod tests {
             assert_eq!(at_once.is_some(), is_short, "{bits}");
             drop(stop);
             assert!(examiner.open_signature(&message, claim).await.is_ok());
-            assert!(examiner.verify(&message, opened, body).await.unwrap().proof().is_some());
+            assert!(examiner.verify(&message, opened, body).await.unwrap().0.proof().is_some());
         }
     }
 }

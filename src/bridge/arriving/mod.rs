@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 pub(super) mod desk;
+mod diagnosis;
 pub(super) mod duplicate_key;
 pub(super) mod examination;
 pub(super) mod left_behind;

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use super::desk::QUEUE_WAS_FULL;
+use super::diagnosis::Diagnosis;
 use super::refusal::note_dead_letter;
 use super::traces::Traces;
 use crate::bridge::acknowledging::answers_first::Hold;
 use crate::bridge::acknowledging::ordered::OrderAcks;
+use crate::bridge::bodies::decrypted::HeldBody;
 use crate::bridge::{Rejection, RouteEntry};
 use crate::mqqb::sequence::{IncomingSequence, Turn};
 use crate::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
 use crate::net::{Clock, Peer, Verdict};
+use crate::security::ClearBody;
 use crate::store::{Enqueued, InSequence, Position, StoreError, Stream, Waiter};
 use crate::telemetry::{Counters, Kind};
 
@@ -18,6 +21,8 @@ use crate::telemetry::{Counters, Kind};
 pub(super) struct Offered {
     /// Until it is in its queue. A message that waits there keeps no route alive.
     pub(super) particulars: Option<Particulars>,
+    /// From when it is in its queue until it is safe.
+    pub(super) decrypted: Option<HeldBody>,
     pub(super) reply: Reply,
 }
 
@@ -25,6 +30,7 @@ pub(super) struct Offered {
 pub(super) struct Particulars {
     pub(super) route: Arc<RouteEntry>,
     pub(super) message: Box<UserMessage>,
+    pub(super) decrypted: Option<ClearBody>,
     pub(super) size: usize,
     pub(super) peer: Peer,
     pub(super) stream: Stream,
@@ -69,9 +75,11 @@ impl Reply {
 
 impl Waiter for Offered {
     fn taken(&mut self, position: Position) {
-        let Some(Particulars { route, message, size, peer, stream, clock, .. }) = self.particulars.take() else {
+        let Some(Particulars { route, message, decrypted, size, peer, stream, clock, .. }) = self.particulars.take()
+        else {
             return;
         };
+        self.decrypted = decrypted.map(|body| route.decrypted.hold(position, body));
         let kind = match message.delivery {
             DeliveryMode::Express => Kind::Express,
             DeliveryMode::Recoverable => Kind::Recoverable,
@@ -90,7 +98,7 @@ impl Waiter for Offered {
     }
 
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>) {
-        let Self { particulars, reply } = *self;
+        let Self { particulars, reply, .. } = *self;
         if let Some(particulars) = &particulars {
             particulars.not_taken(&outcome, reply.sequence.as_ref());
         }
@@ -133,7 +141,7 @@ impl Particulars {
             Ok(Enqueued::Refused { used, quota, kept }) => {
                 let rejection = Rejection::QueueFull(StoreError::QueueFull { used, quota }.to_string());
                 let traces = Traces { peer, id, destination: route.config.from.queue.to_string(), sender: None };
-                traces.refused(counters, &route.config.name, &rejection);
+                traces.refused(counters, &route.config.name, &rejection, &Diagnosis::of(&rejection, message, None));
                 if self.is_to_be_kept {
                     note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
                 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::desk::{Desk, Judged};
+use super::diagnosis::Diagnosis;
 use super::traces::Traces;
 use crate::bridge::acknowledging::Acknowledger;
 use crate::bridge::acknowledging::ordered::order_queue;
@@ -67,20 +68,21 @@ impl Desk {
     fn refuse(&self, judged: Judged, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
         let Judged { arrival: Arrival { message, frame, peer }, verdict, now, .. } = judged;
         let traces = Traces::of(&message, peer);
-        traces.refused(&self.ground.counters, name_of(route.as_ref()), rejection);
+        let diagnosis = Diagnosis::of(rejection, &message, route.as_ref().map(|route| &route.config));
+        traces.refused(&self.ground.counters, name_of(route.as_ref()), rejection, &diagnosis);
         let class = rejection.terms().class;
         let answers = self.companions(&message, class, peer);
         let dead_letter = rejection.leaves_dead_letter().then(|| {
             let queue = route.as_ref().map(|route| route.config.from.queue.to_string());
             let origin = shortened(queue.unwrap_or_else(|| traces.destination.clone()));
-            let why = SetAside { origin, class: class.0, reason: shortened(rejection.to_string()), at: now };
+            let why = SetAside { origin, class: class.0, reason: shortened(diagnosis.reason.clone()), at: now };
             self.ground.dead_letters.letter(&message, frame.bytes(), refused_as(&message), why)
         });
         let dead_letter = dead_letter.flatten();
         if answers.is_empty() && dead_letter.is_none() {
             return verdict.rejected();
         }
-        let letter = dead_letter.is_some().then(|| (traces.id, class, rejection.to_string()));
+        let letter = dead_letter.is_some().then_some((traces.id, class, diagnosis.reason));
         let instead = Instead { answers, dead_letter };
         let reply = self.reply(route.as_ref(), &message, peer, None, verdict);
         self.ground.store.replace(instead, Some(stream.clone()), move |outcome| match outcome {
@@ -104,20 +106,21 @@ impl Desk {
     ) {
         let Judged { arrival: Arrival { message, peer, .. }, verdict, now, .. } = judged;
         let (sequence, traces) = (*sequence, Traces::of(&message, peer));
+        let diagnosis = Diagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
         let refused = |acknowledger: &Acknowledger| {
             acknowledger.outgoing.note_asker(&order_queue(sequence.key.source), peer.address.ip());
             acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from)
         };
         // A sender that can't be told has its message still, and no place is taken for it.
         let Some(companions) = self.acknowledger.get().and_then(refused) else {
-            traces.refused(&self.ground.counters, name_of(route.as_ref()), &rejection);
+            traces.refused(&self.ground.counters, name_of(route.as_ref()), &rejection, &diagnosis);
             return verdict.rejected();
         };
         let (counters, stream) = (Arc::clone(&self.ground.counters), stream.clone());
         let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions };
         let reply = self.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
         if rejection.has_no_queue() {
-            traces.refused(&counters, name_of(route.as_ref()), &rejection);
+            traces.refused(&counters, name_of(route.as_ref()), &rejection, &diagnosis);
             return self.ground.store.refuse_without_queue(refusal, move |outcome| match outcome {
                 Ok(_) => reply.done(Verdict::rejected),
                 Err(error) => reply.verdict.hold(error.to_string()),
@@ -128,7 +131,7 @@ impl Desk {
             match outcome {
                 // Somebody else's sequence does not move on with it: it has been refused all the same.
                 Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if stream.has_seen(&sequence) => {
-                    traces.refused(&counters, route, &rejection);
+                    traces.refused(&counters, route, &rejection, &diagnosis);
                     reply.up_to(last, Verdict::rejected);
                 }
                 Ok(Enqueued::OutOfTurn(turn, last)) => {
@@ -139,7 +142,7 @@ impl Desk {
                     if let Some(last) = stream.began_late(&sequence) {
                         traces.resumed(route, &sequence, last);
                     }
-                    traces.refused(&counters, route, &rejection);
+                    traces.refused(&counters, route, &rejection, &diagnosis);
                     reply.done(Verdict::rejected);
                 }
                 Err(error) => reply.verdict.hold(error.to_string()),

@@ -6,11 +6,11 @@ use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 
 use super::desk::{Desk, Judged};
-use super::examination::{Examiner, NotAdmitted, Session};
+use super::examination::{Examined, Examiner, NotAdmitted, Session};
 use super::unreadable::Unread;
 use crate::bridge::acknowledging::ordered::DestinationKeys;
 use crate::bridge::bodies::opener::{Asker, Repute};
-use crate::bridge::{Marks, Rejection, RouteEntry};
+use crate::bridge::{Rejection, RouteEntry};
 use crate::mqqb::wire::{Unreadable, UserMessage};
 use crate::net::{Arrival, Intake, Peer, Verdict};
 use crate::store::Stream;
@@ -46,7 +46,7 @@ enum Work {
 }
 
 /// A message that is examined, for the queue of a route.
-type Examining = Pin<Box<dyn Future<Output = (Judged, Arc<RouteEntry>, Result<Marks, NotAdmitted>)> + Send>>;
+type Examining = Pin<Box<dyn Future<Output = (Judged, Arc<RouteEntry>, Result<Examined, NotAdmitted>)> + Send>>;
 
 /// Bodies of a session that could not be opened, less those that could: it takes as many good ones to be trusted again.
 #[derive(Clone, Default)]
@@ -61,11 +61,11 @@ impl Standing {
     }
 
     /// One message is examined at a time, so nobody else changes it meanwhile.
-    fn note(&self, is_sealed: bool, outcome: &Result<Marks, NotAdmitted>) {
+    fn note(&self, is_sealed: bool, failure: Option<&NotAdmitted>) {
         let unopened = self.0.load(Ordering::Acquire);
-        let now = match outcome {
-            Err(NotAdmitted::Refused(Rejection::Unopened(_))) => (unopened + 1).min(MOST_UNOPENED),
-            Ok(_) if is_sealed => unopened.saturating_sub(1),
+        let now = match failure {
+            Some(NotAdmitted::Refused(Rejection::Unopened(_))) => (unopened + 1).min(MOST_UNOPENED),
+            None if is_sealed => unopened.saturating_sub(1),
             _ => return,
         };
         self.0.store(now, Ordering::Release);
@@ -123,9 +123,9 @@ impl SessionDesk {
         let session = self.session();
         let mut examining = begin(&self.desk.examiner, &self.standing, judged, route, session);
         match examining.as_mut().now_or_never() {
-            Some((judged, route, Ok(marks))) => {
-                self.standing.note(is_sealed, &Ok(marks));
-                self.desk.store(judged, route, marks, &self.stream);
+            Some((judged, route, Ok(examined))) => {
+                self.standing.note(is_sealed, None);
+                self.desk.store(judged, route, examined, &self.stream);
             }
             Some(examined) => self.leave(Work::Begun(Box::pin(std::future::ready(examined)))),
             None => self.leave(Work::Begun(examining)),
@@ -167,7 +167,7 @@ impl Intake for SessionDesk {
         match judged.outcome.clone() {
             Err(rejection) => self.desk.turn_away(judged, rejection, &self.stream),
             Ok(route) if Examiner::is_needed(&judged.arrival.message, &route) => self.examine(judged, route),
-            Ok(route) => self.desk.store(judged, route, Marks::default(), &self.stream),
+            Ok(route) => self.desk.store(judged, route, Examined::default(), &self.stream),
         }
     }
 
@@ -210,7 +210,7 @@ impl Examination {
                     Ok(route) if Examiner::is_needed(&judged.arrival.message, &route) => {
                         begin(&desk.examiner, &standing, *judged, route, session.clone())
                     }
-                    Ok(route) => Box::pin(std::future::ready((*judged, route, Ok(Marks::default())))),
+                    Ok(route) => Box::pin(std::future::ready((*judged, route, Ok(Examined::default())))),
                     Err(rejection) => {
                         desk.turn_away(*judged, rejection, &stream);
                         waiting.fetch_sub(1, Ordering::AcqRel);
@@ -219,9 +219,9 @@ impl Examination {
                 },
             };
             let (judged, route, outcome) = examining.await;
-            standing.note(judged.arrival.message.is_encrypted(), &outcome);
+            standing.note(judged.arrival.message.is_encrypted(), outcome.as_ref().err());
             match outcome {
-                Ok(marks) => desk.store(judged, route, marks, &stream),
+                Ok(examined) => desk.store(judged, route, examined, &stream),
                 Err(NotAdmitted::Refused(rejection)) => desk.turn_away(judged, rejection, &stream),
                 Err(NotAdmitted::Later(reason)) => {
                     Desk::hold(judged, &reason);

@@ -6,6 +6,7 @@ use crate::net::Peer;
 use crate::store::InSequence;
 use crate::telemetry::{Counters, GAP, STALE};
 
+use super::diagnosis::Diagnosis;
 use crate::bridge::Rejection;
 
 /// Which message it is, where it was to go and who sent it.
@@ -37,13 +38,13 @@ impl Traces {
     }
 
     /// Counts it, too. `route` is empty where there is none.
-    pub(crate) fn refused(&self, counters: &Counters, route: &str, rejection: &Rejection) {
+    pub(super) fn refused(&self, counters: &Counters, route: &str, rejection: &Rejection, diagnosis: &Diagnosis) {
         let terms = rejection.terms();
-        counters.rejected(route, terms.reason, terms.class);
+        counters.rejected_with(route, terms.reason, terms.class, diagnosis.advice.clone());
         tracing::warn!(
             event = "message_refused", route = (!route.is_empty()).then_some(route), queue = %self.destination, peer = %self.peer,
             source_machine = %self.id.source, message_id = %self.id, sender_id = self.sender.as_deref(), class = %terms.class,
-            outcome = terms.reason, reason = %rejection,
+            outcome = terms.reason, reason = %diagnosis.reason,
             "a message was refused"
         );
     }

@@ -2,6 +2,8 @@
 
 pub(super) mod allowance;
 pub(super) mod attempts;
+pub(super) mod decrypted;
+mod misses;
 pub(super) mod opener;
 pub(super) mod processors;
 pub(super) mod resealer;

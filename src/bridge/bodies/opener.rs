@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::allowance::{Allowances, Grant};
 use super::attempts::{Attempt, Attempts};
+use super::misses::Misses;
 use super::processors::Processors;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::UserMessage;
@@ -28,6 +29,7 @@ struct Inner {
     /// opened that has gone does not come into the cache behind it. Never held while anybody waits.
     keyring: RwLock<Arc<Keyring>>,
     cache: KeyCache,
+    misses: Misses,
     /// Nanoseconds of RSA.
     rsa_time: AtomicU64,
     /// RSA operations are given these in turn, so that a session full of new keys waits behind all others.
@@ -82,6 +84,7 @@ impl Opener {
         let inner = Inner {
             keyring: RwLock::new(Arc::new(keyring)),
             cache,
+            misses: Misses::new(),
             rsa_time: AtomicU64::new(0),
             processors,
             suspects: Semaphore::new(1),
@@ -126,8 +129,11 @@ impl Opener {
         let Inner { suspects, clock, .. } = &*self.0;
         let mut standing = None;
         let mut turn = None;
-        for _ in 0..TRIES {
-            let (keyring, found) = self.look_up(sealed);
+        for attempt in 0..TRIES {
+            let (keyring, found) = match asker {
+                Asker::Sender { address, .. } if attempt == 0 => self.look_up_on_arrival(sealed, address),
+                _ => self.look_up(sealed, KeyCache::look_up_again),
+            };
             let (keys, flight, began) = match found {
                 Lookup::Hit(keys) => return sealed.open(&keys, policy).map(|(body, _)| body),
                 Lookup::Joined(landing) => match landing.await {
@@ -187,10 +193,32 @@ impl Opener {
     }
 
     /// What the cache knows, and the private keys that there are at the same moment.
-    fn look_up(&self, sealed: &SealedBody) -> (Arc<Keyring>, Lookup) {
+    fn look_up(
+        &self,
+        sealed: &SealedBody,
+        search: fn(&KeyCache, &SealedBody, Moment) -> Lookup,
+    ) -> (Arc<Keyring>, Lookup) {
         let Inner { keyring, cache, clock, .. } = &*self.0;
         let keyring = keyring.read().unwrap_or_else(PoisonError::into_inner);
-        (Arc::clone(&keyring), cache.look_up(sealed, clock.now()))
+        (Arc::clone(&keyring), search(cache, sealed, clock.now()))
+    }
+
+    /// The one lookup of a message that counts as a hit or a miss.
+    fn look_up_on_arrival(&self, sealed: &SealedBody, address: IpAddr) -> (Arc<Keyring>, Lookup) {
+        let (keyring, found) = self.look_up(sealed, KeyCache::look_up);
+        if matches!(found, Lookup::Miss(_)) {
+            self.0.misses.count(sealed.source(), address);
+            tracing::debug!(
+                event = "key_cache_miss", source_machine = %sealed.source(), address = %address, cipher = %sealed.cipher(),
+                "the symmetric key of a message is not cached and needs an RSA operation"
+            );
+        }
+        (keyring, found)
+    }
+
+    /// The machines with the most misses, for the log.
+    pub(crate) fn most_misses(&self) -> Option<String> {
+        self.0.misses.most()
     }
 
     /// Keeps a key that `used` has opened, unless other private keys have come in the meantime.
@@ -312,7 +340,7 @@ mod tests {
         let message = sealed(1, &sealing_key(&old));
         let policy = CipherPolicy::default();
         let body = SealedBody::of(&message, &policy).unwrap();
-        let (used, found) = opener.look_up(&body);
+        let (used, found) = opener.look_up(&body, KeyCache::look_up);
         let Lookup::Miss(flight) = found else { unreachable!("nothing was opened yet") };
         let keys = used.unwrap(&body, &mut rand::rng());
         let (_, proven) = body.open(&keys, &policy).unwrap();
@@ -322,17 +350,20 @@ mod tests {
             both.put(provider, new.clone());
         }
         opener.replace(both.clone());
-        assert!(matches!(opener.look_up(&body).1, Lookup::Joined(_)), "no key has gone");
-        opener.keep(&opener.look_up(&body).0, &proven);
-        assert!(matches!(opener.look_up(&body).1, Lookup::Hit(_)));
+        assert!(matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Joined(_)), "no key has gone");
+        opener.keep(&opener.look_up(&body, KeyCache::look_up).0, &proven);
+        assert!(matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Hit(_)));
 
         opener.replace(Keyring::new(&new));
         opener.keep(&used, &proven);
-        let (_, found) = opener.look_up(&body);
+        let (_, found) = opener.look_up(&body, KeyCache::look_up);
         let Lookup::Miss(next) = found else { unreachable!("{found:?}") };
         flight.land(&keys);
         drop(flight);
-        assert!(matches!(opener.look_up(&body).1, Lookup::Joined(_)), "the old flight's end is not the new one's");
+        assert!(
+            matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Joined(_)),
+            "the old flight's end is not the new one's"
+        );
         drop(next);
         assert_eq!(opener.open(&message, &policy, Asker::Route).await, Err(Unopened::Closed));
         assert_eq!(opener.figures().cache.keys, 0);
@@ -390,7 +421,8 @@ mod tests {
         }
         drop(line);
         assert!(suspect.await.is_ok());
-        assert_eq!(opener.figures().cache.rsa_operations, 1);
+        let cache = opener.figures().cache;
+        assert_eq!((cache.rsa_operations, cache.hits + cache.joined + cache.misses), (1, 2), "each counts once");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -410,7 +442,9 @@ mod tests {
                 let message = Arc::new(sealed(machine, &sealing_key(&key)));
                 for _ in 0..MESSAGES {
                     let (opener, policy, message) = (opener.clone(), policy.clone(), Arc::clone(&message));
-                    tasks.spawn(async move { opener.open(&message, &policy, Asker::Route).await.is_ok() });
+                    let address = IpAddr::V4(Ipv4Addr::from_bits(0x0A00_0000 + machine));
+                    let asker = Asker::Sender { address, repute: Repute::Good };
+                    tasks.spawn(async move { opener.open(&message, &policy, asker).await.is_ok() });
                 }
             }
         }

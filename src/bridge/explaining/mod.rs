@@ -474,7 +474,7 @@ impl Explainer {
             let (_open, mut session) = Session::begin();
             let asker = Asker::Sender { address: called, repute: Repute::Good };
             match self.examiner.examine(&message, &route, asker, &mut session).await {
-                Ok(marks) => marks,
+                Ok(examined) => examined.marks,
                 Err(NotAdmitted::Refused(rejection)) => return Outcome::refused(&rejection),
                 Err(NotAdmitted::Later(why)) => return Outcome::Held { why },
             }

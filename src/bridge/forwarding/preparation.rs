@@ -18,7 +18,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
 use crate::security::{Authenticity, Unopened};
-use crate::store::StoredMessage;
+use crate::store::{Position, StoredMessage};
 
 /// What the messages of one burst share.
 pub(super) struct Preparation<'a> {
@@ -64,7 +64,7 @@ impl<'a> Preparation<'a> {
             Unprepared::Misfit(Misfit { position, id, packet, message, class, reason, is_repeat: false }, place)
         };
         let message = message.map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
-        let contents = match self.open(&message).await {
+        let contents = match self.open(position, &message).await {
             Ok(contents) => contents,
             // It opened when it came: the key has been taken away since.
             Err(why) => {
@@ -143,10 +143,15 @@ impl<'a> Preparation<'a> {
     }
 
     /// What the route may see of a body.
-    async fn open(&self, message: &UserMessage) -> Result<Contents, Unopened> {
+    async fn open(&self, position: Position, message: &UserMessage) -> Result<Contents, Unopened> {
         let Handling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
             return Ok(Contents::AsItCame);
         };
+        if message.is_encrypted()
+            && let Some(body) = self.route.decrypted.take(position)
+        {
+            return Ok(Contents::Clear(body));
+        }
         let mut body = opener.open(message, ciphers, Asker::Route).await?;
         if message.is_encrypted() && message.is_signed() {
             // It was verified when it came. Where two plaintexts are possible, the signature says again which it is.

@@ -11,16 +11,14 @@ use std::time::Duration;
 
 use self::floor::{Floor, Floors};
 use self::registered::{Records, Source};
+use super::bodies::decrypted::DecryptedBodies;
 use super::forwarding::pace::Pace;
 use super::{Live, Opener, QueueObject, ReplyAddresses, Resealer, Sealer, SendersList};
 use crate::bridge::queue_names::JOURNAL;
-use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Senders, Signature};
+use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{FormatName, Guid, QueuePath, QueueSuffix};
-use crate::security::{
-    Access, AccessEntry, AccessList, Cipher, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust,
-    Trustee,
-};
+use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 use crate::store::{Keep, QueueId, Store, StoreError};
 use crate::telemetry::RouteCounters;
 
@@ -60,6 +58,8 @@ pub struct RouteEntry {
     pub(super) floor: Floor,
     /// Whether its broker keeps up.
     pub(super) pace: Pace,
+    /// Bodies that admission has decrypted for the forwarder.
+    pub(super) decrypted: DecryptedBodies,
     /// What directories have had of the queues here.
     pub(super) records: Records,
 }
@@ -113,6 +113,7 @@ impl RouteEntry {
             journal,
             floor: before.floors.of(queue),
             pace: Pace::new(),
+            decrypted: DecryptedBodies::default(),
             records: records.clone(),
             queue,
             config,
@@ -417,24 +418,16 @@ impl RouteTable {
     }
 }
 
-/// The shortest RSA key that is worth anything, and the shortest that `rsa512` lets in.
+/// The shortest RSA key that a route accepts without `rsa512`.
 const KEY_BITS: usize = 1024;
-const SHORT_KEY_BITS: usize = 512;
 
 fn shortest_key(choices: &[CipherChoice]) -> usize {
-    if choices.contains(&CipherChoice::Rsa512) { SHORT_KEY_BITS } else { KEY_BITS }
+    if choices.contains(&CipherChoice::Rsa512) { CipherChoice::SHORT_KEY_BITS } else { KEY_BITS }
 }
 
 fn ciphers(choices: &[CipherChoice]) -> CipherPolicy {
-    let cipher = |choice: &CipherChoice| match choice {
-        CipherChoice::Aes128 => Some(Cipher::Aes128),
-        CipherChoice::Aes192 => Some(Cipher::Aes192),
-        CipherChoice::Aes256 => Some(Cipher::Aes256),
-        CipherChoice::Rc2 => Some(Cipher::Rc2),
-        CipherChoice::Rc4 => Some(Cipher::Rc4),
-        CipherChoice::Rsa512 => None,
-    };
-    CipherPolicy { ciphers: choices.iter().filter_map(cipher).collect(), min_key_bits: shortest_key(choices) }
+    let ciphers = choices.iter().filter_map(|choice| choice.cipher()).collect();
+    CipherPolicy { ciphers, min_key_bits: shortest_key(choices) }
 }
 
 fn signatures(from: &config::MsmqSource) -> SignaturePolicy {
@@ -464,22 +457,12 @@ fn trust(config: &config::Route) -> Result<Option<Trust>, RouteTableError> {
 
 /// Who may send by a route, and by what the directory has listed.
 fn access_lists(config: &config::Route, listed: &BTreeMap<String, Listed>) -> Vec<(SendersList, AccessList)> {
-    let of_route = access(&config.from.senders).map(|list| (SendersList::Route, list));
+    let of_route = config.from.senders.access_list().map(|list| (SendersList::Route, list));
     let of_directory = match listed.get(&config.from.queue.to_string().to_lowercase()) {
         Some(Listed::List(list)) => Some((SendersList::Directory, list.clone())),
         Some(Listed::At(_)) | None => None,
     };
     of_route.into_iter().chain(of_directory).collect()
-}
-
-/// SIDs are users or groups; everything else is a name that the directory has for one.
-fn access(senders: &Senders) -> Option<AccessList> {
-    let Senders::Listed(listed) = senders else { return None };
-    let entry = |text: &String| {
-        let trustee = text.parse().map_or_else(|_| Trustee::Group(text.clone()), Trustee::Sid);
-        AccessEntry { access: Access::Allow, trustee }
-    };
-    Some(AccessList::new(listed.iter().map(entry)))
 }
 
 /// What the directory says of who may send to the queues of these routes of the queue manager `name`, by their paths in lower

@@ -75,7 +75,7 @@ impl View {
     /// The kinds of refusal of the last hour, the latest first.
     pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
         let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
-        times.sample(self.clock.now(), self.counters.refusals())
+        times.sample(self.clock.now(), self.counters.advised_refusals())
     }
 }
 
@@ -164,8 +164,9 @@ fn queues_without_route(report: &StatusReport) -> impl Iterator<Item = Problem> 
 }
 
 fn refusal(refusal: &RecentRefusal) -> Problem {
-    let RecentRefusal { route, outcome, messages, ago_s } = refusal;
-    let (cause, remedy) = explain_refusal(outcome).unwrap_or((outcome, "see message_refused in the log"));
+    let RecentRefusal { route, outcome, messages, ago_s, advice } = refusal;
+    let advice = advice.as_ref().map(|advice| (advice.cause.as_str(), advice.remedy.as_str()));
+    let (cause, remedy) = advice.or(explain_refusal(outcome)).unwrap_or((outcome, "see message_refused in the log"));
     let route = Some(route.as_str()).filter(|route| !route.is_empty());
     let by = route.map_or_else(String::new, |route| format!(" by route {route}"));
     let text = format!("{} refused{by}, the last {} ago: {cause}", counted(*messages, "message"), span(*ago_s));

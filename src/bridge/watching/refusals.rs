@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::mqqb::Moment;
-use crate::telemetry::Refusal;
+use crate::telemetry::{Advice, Refusal};
 
 /// How long a refusal counts as a problem: as far back as the charts of the status page go.
 const RECENT: Duration = Duration::from_hours(1);
@@ -55,19 +55,26 @@ pub(crate) struct RecentRefusal {
     pub(super) messages: u64,
     /// Seconds since the last one.
     pub(super) ago_s: u64,
+    /// For the last one, where the outcome does not say enough.
+    #[serde(skip)]
+    pub(super) advice: Option<Advice>,
 }
 
 impl RefusalTimes {
     /// Samples the counters. Returns the recent kinds, the latest first.
-    pub(super) fn sample(&mut self, now: Moment, counts: BTreeMap<Refusal, u64>) -> Vec<RecentRefusal> {
+    pub(super) fn sample(
+        &mut self,
+        now: Moment,
+        counts: BTreeMap<Refusal, (u64, Option<Advice>)>,
+    ) -> Vec<RecentRefusal> {
         let before = std::mem::take(&mut self.0);
         let mut recent = Vec::new();
-        for (refusal, messages) in counts {
+        for (refusal, (messages, advice)) in counts {
             let at = before.get(&refusal).filter(|(known, _)| *known == messages).map_or(now, |(_, at)| *at);
             let ago = now.saturating_since(at);
             if messages > 0 && ago < RECENT {
                 let (route, outcome) = (refusal.route.clone(), refusal.reason);
-                recent.push(RecentRefusal { route, outcome, messages, ago_s: ago.as_secs() });
+                recent.push(RecentRefusal { route, outcome, messages, ago_s: ago.as_secs(), advice });
             }
             self.0.insert(refusal, (messages, at));
         }
@@ -87,7 +94,7 @@ mod tests {
         let mut times = RefusalTimes::default();
         let mut sample = |minutes, counts: &[(&'static str, u64)]| -> Vec<_> {
             let kind = |reason| Refusal { route: "orders".to_owned(), reason, class: MessageClass::NACK_BAD_DST_Q };
-            let counts = counts.iter().map(|&(reason, messages)| (kind(reason), messages)).collect();
+            let counts = counts.iter().map(|&(reason, messages)| (kind(reason), (messages, None))).collect();
             let recent = times.sample(Moment::from_start(Duration::from_mins(minutes)), counts);
             recent.into_iter().map(|refusal| (refusal.outcome, refusal.messages, refusal.ago_s / 60)).collect()
         };

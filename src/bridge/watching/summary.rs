@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::View;
 use super::figures::{Figures, RouteFigures};
-use crate::bridge::{OpenerFigures, OutgoingStatus};
+use crate::bridge::{Opener, OpenerFigures, OutgoingStatus};
 use crate::net::Stop;
 
 const EVERY: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ struct Before {
     sent: HashMap<String, u64>,
     /// Messages that were for none of the routes.
     nowhere: u64,
-    /// Bodies that were opened.
+    /// Lookups in the key cache, and RSA operations.
     opened: u64,
 }
 
@@ -39,7 +39,7 @@ pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
         if is_over {
             return;
         }
-        before.log_keys(&figures.opener);
+        before.log_keys(&figures.opener, &view.opener);
         if let Err(error) = view.store.expire_history(view.clock.unix_now()).await {
             tracing::warn!(event = "history_not_expired", reason = %error, "old message ids could not be forgotten");
         }
@@ -117,9 +117,9 @@ impl Before {
     }
 
     /// Says what the key cache has done, when it has done anything.
-    fn log_keys(&mut self, figures: &OpenerFigures) {
+    fn log_keys(&mut self, figures: &OpenerFigures, opener: &Opener) {
         let cache = &figures.cache;
-        let opened = cache.hits + cache.joined + cache.misses;
+        let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
         if std::mem::replace(&mut self.opened, opened) != opened {
             tracing::info!(
                 event = "key_cache_summary",
@@ -130,6 +130,7 @@ impl Before {
                 rsa_seconds = figures.rsa_time.as_secs_f64(),
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
+                most_misses = opener.most_misses(),
                 "how encrypted bodies were opened, since the start"
             );
         }

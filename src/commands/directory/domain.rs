@@ -11,8 +11,9 @@ use crate::commands::configuration::show;
 use crate::commands::references::route_warning;
 use crate::commands::said::{Said, counted};
 use crate::commands::surroundings::{Exit, Surroundings, complain};
+use crate::config::admissibility::unverifiable;
 use crate::config::problem::{Quoted, Visible};
-use crate::config::{Authenticate, Config, LdapConfig, MsmqSource, Privacy, Problem, Problems, Senders, Severity};
+use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Severity};
 use crate::directory::ldap::{Account, LdapDirectory, Survey};
 use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, Standing, Unavailable};
 use crate::identity::Identity;
@@ -149,7 +150,7 @@ async fn warnings(config: &Config, directory: &LdapDirectory) -> Result<Vec<Prob
             let ours = route.from.guid.unwrap_or(there);
             let complaint = Standing::of_queue(queue.as_deref(), ours).complaint_of_queue(&path, ours);
             found.extend(complaint.map(|text| route_warning(config, &route.name, "from.queue", text)));
-            let stricter = queue.iter().flat_map(|queue| stricter_than(&route.from, queue));
+            let stricter = queue.iter().flat_map(|queue| stricter_than(route, queue));
             found.extend(stricter.map(|(key, text)| route_warning(config, &route.name, key, text)));
         }
         let Senders::Listed(listed) = &route.from.senders else { continue };
@@ -162,8 +163,8 @@ async fn warnings(config: &Config, directory: &LdapDirectory) -> Result<Vec<Prob
 }
 
 /// What the route takes, and the queue's object in the directory does not let in: key and sentence.
-fn stricter_than(from: &MsmqSource, queue: &Queue) -> Vec<(&'static str, String)> {
-    let path = &queue.path;
+fn stricter_than(route: &Route, queue: &Queue) -> Vec<(&'static str, String)> {
+    let (from, path) = (&route.from, &queue.path);
     let mut found = Vec::new();
     if queue.authenticate == Some(true) && from.authenticate == Authenticate::Optional {
         let text = format!(
@@ -171,6 +172,7 @@ fn stricter_than(from: &MsmqSource, queue: &Queue) -> Vec<(&'static str, String)
              route would take them; write \"required\", or let mqbridge directory register change the object"
         );
         found.push(("from.authenticate", text));
+        found.extend(unverifiable(route).map(|effect| ("security.mode", format!("with mSMQAuthenticate, {effect}"))));
     }
     let refused = match (queue.privacy, from.privacy) {
         (Some(PrivacyLevel::Body), Privacy::Optional) => "messages that are not encrypted are refused",

@@ -1,6 +1,7 @@
 //! Who is who: found by every name, absent or unavailable but never both, and all that is wrong said at once.
 
 mod additions;
+mod admissibility;
 mod answers;
 mod commands;
 mod faults;

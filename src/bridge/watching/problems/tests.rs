@@ -49,7 +49,8 @@ fn every_kind_is_listed_once_and_in_order() {
             queue("b;failed", "sub-queue", 3), queue("dead", "dead-letter", 1), queue("sent:win02", "sent", 9)
         ]
     }));
-    let refusals = [RecentRefusal { route: "in".to_owned(), outcome: "expired", messages: 2, ago_s: 130 }];
+    let refusals =
+        [RecentRefusal { route: "in".to_owned(), outcome: "expired", messages: 2, ago_s: 130, advice: None }];
     assert_eq!(
         lines(&find(&report, &HashMap::new(), &refusals)),
         [

@@ -1,0 +1,65 @@
+//! Which machines cause the misses of the key cache.
+
+use std::cmp::Reverse;
+use std::net::IpAddr;
+use std::num::NonZeroUsize;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use lru::LruCache;
+
+use crate::mqqb::wire::Guid;
+
+/// Senders choose their GUIDs, so the table needs a limit. A machine that misses often is recent, and stays.
+const TRACKED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
+const NAMED: usize = 5;
+
+/// Misses by source machine, with its latest address.
+#[derive(Debug)]
+pub(super) struct Misses(Mutex<LruCache<Guid, (u64, IpAddr)>>);
+
+impl Misses {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(LruCache::sparse(TRACKED)))
+    }
+
+    pub(super) fn count(&self, machine: Guid, address: IpAddr) {
+        let mut machines = self.locked();
+        let entry = machines.get_or_insert_mut(machine, || (0, address));
+        *entry = (entry.0 + 1, address);
+    }
+
+    /// The machines with the most misses, as `GUID (ADDRESS): COUNT, …`. `None` before the first miss.
+    pub(super) fn most(&self) -> Option<String> {
+        let mut machines: Vec<_> = self.locked().iter().map(|(machine, entry)| (*machine, *entry)).collect();
+        machines.sort_by_key(|(_, (misses, _))| Reverse(*misses));
+        let named = machines.iter().take(NAMED);
+        let named: Vec<_> =
+            named.map(|(machine, (misses, address))| format!("{machine} ({address}): {misses}")).collect();
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+
+    fn locked(&self) -> MutexGuard<'_, LruCache<Guid, (u64, IpAddr)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_that_misses_often_is_named_first_among_many_others() {
+        let (misses, address) = (Misses::new(), IpAddr::from([192, 0, 2, 1]));
+        assert_eq!(misses.most(), None);
+        let frequent = Guid::derived(Guid::NULL, "frequent");
+        for other in 0..10_000 {
+            misses.count(Guid::derived(Guid::NULL, &other.to_string()), address);
+            if other % 1000 == 0 {
+                misses.count(frequent, address);
+            }
+        }
+        let most = misses.most().unwrap_or_default();
+        assert!(most.starts_with(&format!("{frequent} (192.0.2.1): 10, ")), "{most}");
+        assert_eq!((most.split(", ").count(), misses.locked().len()), (NAMED, TRACKED.get()));
+    }
+}
