@@ -1,14 +1,65 @@
 //! Puts the commit into the binary: `MQBRIDGE_COMMIT` from the environment, or else what git says, or else `unknown`.
+//! Lists the files that `mqbridge new` writes.
 
-use std::path::Path;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, io};
 
-fn main() {
+/// Each folder in it is a template.
+const EXAMPLES: &str = "config/examples";
+/// The template "pilot" also gets this folder.
+const SCRIPTS: &str = "windows";
+/// Only such files are embedded, so that keys and messages from a trial in the work tree never are.
+const EXTENSIONS: [&str; 6] = ["toml", "json", "ps1", "py", "md", "txt"];
+
+fn main() -> io::Result<()> {
     println!("cargo:rerun-if-env-changed=MQBRIDGE_COMMIT");
     println!("cargo:rerun-if-changed=build.rs");
     let given = std::env::var("MQBRIDGE_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(commit_of_work_tree).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo:rustc-env=MQBRIDGE_COMMIT={commit}");
+    let out_dir = std::env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
+    fs::write(Path::new(&out_dir).join("templates.rs"), templates()?)
+}
+
+/// A Rust expression: the template, the path in it, and the content of each file.
+fn templates() -> io::Result<String> {
+    let mut list = "&[\n".to_owned();
+    for root in [EXAMPLES, SCRIPTS] {
+        println!("cargo:rerun-if-changed={root}");
+        for file in files_below(Path::new(root))? {
+            let source = file.to_string_lossy();
+            let place = match source.strip_prefix(&format!("{EXAMPLES}/")) {
+                Some(rest) => rest.split_once('/'),
+                None => Some(("pilot", &*source)),
+            };
+            if let Some((template, path)) = place {
+                let content = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {source:?}))");
+                let _ = writeln!(list, "({template:?}, {path:?}, {content}),");
+            }
+        }
+    }
+    Ok(list + "]\n")
+}
+
+/// Sorted, without hidden files and state directories.
+fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (name, path) = (entry.file_name(), entry.path());
+        if name == "state" || name.to_string_lossy().starts_with('.') {
+            continue;
+        }
+        if path.is_dir() {
+            files.extend(files_below(&path)?);
+        } else if EXTENSIONS.iter().any(|extension| path.extension().is_some_and(|own| own == *extension)) {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
 }
 
 fn commit_of_work_tree() -> Option<String> {

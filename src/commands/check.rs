@@ -143,7 +143,7 @@ fn faults_of_connectors(config: &Config, make_connector: MakeConnector) -> Optio
 
 /// Gives what the domain has otherwise, too.
 async fn check_online(
-    config: &Config,
+    config: &Settings,
     make_connector: MakeConnector,
     surroundings: &mut Surroundings<'_>,
 ) -> (Exit, Problems) {
@@ -176,7 +176,7 @@ async fn check_online(
 /// What is not there, and what is there and can't be used.
 async fn troubles(
     connector: &dyn Connector,
-    config: &Config,
+    config: &Settings,
     name: &str,
     patience: Duration,
 ) -> Result<Vec<String>, String> {
@@ -199,13 +199,13 @@ fn sources(config: &Config, connector: &str) -> Vec<String> {
 }
 
 /// What the routes need of a connector's system. The default exchange is always there, and takes the routing key for the
-/// name of a queue.
-fn places(config: &Config, connector: &str) -> Vec<Place> {
+/// name of a queue. What a route creates itself is left out.
+fn places(config: &Settings, connector: &str) -> Vec<Place> {
     let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector);
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     let routes = config.routes.iter().filter(|route| route.to.connector == connector);
     let refusals = routes.flat_map(crate::config::Route::refusal_exchanges);
-    let places: BTreeSet<_> = targets
+    let mut places: BTreeSet<_> = targets
         .filter_map(|to| match to.exchange.as_str() {
             _ if to.is_address => None,
             "" => to.routing_key.fixed().map(Place::Queue),
@@ -214,5 +214,11 @@ fn places(config: &Config, connector: &str) -> Vec<Place> {
         .chain(refusals.map(|exchange| Place::Exchange(exchange.to_owned())))
         .chain(sources.map(|from| Place::Queue(from.queue.clone())))
         .collect();
+    for queue in config.topology(connector) {
+        places.remove(&Place::Queue(queue.name));
+        if let Some((exchange, _)) = queue.binding {
+            places.remove(&Place::Exchange(exchange));
+        }
+    }
     places.into_iter().collect()
 }

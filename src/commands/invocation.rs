@@ -1,13 +1,18 @@
 //! The program's argument parser. [`Cli`] and its parts are public and therefore fixed; new flags and commands go here.
 
 use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::Path;
 
 use clap::{Args, CommandFactory, FromArgMatches};
 
+use super::config_file::{self, DefaultFile};
+use super::new::NewArgs;
 use super::receive::ReceiveArgs;
 use super::store::StoreArgs;
 use super::{Cli, Command, Exit};
 
+const NEW: &str = "new";
 const RECEIVE: &str = "receive";
 const STORE: &str = "store";
 
@@ -20,6 +25,7 @@ pub struct Invocation {
 #[derive(Debug)]
 pub(super) enum Action {
     Released(Command),
+    New(NewArgs),
     Receive(ReceiveArgs),
     Store(StoreArgs),
 }
@@ -30,17 +36,25 @@ impl Invocation {
         let released = Cli::command();
         let beside = |name| released.find_subcommand(name).map_or(0, clap::Command::get_display_order);
         let added = [
+            NewArgs::augment_args(clap::Command::new(NEW)).display_order(beside("run")),
             ReceiveArgs::augment_args(clap::Command::new(RECEIVE)).display_order(beside("send")),
             StoreArgs::augment_args(clap::Command::new(STORE)).display_order(beside("queue")),
         ];
-        released.subcommands(added)
+        config_file::document(released.subcommands(added))
     }
 
     /// Parses a command line. Prints help, version or a usage error, and then returns the exit code.
+    ///
+    /// The default of `--config` depends on `MQBRIDGE_CONFIG` and on which files exist.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
-        let mut definition = Self::definition();
+        let default_file = DefaultFile::find(std::env::var_os(config_file::VARIABLE), Path::new("."));
+        let mut definition = default_file.apply(Self::definition());
         let matches = definition.try_get_matches_from_mut(arguments).map_err(|error| report(&error))?;
+        if let Some(hint) = default_file.hint(&matches) {
+            let _ = writeln!(io::stderr(), "mqbridge: {hint}");
+        }
         let action = match matches.subcommand() {
+            Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
             Some((STORE, matches)) => StoreArgs::from_arg_matches(matches).map(Action::Store),
             _ => Command::from_arg_matches(&matches).map(Action::Released),

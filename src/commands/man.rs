@@ -114,7 +114,10 @@ fn exit_status(roff: &mut Roff, has_config: bool) {
 
 fn files(roff: &mut Roff) {
     let files = [
-        ("/etc/mqbridge/mqbridge.toml", "The main configuration file, unless --config names another."),
+        (
+            "/etc/mqbridge/mqbridge.toml",
+            "The main configuration file, unless --config or the environment variable MQBRIDGE_CONFIG names another. If it does not exist, mqbridge.toml in the current folder is read.",
+        ),
         (
             "/etc/mqbridge/routes/*.toml",
             "The routes, one in each file. The key routes_dir of the configuration names another folder.",

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod completions;
+mod config_file;
 pub(crate) mod configuration;
 pub(crate) mod decode;
 pub(crate) mod directory;
@@ -11,6 +12,7 @@ pub(crate) mod init;
 mod invocation;
 pub(crate) mod key;
 pub(crate) mod man;
+mod new;
 mod printed_body;
 mod progress;
 pub(crate) mod queue;
@@ -57,8 +59,8 @@ pub use self::surroundings::{Exit, Surroundings};
 #[derive(Debug, Parser)]
 #[command(name = "mqbridge", version = VERSION, arg_required_else_help = true, after_help = "\
 Begin with:
-  mqbridge check --config config/mqbridge.toml
-  mqbridge run --config config/mqbridge.toml
+  mqbridge new
+  mqbridge run
 
 Exit codes: 0 done, 1 failed, 2 usage, 78 configuration.")]
 pub struct Cli {
@@ -81,8 +83,9 @@ pub enum Command {
     ///
     /// The command reads the configuration, the files that it names and the state directory. It changes nothing. Ports and disks
     /// are not checked. Exits with 0 if there are no errors, and with 78 if there are.
-    #[command(after_help = "Examples:\n  mqbridge check --config config/mqbridge.toml\n  \
-                            mqbridge check --config config/mqbridge.toml --online")]
+    #[command(
+        after_help = "Examples:\n  mqbridge check\n  mqbridge check --config /etc/mqbridge/mqbridge.toml --online"
+    )]
     Check(CheckArgs),
 
     /// Create the state directory, the identity and the key
@@ -216,6 +219,7 @@ impl Invocation {
         let command = match self.action {
             Action::Released(command) => command,
             Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
+            Action::New(args) => return new::run(&args, surroundings),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),
         };
         match command {

@@ -9,6 +9,7 @@
 
 mod access;
 mod address;
+mod addresses;
 pub(crate) mod admissibility;
 mod body;
 mod comparison;
@@ -17,6 +18,7 @@ mod directory;
 mod environment;
 pub(crate) mod files;
 mod framework;
+pub(crate) mod machine_address;
 pub(crate) mod own_names;
 pub(crate) mod problem;
 mod process;
@@ -29,12 +31,14 @@ mod senders;
 mod settings;
 mod strength;
 mod summary;
+mod topology;
 mod values;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+pub(crate) use addresses::Addresses;
 pub use body::{BodyConversion, BodyPolicy};
 pub use comparison::{Contents, InForce};
 pub use connector::{
@@ -72,6 +76,9 @@ use problem::Quoted;
 use process::Process;
 use raw::{Context, Document};
 use route::{AnyRoute, RouteDraft, Surroundings};
+
+/// The main file of an installed bridge.
+pub(crate) const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
 
 /// A configuration in which everything holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +173,10 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
             if matches!(path.try_exists(), Ok(false)) {
                 why = match files::misnamed(path) {
                     Some(other) => format!("{why}; there is {}: rename it", other.display()),
+                    None if path == Path::new(SYSTEM_FILE) => format!(
+                        "{why}; without --config, commands read the file that MQBRIDGE_CONFIG names, else this one, else \
+                         ./mqbridge.toml. \"mqbridge new\" writes a configuration"
+                    ),
                     None => format!("{why}; --config says which file is read"),
                 };
             }
@@ -184,7 +195,9 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
-    let Some(Main { process, mut connectors }) = main.filter(|_| problems.is_fine()) else { return Err(problems) };
+    let Some(Main { process, addresses, mut connectors }) = main.filter(|_| problems.is_fine()) else {
+        return Err(problems);
+    };
     let config = Config {
         queue_manager: process.queue_manager,
         store: process.store,
@@ -202,7 +215,7 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         named_files: context.named_files.take(),
         warnings: problems.warnings().cloned().collect(),
     };
-    Ok(Settings { config, options })
+    Ok(Settings { config, options: Options { addresses, ..options } })
 }
 
 /// Where the control socket of a bridge with this main file is, as far as the file can be read, whatever else is wrong with it.
@@ -216,6 +229,7 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     let root = document.root(table.get_ref());
     let socket = process::read(&root).admin.socket;
     root.section("connectors");
+    root.section("addresses");
     root.finish();
     let (problems, known) = (context.problems.take(), context.known.take());
     let is_given = root.section("admin").has("socket");
@@ -256,6 +270,7 @@ impl StatePaths {
         let root = document.root(table.get_ref());
         let directory = process::read(&root).queue_manager.state_dir;
         root.section("connectors");
+        root.section("addresses");
         root.finish();
         let (problems, known) = (context.problems.take(), context.known.take());
         let is_given = root.section("queue_manager").has("state_dir");
@@ -271,6 +286,7 @@ impl StatePaths {
 /// What the main file says.
 struct Main {
     process: Process,
+    addresses: Addresses,
     connectors: Connectors,
 }
 
@@ -280,9 +296,10 @@ fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<Main> {
     let root = document.root(table.get_ref());
     let process = process::read(&root);
     let connectors = connector::read(&root.section("connectors"), &process.queue_manager.name);
+    let addresses = addresses::read(&root.section("addresses"), &process.queue_manager);
     root.finish();
     warn_of_modes(path, process.secret_line.or(connectors.secret_line), context);
-    Some(Main { process, connectors })
+    Some(Main { process, addresses, connectors })
 }
 
 fn read_routes(
@@ -483,6 +500,7 @@ mod tests {
         let of_process = undocumented(&uncommented("mqbridge.toml"), |_, root| {
             process::read(root);
             connector::read(&root.section("connectors"), "bridge01");
+            root.section("addresses");
             root.finish();
         });
         assert_eq!(of_process, nothing);

@@ -203,6 +203,25 @@ impl<'a> Section<'a> {
         entries
     }
 
+    /// The keys that the user has named, each with its line and its string or list of strings.
+    pub(crate) fn named_texts(&self) -> Vec<(&'a str, u32, Vec<At<String>>)> {
+        const EXPECTED: &str = "a string or a list of strings";
+        let mut entries = Vec::new();
+        for (name, value) in self.table.into_iter().flatten() {
+            let (name, line): (&str, _) = (name.get_ref(), self.line_of(value));
+            let texts = match value.get_ref() {
+                DeValue::Array(items) => items.iter().map(|item| self.string(name, item, EXPECTED)).collect(),
+                DeValue::Table(_) => {
+                    self.error(name, line, format!("{EXPECTED} is expected; put a name that contains dots in quotes"));
+                    None
+                }
+                _ => self.string(name, value, EXPECTED).map(|text| vec![text]),
+            };
+            entries.extend(texts.map(|texts| (name, line, texts)));
+        }
+        entries
+    }
+
     /// The sections of a list such as `[[user]]`.
     pub(crate) fn tables(&self, key: &'static str) -> Vec<Section<'a>> {
         let Some(value) = self.value(key) else { return Vec::new() };
@@ -419,7 +438,13 @@ impl<'a> Section<'a> {
                 continue;
             }
             let place = if self.path.is_empty() { "this file".to_owned() } else { format!("[{}]", self.path) };
-            let text = format!("unknown key{}", suggestion(name, asked.iter().copied(), &format!("{place} may have")));
+            let text = if TOP_LEVEL_OF_ROUTES.contains(&name)
+                && ["from", "to", "security", "on_failure"].contains(&&*self.path)
+            {
+                format!("unknown key in {place}; move this line to the top of the file, above the first section")
+            } else {
+                format!("unknown key{}", suggestion(name, asked.iter().copied(), &format!("{place} may have")))
+            };
             let line = self.document.line(key.span().start);
             self.report(Severity::Error, Some(line), self.path_of(name), text);
         }
@@ -522,6 +547,9 @@ impl<'a> Section<'a> {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 }
+
+/// Keys that land in the last section when they are appended to a route file.
+const TOP_LEVEL_OF_ROUTES: [&str; 2] = ["declare", "required"];
 
 fn with_article(kind: &str) -> String {
     let article = if kind.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };

@@ -172,7 +172,7 @@ pub(super) fn read(
     let protection = read_protection(security, mode, surroundings);
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
-    Some((route, ReturnOptions { acknowledge, keep_message_id, keep_expired }))
+    Some((route, ReturnOptions { acknowledge, keep_message_id, keep_expired, ..ReturnOptions::default() }))
 }
 
 fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Surroundings<'_>) -> Protection {

@@ -17,6 +17,7 @@ use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
 use super::settings::{ReturnOptions, RouteOptions};
 use super::strength::{CipherChoice, Hash, Signature};
+use super::topology;
 
 /// A way from a queue of this machine to a foreign system.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -357,7 +358,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         let to = read_to_amqp(&to, connectors, mode);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let (refused, unroutable, drop_unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed);
-        let options = RouteOptions { drop_unroutable, transactional_order };
+        let options = RouteOptions { drop_unroutable, transactional_order, ..RouteOptions::default() };
         let reseal = read_reseal(&security, mode, surroundings);
         let route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });
@@ -372,9 +373,21 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         }
         draft.route = route.map(|route| AnyRoute::ToAmqp(Box::new(route), options));
     }
+    read_declare(root, draft.route.as_mut(), connectors);
     security.finish();
     root.finish();
     draft
+}
+
+fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Option<&Connectors>) {
+    let (Some(flag), Some(route)) = (root.flag("declare").filter(|flag| flag.value), route) else { return };
+    if let Some(text) = topology::obstacle(route, connectors) {
+        root.error("declare", flag.line, text);
+    }
+    match route {
+        AnyRoute::ToAmqp(_, options) => options.declare = true,
+        AnyRoute::ToMsmq(_, options) => options.declare = true,
+    }
 }
 
 fn read_queue(from: &Section<'_>, machine: Option<&QueueManagerConfig>) -> Option<At<QueuePath>> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::Path;
 
+use super::addresses::Addresses;
 use super::{Acknowledge, Config, Problem, Problems, Severity};
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
@@ -18,6 +19,8 @@ pub struct Settings {
 pub struct Options {
     pub(super) routes: BTreeMap<String, RouteOptions>,
     pub(super) return_routes: BTreeMap<String, ReturnOptions>,
+    /// `[addresses]`.
+    pub(crate) addresses: Addresses,
 }
 
 /// Options of a route from MSMQ.
@@ -27,6 +30,8 @@ pub(crate) struct RouteOptions {
     pub(crate) drop_unroutable: bool,
     /// `to.transactional_order`: transactional messages keep their order after a negative confirm.
     pub(crate) transactional_order: bool,
+    /// `declare = true`: the route creates what it lacks in the broker.
+    pub(crate) declare: bool,
 }
 
 /// Options of a route to MSMQ.
@@ -38,6 +43,8 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_message_id: bool,
     /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
     pub(crate) keep_expired: bool,
+    /// `declare = true`: the route creates what it lacks in the broker.
+    pub(crate) declare: bool,
 }
 
 impl Settings {
@@ -61,11 +68,14 @@ impl Settings {
         let Self { config, options } = self;
         let from_msmq = options.routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
+        let of_routes = from_msmq.chain(to_msmq).map(|(route, keys)| (config.route_file(route), keys));
+        let main_file = config.source_files.first().cloned().unwrap_or_default();
+        let of_process = (main_file, selected(&[("addresses", !options.addresses.is_empty())]));
         let mut lost = Vec::new();
-        for (route, keys) in from_msmq.chain(to_msmq) {
+        for (file, keys) in of_routes.chain([of_process]) {
             lost.extend(keys.into_iter().map(|key| Problem {
                 severity: Severity::Error,
-                file: config.route_file(route),
+                file: file.clone(),
                 line: None,
                 key: Some(key.to_owned()),
                 text:
@@ -105,21 +115,25 @@ impl Options {
 
 impl Default for RouteOptions {
     fn default() -> Self {
-        Self { drop_unroutable: false, transactional_order: true }
+        Self { drop_unroutable: false, transactional_order: true, declare: false }
     }
 }
 
 impl RouteOptions {
     /// The keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order } = self;
-        selected(&[("on_failure.unroutable", drop_unroutable), ("to.transactional_order", !transactional_order)])
+        let Self { drop_unroutable, transactional_order, declare } = self;
+        selected(&[
+            ("on_failure.unroutable", drop_unroutable),
+            ("to.transactional_order", !transactional_order),
+            ("declare", declare),
+        ])
     }
 }
 
 impl Default for ReturnOptions {
     fn default() -> Self {
-        Self { acknowledge: Acknowledge::Safe, keep_message_id: true, keep_expired: false }
+        Self { acknowledge: Acknowledge::Safe, keep_message_id: true, keep_expired: false, declare: false }
     }
 }
 
@@ -127,9 +141,13 @@ impl ReturnOptions {
     /// The keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
-        let Self { acknowledge, keep_message_id, keep_expired: _ } = self;
+        let Self { acknowledge, keep_message_id, keep_expired: _, declare } = self;
         let is_safe = acknowledge == Acknowledge::Safe;
-        selected(&[("from.acknowledge", !is_safe), ("to.message_id", is_safe && !keep_message_id)])
+        selected(&[
+            ("from.acknowledge", !is_safe),
+            ("to.message_id", is_safe && !keep_message_id),
+            ("declare", declare),
+        ])
     }
 }
 

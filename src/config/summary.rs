@@ -12,6 +12,7 @@ use super::route::{
 };
 use super::senders::Senders;
 use super::strength::Signature;
+use super::topology;
 use super::values::{Size, Time};
 use super::{AnyConnector, Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
 
@@ -64,6 +65,9 @@ impl Summary<'_> {
             }
             None => {}
         }
+        for (machine, addresses) in options.addresses.iter() {
+            writeln!(f, "  calls {machine} at {}", list(addresses))?;
+        }
         for (name, connector) in self.0.all_connectors() {
             let amqp = connector.broker();
             let version = if matches!(connector, AnyConnector::Amqp10(_)) { "1.0" } else { "0-9-1" };
@@ -76,9 +80,15 @@ impl Summary<'_> {
         }
         for route in routes {
             write_route(f, route, options.route(&route.name), queue_manager)?;
+            if options.route(&route.name).declare {
+                route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
+            }
         }
         for route in return_routes {
             write_return_route(f, route, options.return_route(&route.name))?;
+            if options.return_route(&route.name).declare {
+                route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
+            }
         }
         // At the end, where it is seen: the warning stands above all this.
         for warning in warnings {

@@ -70,8 +70,9 @@ enum Kind {
 
 impl Kind {
     fn of(block: &Table) -> Result<Self, String> {
-        const PROCESS: [&str; 10] = [
+        const PROCESS: [&str; 11] = [
             "routes_dir",
+            "addresses",
             "queue_manager",
             "store",
             "keys",
@@ -82,7 +83,7 @@ impl Kind {
             "http",
             "log",
         ];
-        const ROUTE: [&str; 5] = ["required", "from", "to", "security", "on_failure"];
+        const ROUTE: [&str; 6] = ["required", "declare", "from", "to", "security", "on_failure"];
         const DIRECTORY: [&str; 3] = ["user", "machine", "queue"];
         let all_of = |known: &[&str]| block.keys().all(|key| known.contains(&key.as_str()));
         let has = |section: &str, key: &str| block.get(section).is_some_and(|value| value.get(key).is_some());

@@ -146,7 +146,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     let run = |command: &str, arguments: &[&str], condition: &str, expected: i32| {
         let mut words: Vec<_> = command.split(' ').collect();
         words.extend(arguments);
-        if !["send", "decode --report", "version", "key new", "route import"].contains(&command) {
+        if !["new", "send", "decode --report", "version", "key new", "route import"].contains(&command) {
             words.extend(["--config", config]);
         }
         words.push("--json");
@@ -162,6 +162,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     run("init", &["--id", "c778ca24-7c5a-4060-80c0-aeee428d53ae"], "--id", 0);
     run("id", &[], "", 0);
     run("version", &[], "", 0);
+    run("new", &[&path("first")], "", 0);
     run("key new", &[&path("new.pem")], "", 0);
     run("key new-cert", &[], "", 0);
     run("key rotate", &[], "", 0);

@@ -29,7 +29,10 @@ impl Folder {
     }
 
     fn routes(&self) -> Vec<Route> {
-        config::load(&self.0.path().join("mqbridge.toml"), |_| Some("secret".to_owned())).unwrap().routes
+        let settings =
+            config::Settings::load(&self.0.path().join("mqbridge.toml"), |_| Some("secret".to_owned())).unwrap();
+        assert_eq!(settings.summary().to_string().matches("\n  creates if missing: ").count(), settings.routes.len());
+        settings.split().0.routes
     }
 }
 

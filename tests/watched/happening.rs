@@ -109,6 +109,8 @@ const NOT_SEEN: &[(&str, &str)] = &[
     ("outgoing_queue_not_dropped", "as outgoing_queue_dropped, with a disk that fails"),
     ("outgoing_queue_unreadable", "a defect"),
     ("outlet_failed", "connectors/amqp091/tests has the case without its log"),
+    ("declared", "needs a real broker: tests/first_steps/declare.rs has it"),
+    ("declare_failed", "as declared"),
     ("outlet_retry", "as outlet_failed"),
     ("inlet_retry", "as outlet_failed"),
     ("acknowledgments_overdue", "tests/transactional has the case without its log"),

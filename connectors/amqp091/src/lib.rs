@@ -8,7 +8,7 @@
 //! broker returns what it can't route, and a returned message is a failure although the broker also confirms it. Each
 //! [`Inlet`] is a channel with one consumer that acknowledges by hand, and a prefetch that bounds what is in memory.
 //!
-//! This crate declares nothing in the broker. A missing exchange closes the outlet's channel: what was in flight
+//! Only routes that [ask for it](Connector::declare) create anything in the broker. A missing exchange closes the outlet's channel: what was in flight
 //! settles as [`DeliveryError::Retry`](connector_api::DeliveryError::Retry) with the broker's words, and the route's
 //! next outlet opens after a pause that grows to ten seconds. An exchange that vanishes under traffic may cost the whole
 //! connection once, because lapin writes on to a channel that the broker has closed; nothing is lost by that. A missing
@@ -23,6 +23,7 @@ mod barrier;
 mod channels;
 mod config;
 mod cork;
+mod declarations;
 mod decode;
 mod deliveries;
 mod departures;
@@ -44,13 +45,15 @@ mod screen;
 mod settings;
 mod supervisor;
 mod tls;
+mod topology;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerConfig, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, Status,
+    BrokerConfig, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, QueueDeclaration,
+    Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
@@ -61,6 +64,7 @@ pub use config::{Amqp091Config, TlsFiles};
 pub use connector_api::{BrokerUri, UriError};
 pub use error::ConfigError;
 
+use crate::declarations::Declarations;
 use crate::departures::Departures;
 use crate::lane::Purpose;
 use crate::lanes::Lanes;
@@ -83,6 +87,7 @@ pub struct Amqp091Connector {
     publishing: Lanes,
     consuming: Lanes,
     departures: Arc<Departures>,
+    declarations: Declarations,
 }
 
 impl Amqp091Connector {
@@ -101,7 +106,8 @@ impl Amqp091Connector {
         let settings = Arc::new(settings);
         let [publishing, consuming] =
             [Purpose::Publishing, Purpose::Consuming].map(|purpose| Lanes::new(purpose, &settings));
-        Ok(Self { settings, publishing, consuming, departures: Arc::default() })
+        let declarations = Declarations::new(Arc::clone(&settings));
+        Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations })
     }
 
     /// Connects and logs in at the first address that lets it.
@@ -174,19 +180,29 @@ impl Connector for Amqp091Connector {
     fn begin(&self, route: &str) {
         self.publishing.routes.begin(route);
         self.consuming.routes.begin(route);
+        self.declarations.forget(route);
+    }
+
+    fn declare(&self, route: &str, queues: Vec<QueueDeclaration>) -> bool {
+        self.declarations.set(route, queues);
+        true
     }
 
     fn held_up(&self, route: &str) -> Option<String> {
-        self.publishing.held_up(route).or_else(|| self.consuming.held_up(route))
+        let for_channel = self.publishing.held_up(route).or_else(|| self.consuming.held_up(route));
+        for_channel.or_else(|| self.declarations.held_up(route))
     }
 
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
         let lane = &self.publishing;
         lane.start();
         async move {
-            let OutletOptions { route, .. } = options;
-            let limit = self.settings.broker.confirm_timeout;
-            lane.open(&route, |link| outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit)).await
+            let (route, limit) = (&options.route, self.settings.broker.confirm_timeout);
+            let open = |link: Arc<Link>| async move {
+                self.declarations.declare(route, &link).await?;
+                outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit).await
+            };
+            self.declarations.guard(route, lane.open(route, open).await)
         }
         .boxed()
     }
@@ -196,8 +212,11 @@ impl Connector for Amqp091Connector {
         lane.start();
         async move {
             self.departures.finish(&options.address).await;
-            let open =
-                |link| inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures));
+            let options = &options;
+            let open = |link: Arc<Link>| async move {
+                self.declarations.declare(&options.route, &link).await?;
+                inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures)).await
+            };
             lane.open(&options.route, open).await
         }
         .boxed()

@@ -52,7 +52,7 @@ pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
 }
 
 /// A passive declaration changes nothing, and needs no right to configure with most releases.
-async fn look(channel: &Channel, place: &Place, name: ShortString) -> lapin::Result<()> {
+pub(crate) async fn look(channel: &Channel, place: &Place, name: ShortString) -> lapin::Result<()> {
     match place {
         Place::Exchange(_) => {
             let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };

@@ -19,6 +19,7 @@ pub mod memory;
 mod message;
 pub mod reconnect;
 mod secret;
+mod topology;
 mod uri;
 
 use std::fmt;
@@ -32,6 +33,7 @@ pub use credentials::{CredentialSource, Credentials, SharedCredentials};
 pub use incoming::{Delivery, Disposition, Incoming, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, Message, Value};
 pub use secret::Secret;
+pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
 
 /// One configured foreign system.
@@ -59,6 +61,14 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// have failed before counts no more. A connector that lets nobody wait for that has nothing to do.
     fn begin(&self, route: &str) {
         let _ = route;
+    }
+
+    /// Makes the connector create what is missing of `queues` before each outlet or inlet of the route opens, until the route
+    /// [begins](Self::begin) anew. Existing exchanges and queues stay as they are. While something can't be created the route
+    /// is [held up](Self::held_up). Returns `false`, as by default, if the connector can't create anything.
+    fn declare(&self, route: &str, queues: Vec<QueueDeclaration>) -> bool {
+        let _ = (route, queues);
+        false
     }
 
     /// Why a route waits for its outlet or inlet although the foreign system is there: it allows no further one, say. `None`

@@ -322,7 +322,7 @@ impl Explainer {
         let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
         let opener = opener(&config, Keyring::default(), clock);
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::default());
-        let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?);
+        let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let sealer = Sealer::new(own, None, locator.clone(), keys, opener.processors(), clock);
         let foundation = foundation(&config, own, &store, (&opener, &sealer), &locator).await;
@@ -532,6 +532,10 @@ impl Explainer {
         }
         // A route calls the machine by the name that it has itself.
         let Some(called) = called else { return Ok(None) };
+        if let Some((name, addresses)) = self.locator.configured(called).await? {
+            let found_by = format!("[addresses] has the machine {name}");
+            return Ok(Some(Way { routes, found_by, addresses: addresses.iter().map(ToString::to_string).collect() }));
+        }
         let machine = self.locator.machine(called).await?;
         let found_by = match (&machine, called) {
             (Some(machine), _) => format!("the directory has the machine {}, {}", machine.name, machine.guid),

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::addressing::addressed;
 use super::expiry::Sweeps;
-use super::locator::{known_machine, machine_key};
+use super::locator::{Configured, known_machine};
 use super::transmitter::{Action, Context, Disposal, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
 use super::{Outgoing, OutgoingQueue};
 use crate::bridge::deliveries::ledger::Outcome;
@@ -31,6 +31,7 @@ pub(super) struct Courier {
     pub(super) queue: Arc<OutgoingQueue>,
     /// Queues of one machine share their session under this key.
     key: String,
+    addresses: watch::Receiver<Configured>,
     transmitter: Transmitter,
     reader: Reader,
     /// Looks for expired messages while nothing can be sent.
@@ -72,7 +73,8 @@ impl Courier {
     pub(super) fn new(outgoing: Outgoing, queue: Arc<OutgoingQueue>) -> Self {
         let shared = &outgoing.0;
         Self {
-            key: machine_key(&queue.name),
+            addresses: shared.locator.changes(),
+            key: shared.locator.session_key(&queue.name),
             transmitter: Transmitter::new(queue.id, shared.store.restored_below()),
             reader: shared.store.reader(queue.id),
             watcher: shared.store.reader(queue.id),
@@ -99,6 +101,7 @@ impl Courier {
                 continue;
             }
             self.queue.state.waits();
+            self.follow_address();
             let last_ip = shared.last_ip(&self.queue.name);
             let opened = tokio::select! {
                 opened = shared.open(&self.key, &self.queue.name) => opened,
@@ -151,7 +154,7 @@ impl Courier {
     async fn transmit(&mut self, session: &mut Session) -> Pause {
         let mut operators = self.queue.floor.askers();
         while !self.stop.is_requested() {
-            if self.outgoing.0.has_better(&self.queue, &session.lane).await {
+            if self.follow_address() || self.outgoing.0.has_better(&self.queue, &session.lane).await {
                 return Pause::Moved;
             }
             self.act(Some(session)).await;
@@ -320,6 +323,17 @@ impl Courier {
         }
     }
 
+    /// Takes over a change of `[addresses]`. Returns whether it may concern this machine.
+    fn follow_address(&mut self) -> bool {
+        if !self.addresses.has_changed().is_ok_and(|has_changed| has_changed) {
+            return false;
+        }
+        self.addresses.mark_unchanged();
+        let key = self.outgoing.0.locator.session_key(&self.queue.name);
+        let previous = std::mem::replace(&mut self.key, key);
+        previous != self.key
+    }
+
     fn is_idle(&self) -> bool {
         self.transmitter.is_quiet() && self.transmitter.waits_for_arrival()
     }
@@ -336,7 +350,7 @@ impl Courier {
         self.queue.state.fails(&unreachable.reason, shared.clock.unix_now(), unreachable.attempt);
         self.transmitter.rewind();
         let mut called = std::pin::pin!(shared.lanes.called_by(known_machine(&self.queue.name)));
-        while shared.clock.now() < unreachable.again_at && !self.stop.is_requested() {
+        while shared.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
             self.sweep().await;
             tokio::select! {
                 () = shared.clock.sleep_until((shared.clock.now() + TICK).min(unreachable.again_at)) => {}

@@ -1,16 +1,19 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use tokio::sync::watch;
+
 use super::whereabouts::ReturnAddresses;
-use crate::directory::{Directory, Host, Machine, PathName, Unavailable};
+use crate::config::{Addresses, Options};
+use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol};
 use crate::net::{Located, resolve};
 
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;
 
-/// What sessions to one machine are kept under.
-pub(super) fn machine_key(name: &FormatName) -> String {
+/// Tells machines apart by the name of a queue.
+fn machine_key(name: &FormatName) -> String {
     match name {
         FormatName::Direct(DirectName { protocol, address, .. }) => format!("{protocol}:{address}").to_lowercase(),
         FormatName::Private { machine, .. } => machine.to_string(),
@@ -27,17 +30,97 @@ pub(super) const fn known_machine(name: &FormatName) -> Guid {
     }
 }
 
-/// Says where the machine of a queue is (MS-MQQB 3.1.5.2.1): as the directory has it, else by name.
+/// Says where the machine of a queue is (MS-MQQB 3.1.5.2.1): by `[addresses]`, else by the directory, else by DNS.
 #[derive(Clone, Debug)]
 pub(crate) struct Locator {
     directory: Option<Arc<dyn Directory>>,
     return_addresses: ReturnAddresses,
+    configured: watch::Sender<Configured>,
+}
+
+/// `[addresses]`, and how often it has changed.
+#[derive(Debug, Default)]
+pub(super) struct Configured {
+    addresses: Addresses,
+    version: u64,
 }
 
 impl Locator {
     /// With or without a directory.
     pub(in crate::bridge) fn new(directory: Option<Arc<dyn Directory>>, return_addresses: ReturnAddresses) -> Self {
-        Self { directory, return_addresses }
+        Self { directory, return_addresses, configured: watch::Sender::default() }
+    }
+
+    /// With the `[addresses]` of a configuration.
+    pub(in crate::bridge) fn with_addresses(self, options: &Options) -> Self {
+        self.set_addresses(options.addresses.clone());
+        self
+    }
+
+    /// Replaces `[addresses]`, for all clones.
+    pub(in crate::bridge) fn set_addresses(&self, addresses: Addresses) {
+        self.configured.send_if_modified(|current| {
+            let is_new = current.addresses != addresses;
+            if is_new {
+                *current = Configured { addresses, version: current.version.wrapping_add(1) };
+            }
+            is_new
+        });
+    }
+
+    /// Reports changes of `[addresses]`.
+    pub(super) fn changes(&self) -> watch::Receiver<Configured> {
+        self.configured.subscribe()
+    }
+
+    /// The key under which queues share a session and its retry timer. It changes with the machine's entry in `[addresses]`,
+    /// so that neither the old session nor the old timer applies to the new address.
+    pub(super) fn session_key(&self, name: &FormatName) -> String {
+        let (key, configured) = (machine_key(name), self.configured.borrow());
+        if let FormatName::Direct(direct) = name {
+            match configured.addresses.of(&direct.address) {
+                Some(addresses) => return format!("{key} {addresses:?}"),
+                None if !self.has_directory() => return key,
+                None => {}
+            }
+        }
+        // Only the directory knows which entry applies.
+        format!("{key} {}", configured.version)
+    }
+
+    /// The entry of `[addresses]` that applies to the machine of a queue.
+    pub(in crate::bridge) async fn configured(
+        &self,
+        name: &FormatName,
+    ) -> Result<Option<(String, Vec<MachineAddress>)>, Unavailable> {
+        if let FormatName::Direct(direct) = name
+            && let Some(entry) = self.entry(&direct.address)
+        {
+            return Ok(Some(entry));
+        }
+        Ok(self.machine(name).await?.and_then(|machine| self.entry_of(&machine)))
+    }
+
+    fn entry(&self, name: &str) -> Option<(String, Vec<MachineAddress>)> {
+        Some((name.to_owned(), self.configured.borrow().addresses.of(name)?.to_vec()))
+    }
+
+    /// The entry for a machine's name, else for one of its host names in the directory.
+    fn entry_of(&self, machine: &Machine) -> Option<(String, Vec<MachineAddress>)> {
+        let hosts = machine.addresses.iter().filter_map(|address| match &address.host {
+            Host::Name(name) => Some(name),
+            Host::Ip(_) => None,
+        });
+        std::iter::once(&machine.name).chain(hosts).find_map(|name| self.entry(name))
+    }
+
+    /// The addresses of a machine of the directory; those of its name when it has none.
+    async fn addresses(&self, machine: &Machine) -> Result<Vec<SocketAddr>, String> {
+        match self.entry_of(machine) {
+            Some((_, addresses)) => resolve_all(&addresses).await,
+            None if machine.addresses.is_empty() => resolve_machine(&machine.name).await,
+            None => resolve_all(&machine.addresses).await,
+        }
     }
 
     /// Whether there is one.
@@ -52,10 +135,13 @@ impl Locator {
     pub(super) async fn locate(&self, name: FormatName) -> Result<Located, String> {
         match name {
             FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
+                if let Some((_, addresses)) = self.entry(&address) {
+                    return Ok(Located { addresses: resolve_all(&addresses).await?, server: Guid::NULL });
+                }
                 let machine = self.machine_by_name(&address).await.map_err(|error| error.to_string())?;
                 let addresses = match machine {
-                    Some(machine) => addresses(&machine).await?,
-                    None => resolve(bare(&address), PORT).await?,
+                    Some(machine) => self.addresses(&machine).await?,
+                    None => resolve_machine(bare(&address)).await?,
                 };
                 Ok(Located { addresses, server: Guid::NULL })
             }
@@ -70,7 +156,7 @@ impl Locator {
                 let machine = self.machine_of(&other).await.map_err(|error| error.to_string())?;
                 let machine = machine
                     .ok_or_else(|| format!("nobody knows which machine has {other}: it is not in the directory"))?;
-                Ok(Located { addresses: addresses(&machine).await?, server: machine.guid })
+                Ok(Located { addresses: self.addresses(&machine).await?, server: machine.guid })
             }
         }
     }
@@ -81,7 +167,7 @@ impl Locator {
     /// A sentence that says why nobody can tell.
     pub(super) async fn addresses_of(&self, machine: Guid) -> Result<Option<Vec<SocketAddr>>, String> {
         match self.machine_by_guid(machine).await.map_err(|error| error.to_string())? {
-            Some(machine) => addresses(&machine).await.map(Some),
+            Some(machine) => self.addresses(&machine).await.map(Some),
             None => Ok(None),
         }
     }
@@ -158,14 +244,16 @@ pub(super) fn unknown(machine: Guid) -> String {
     format!("nobody knows where queue manager {machine} is: it has no session here and is not in the directory")
 }
 
-/// The addresses of a machine, in the directory's order; its name when there are none.
-async fn addresses(machine: &Machine) -> Result<Vec<SocketAddr>, String> {
-    if machine.addresses.is_empty() {
-        return resolve(&machine.name, PORT).await;
-    }
+async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, String> {
+    let remedy = |reason| format!("{reason}; add the machine to DNS, or to [addresses] in the main configuration file");
+    resolve(name, PORT).await.map_err(remedy)
+}
+
+/// Keeps the order.
+async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, String> {
     let mut addresses = Vec::new();
     let mut failure = None;
-    for address in &machine.addresses {
+    for address in listed {
         let port = address.port.unwrap_or(PORT);
         match &address.host {
             Host::Ip(ip) => addresses.push(SocketAddr::new(*ip, port)),

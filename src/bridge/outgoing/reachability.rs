@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::locator::{known_machine, machine_key};
+use super::locator::known_machine;
 use super::{Identity, Outgoing, OutgoingQueue};
 use crate::mqqb::wire::{FormatName, Guid};
 
@@ -15,11 +15,13 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 impl Outgoing {
     /// Resolves once a session with the destination is open.
     pub(in crate::bridge) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) {
-        while let Err(unreachable) = self.0.open(&machine_key(name), name).await {
+        let mut addresses = self.0.locator.changes();
+        while let Err(unreachable) = self.0.open(&self.0.locator.session_key(name), name).await {
             on_failure(describe(&unreachable.reason));
             tokio::select! {
                 () = self.0.clock.sleep_until(unreachable.again_at) => {}
                 () = self.0.lanes.called_by(known_machine(name)) => {}
+                _ = addresses.changed() => {}
             }
         }
     }
@@ -27,7 +29,7 @@ impl Outgoing {
     /// Keeps a session with the destination open, and resolves to the reason when that fails.
     pub(in crate::bridge) async fn wait_until_unreachable(self, name: FormatName) -> String {
         loop {
-            match self.0.open(&machine_key(&name), &name).await {
+            match self.0.open(&self.0.locator.session_key(&name), &name).await {
                 Ok(lane) => lane.closed().await,
                 Err(unreachable) => return describe(&unreachable.reason),
             }
@@ -51,7 +53,8 @@ impl Outgoing {
 
     /// Calls a destination to learn its queue manager.
     pub(in crate::bridge) async fn identify(&self, name: &FormatName) -> Option<Guid> {
-        let lane = tokio::time::timeout(IDENTIFY_TIMEOUT, self.0.open(&machine_key(name), name)).await.ok()?.ok()?;
+        let key = self.0.locator.session_key(name);
+        let lane = tokio::time::timeout(IDENTIFY_TIMEOUT, self.0.open(&key, name)).await.ok()?.ok()?;
         Some(lane.peer().queue_manager)
     }
 

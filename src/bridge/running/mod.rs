@@ -169,7 +169,7 @@ impl Bridge {
         let (counters, switches) = (Arc::<Counters>::default(), Switches::new());
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::clone(&counters));
         let return_addresses = ReturnAddresses::load(&store)?;
-        let locator = Locator::new(directory.clone(), return_addresses.clone());
+        let locator = Locator::new(directory.clone(), return_addresses.clone()).with_addresses(options);
         let sealer = sealer(&config, guid, credentials, &locator, &opener, clock)?;
         let foundation = foundation(&config, guid, &store, (&opener, &sealer), &locator).await;
         let own_queues = Live::new(OwnQueues::new(&manager.name, &config.routes));

@@ -2,7 +2,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::Connector;
+use connector_api::{Connector, QueueDeclaration};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
@@ -168,6 +168,7 @@ impl Operations {
             }
         };
         let (states, name) = (self.0.works.ground.states.clone(), route.name().to_owned());
+        let topology = route.topology();
         let (tell, ended) = watch::channel(None);
         let end = End { tell, stop: stop.clone(), lost: self.0.lost.clone(), part: route.part() };
         tasks.spawn(async move {
@@ -181,6 +182,12 @@ impl Operations {
                 // Nothing of what was before it counts: neither how that ended nor how often it failed.
                 states.forget(&name);
                 beginning.begin(&name);
+                if topology.is_some_and(|queues| !beginning.declare(&name, queues)) {
+                    tracing::warn!(
+                        event = "declare_failed", route = %name, reason = "the connector can't create queues",
+                        "the route uses the exchanges and queues that exist"
+                    );
+                }
             }
             let is_clean = is_stopped || work.await;
             end.tell.send_replace(Some(is_clean));
@@ -312,6 +319,14 @@ impl Route {
         match self {
             Self::Out(entry) => &entry.config.to.connector,
             Self::In(entry) => &entry.config.from.connector,
+        }
+    }
+
+    /// What it creates in its broker; `None` without `declare = true`.
+    fn topology(&self) -> Option<Vec<QueueDeclaration>> {
+        match self {
+            Self::Out(entry) => entry.options.declare.then(|| entry.config.topology()),
+            Self::In(entry) => entry.options.declare.then(|| entry.config.topology()),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::{
     Admission, Foundation, Listed, Live, OwnNames, OwnQueues, ReplyAddresses, RouteTable, RouteTableError,
 };
-use crate::config::{Config, Options, Problem, Protection, ReturnRoute, Route, Severity};
+use crate::config::{Addresses, Config, Options, Problem, Protection, ReturnRoute, Route, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -55,6 +55,7 @@ pub struct Plan {
     listed: BTreeMap<String, Listed>,
     own_queues: OwnQueues,
     names: OwnNames,
+    addresses: Addresses,
     changes: Changes,
 }
 
@@ -173,7 +174,8 @@ impl Refit {
         };
         let own_queues = OwnQueues::new(name, &config.routes);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
-        Ok(Plan { table, return_routes, connectors, listed, own_queues, names, changes })
+        let addresses = options.addresses.clone();
+        Ok(Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
     }
 
     /// Does it. Routes that stop may still finish what they have on its way when this returns.
@@ -182,11 +184,12 @@ impl Refit {
     /// The bridge stops, and runs nothing new.
     pub async fn carry_out(&self, plan: Plan) -> Result<Changes, Stopping> {
         let Inner { foundation, locator, operations, routes, admission, .. } = &*self.0;
-        let Plan { table, return_routes, connectors, listed, own_queues, names, changes } = plan;
+        let Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
+        locator.set_addresses(addresses);
         foundation.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         routes.replace(Arc::clone(&table));

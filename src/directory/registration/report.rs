@@ -83,7 +83,7 @@ pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding
             next: None,
             text: format!(
                 "sign: no, nobody has a registered certificate that this login can see, and {} takes signed messages only; register \
-                 the senders' certificates (docs/active-directory.md, step 5)",
+                 the senders' certificates (step 5 of \"The bridge in Active Directory\" in the manual)",
                 queue.name
             ),
         },

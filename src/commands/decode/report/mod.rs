@@ -54,7 +54,10 @@ impl Report {
     }
 
     pub(super) fn said(mut self) -> Said {
-        let mut text = format!("{}. docs/spec-notes.md explains the numbers.\n", counted(self.packets, "packet"));
+        let mut text = format!(
+            "{}. The manual explains the numbers under \"How the specification was read\".\n",
+            counted(self.packets, "packet")
+        );
         let (mut unseen, mut questions) = (String::new(), Vec::new());
         for (place, (points, question, _)) in QUESTIONS.iter().enumerate() {
             let answers = self.answers.remove(&place).unwrap_or_default().into_list();

@@ -15,8 +15,10 @@ pub(super) struct Step {
 
 pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec<Step> {
     let machine = &inventory.machine;
-    let mut stock =
-        vec!["Find the senders and readers of each queue. docs/migrating.md explains every step".to_owned()];
+    let mut stock = vec![
+        "Find the senders and readers of each queue. The manual explains every step under \"Moving an application\""
+            .to_owned(),
+    ];
     stock.extend(inventory.problems.iter().map(|problem| format!("Look up what the inventory lacks: {problem}")));
     for outgoing in &inventory.outgoing {
         let waiting = outgoing.messages.map_or_else(String::new, |count| format!(" ({count} waiting)"));
@@ -38,7 +40,7 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
     }
     let side_by_side = vec![
         format!("Settle each DECIDE in {}, and copy the files to the bridge's routes", folder.display()),
-        "Create the exchanges and queues in RabbitMQ".to_owned(),
+        "Let the bridge's user in RabbitMQ create the exchanges and queues, or create them yourself".to_owned(),
         "Run mqbridge check --online, then mqbridge reload".to_owned(),
     ];
     let steps = [

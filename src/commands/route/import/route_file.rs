@@ -53,21 +53,23 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
 
     let mut file = Lines::default();
     file.comment(&format!("The queue {} of {machine}. Settle each DECIDE before you use this file.", queue.path()));
+    file.line("\n# Creates the exchange, a quorum queue and its dead-letter queue in RabbitMQ if they are missing.");
+    file.line("declare = true");
     file.line("\n[from]");
     if !queue.private {
-        file.decide("Senders find a public queue through Active Directory: see docs/active-directory.md.");
+        file.decide("Senders find a public queue through Active Directory: see mqbridge directory register --help.");
     }
     file.text("queue", &path);
     file.line(&format!("transactional = {}", queue.transactional));
     if queue.authenticate {
-        file.decide("This needs a [directory] with the senders' certificates: see docs/signatures.md.");
+        file.decide("This needs a [directory] with the senders' certificates: see mqbridge directory add-cert --help.");
         file.text("authenticate", "required");
     }
     match queue.privacy {
         Privacy::Optional => {}
         Privacy::None => file.text("privacy", "none"),
         Privacy::Body => {
-            file.decide("Senders need the bridge's key, and RC2 and RC4 need from.ciphers: see docs/encryption.md.");
+            file.decide("Senders need the bridge's key (mqbridge id), and RC2 and RC4 need from.ciphers.");
             file.text("privacy", "required");
         }
     }
@@ -79,7 +81,7 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
     file.senders(&queue.access)?;
     file.line("\n[to]");
     file.text("connector", connector);
-    file.decide("Choose the exchange and the routing key. The bridge does not create the exchange.");
+    file.decide("Choose the exchange and the routing key. The queue in RabbitMQ gets the name of this file.");
     file.text("exchange", route);
     file.text("routing_key", route);
     Ok(file.0)
@@ -142,7 +144,7 @@ impl Lines {
             }
             vec!["everyone"]
         } else {
-            self.decide("Groups need a [directory], and local accounts mean nothing here: see docs/security.md.");
+            self.decide("Groups need a [directory], and local accounts mean nothing here.");
             allowed.iter().map(String::as_str).collect()
         };
         self.line(&format!("senders = {}", toml_edit::Array::from_iter(senders)));

@@ -1,0 +1,171 @@
+//! When a route's topology is declared: before each of its outlets and inlets, and again after an unroutable message.
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use connector_api::{DeliveryError, Message, Outlet, QueueDeclaration, Settlement};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
+use tokio::sync::Semaphore;
+use tokio::time::{Sleep, sleep, timeout};
+
+use crate::lane::Purpose;
+use crate::lanes::NotOpened;
+use crate::link::Link;
+use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::topology::{DeclareError, Declarer};
+use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT};
+
+/// Routes that declare at once. Each needs a connection.
+const CONCURRENCY: usize = 4;
+/// For all declarations of one route. A new quorum queue has to elect a leader.
+const DECLARE_TIMEOUT: Duration = Duration::from_secs(30);
+/// For this long after a repair, unroutable messages are reported as such: the route's own binding does not match them.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The routes of a connector that declare their topology.
+pub(crate) struct Declarations {
+    settings: Arc<Settings>,
+    routes: Mutex<HashMap<String, Arc<Topology>>>,
+    turns: Semaphore,
+}
+
+struct Topology {
+    queues: Vec<QueueDeclaration>,
+    problem: Mutex<Option<Problem>>,
+    /// The next outlet is opened because a message was unroutable.
+    needs_repair: AtomicBool,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Problem {
+    reason: String,
+    stops_route: bool,
+}
+
+impl Declarations {
+    pub(crate) fn new(settings: Arc<Settings>) -> Self {
+        Self { settings, routes: Mutex::default(), turns: Semaphore::new(CONCURRENCY) }
+    }
+
+    pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
+        let topology = Topology { queues, problem: Mutex::default(), needs_repair: AtomicBool::default() };
+        lock(&self.routes).insert(route.to_owned(), Arc::new(topology));
+    }
+
+    pub(crate) fn forget(&self, route: &str) {
+        lock(&self.routes).remove(route);
+    }
+
+    /// Why the route waits for its topology.
+    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+        let topology = self.of(route)?;
+        let problem = lock(&topology.problem).clone()?;
+        problem.stops_route.then_some(problem.reason)
+    }
+
+    /// Creates what the route lacks, at the broker of `link`.
+    pub(crate) async fn declare(&self, route: &str, link: &Link) -> Result<(), NotOpened> {
+        let Some(topology) = self.of(route) else { return Ok(()) };
+        let _turn = self.turns.acquire().await;
+        let outcome = self.attempt(route, &topology.queues, link).await;
+        if link.lost.borrow().is_some() {
+            // The connector reports this itself.
+            return Err(NotOpened::Other(CONNECTION_LOST.to_owned()));
+        }
+        let problem = match &outcome {
+            Ok(None) => None,
+            Ok(Some(error)) | Err(error) => Some(Problem { reason: error.to_string(), stops_route: outcome.is_err() }),
+        };
+        let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
+        if let Some(Problem { reason, stops_route }) = problem.filter(|problem| previous.as_ref() != Some(problem)) {
+            let consequence = if stops_route { "the route waits" } else { "the route uses the bindings that exist" };
+            tracing::warn!(event = "declare_failed", route, reason, "{consequence}");
+        }
+        outcome.map(drop).map_err(|error| NotOpened::Other(error.to_string()))
+    }
+
+    /// Uses a connection of its own: a failed declaration can close the connection, and other routes share `link`.
+    async fn attempt(
+        &self,
+        route: &str,
+        queues: &[QueueDeclaration],
+        link: &Link,
+    ) -> Result<Option<DeclareError>, DeclareError> {
+        let uris = &self.settings.broker.uris.current().uris;
+        let uri = uris.iter().find(|uri| uri.to_string() == link.peer).or(uris.first());
+        let uri = uri.ok_or_else(|| DeclareError::Connection("the connector has no URI".to_owned()))?;
+        let own = Link::open(uri, &self.settings, Purpose::Probing, CONNECT_TIMEOUT)
+            .await
+            .map_err(|error| DeclareError::Connection(format!("no connection for declare = true: {error}")))?;
+        // It outlives the connection: lapin can't close one in order while a dropped channel is closing.
+        let mut declarer = Declarer::new(&own.connection, route);
+        let all = async {
+            let mut first_refusal = None;
+            for queue in queues {
+                let refusal = declarer.declare(queue).await?;
+                first_refusal = first_refusal.or(refusal);
+            }
+            Ok(first_refusal)
+        };
+        let outcome = timeout(DECLARE_TIMEOUT, all).await.unwrap_or_else(|_| {
+            let seconds = DECLARE_TIMEOUT.as_secs();
+            Err(DeclareError::Connection(format!("{} has not answered a declaration in {seconds} s", own.peer)))
+        });
+        own.close(PROBE_CLOSE_LIMIT).await;
+        outcome
+    }
+
+    /// The outlet, wrapped in a [`RepairingOutlet`] if the route declares.
+    pub(crate) fn guard(&self, route: &str, outlet: Box<dyn Outlet>) -> Box<dyn Outlet> {
+        let Some(topology) = self.of(route) else { return outlet };
+        let was_repaired = topology.needs_repair.swap(false, Ordering::Relaxed);
+        let pause = was_repaired.then(|| Box::pin(sleep(REPAIR_INTERVAL)));
+        Box::new(RepairingOutlet { outlet, topology, pause })
+    }
+
+    fn of(&self, route: &str) -> Option<Arc<Topology>> {
+        lock(&self.routes).get(route).cloned()
+    }
+}
+
+/// A deleted queue closes no channel; its messages come back as unroutable. This outlet asks for a retry instead, so that the
+/// route opens another outlet, and declares, before it drops a message or sets it aside.
+struct RepairingOutlet {
+    outlet: Box<dyn Outlet>,
+    topology: Arc<Topology>,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Outlet for RepairingOutlet {
+    fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>> {
+        self.pause.take_if(|pause| pause.now_or_never().is_some());
+        let settlements = self.outlet.deliver(burst);
+        if self.pause.is_some() {
+            return settlements;
+        }
+        let topology = &self.topology;
+        let repairing = move |settlement: Settlement| {
+            let topology = Arc::clone(topology);
+            settlement.map_err(move |error| topology.repair_after(error)).boxed()
+        };
+        settlements.map(move |settlements| settlements.into_iter().map(repairing).collect()).boxed()
+    }
+}
+
+impl Topology {
+    fn repair_after(&self, error: DeliveryError) -> DeliveryError {
+        if !matches!(error, DeliveryError::Unroutable { .. }) {
+            return error;
+        }
+        self.needs_repair.store(true, Ordering::Relaxed);
+        DeliveryError::retry(format!("{error}; the route declares its queue and binding again"))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,171 @@
+//! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is never declared actively, so
+//! its type and arguments do not matter, and neither does the permission to configure it.
+
+use connector_api::{Place, QueueDeclaration};
+use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
+use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
+
+use crate::error::describe;
+use crate::places::{look, refuses_access};
+
+/// Why a route's topology is incomplete.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeclareError {
+    #[error("{0}")]
+    Connection(String),
+    #[error("{0:?} is longer than the 255 bytes that AMQP allows")]
+    TooLong(String),
+    #[error("{what} can't be created: {}{}", describe(.error), remedy(.error))]
+    Refused { what: String, error: lapin::Error },
+}
+
+fn remedy(error: &lapin::Error) -> &'static str {
+    if refuses_access(error) {
+        "; give the bridge's user the permissions configure, write and read for it, or create it yourself"
+    } else {
+        ""
+    }
+}
+
+/// Declares for one route, on a connection that carries no messages.
+pub(crate) struct Declarer<'a> {
+    connection: &'a Connection,
+    route: &'a str,
+    /// `None` after an error, for which the broker closes the channel.
+    channel: Option<Channel>,
+}
+
+impl<'a> Declarer<'a> {
+    pub(crate) const fn new(connection: &'a Connection, route: &'a str) -> Self {
+        Self { connection, route, channel: None }
+    }
+
+    /// Every step can be repeated, so several bridges may do this at once, and an interrupted attempt is completed by the next.
+    /// Returns the refusal of a binding between objects that existed: that binding may well exist too.
+    pub(crate) async fn declare(&mut self, queue: &QueueDeclaration) -> Result<Option<DeclareError>, DeclareError> {
+        let is_missing = self.is_missing(&Place::Queue(queue.name.clone())).await?;
+        if is_missing {
+            let mut arguments = FieldTable::default();
+            if let Some(dead_letters) = &queue.dead_letters {
+                self.declare_dead_letters(dead_letters).await?;
+                arguments.insert("x-dead-letter-exchange".into(), text(dead_letters));
+                // The default strategy loses dead letters when a node fails. This one requires `reject-publish`.
+                arguments.insert("x-dead-letter-strategy".into(), text("at-least-once"));
+                arguments.insert("x-overflow".into(), text("reject-publish"));
+            }
+            self.create_queue(&queue.name, arguments).await?;
+        }
+        let Some((exchange, key)) = &queue.binding else { return Ok(None) };
+        let is_new = self.ensure_exchange(exchange).await? || is_missing;
+        match self.bind(&queue.name, exchange, key).await {
+            Err(refusal) if !is_new && refusal.is_for_lack_of_access() => Ok(Some(refusal)),
+            outcome => outcome.map(|()| None),
+        }
+    }
+
+    async fn declare_dead_letters(&mut self, name: &str) -> Result<(), DeclareError> {
+        if self.is_missing(&Place::Queue(name.to_owned())).await? {
+            self.create_queue(name, FieldTable::default()).await?;
+        }
+        self.ensure_exchange(name).await?;
+        self.bind(name, name, QueueDeclaration::ANY_KEY).await
+    }
+
+    async fn is_missing(&mut self, place: &Place) -> Result<bool, DeclareError> {
+        let (Place::Exchange(name) | Place::Queue(name)) = place;
+        let (name, channel) = (short(name)?, self.channel().await?);
+        match look(&channel, place, name).await {
+            Ok(()) => {
+                self.channel = Some(channel);
+                Ok(false)
+            }
+            Err(error) => match soft_error(&error) {
+                Some(AMQPSoftError::NOTFOUND) => Ok(true),
+                // A user who may not look may not create either. A locked queue is another connection's exclusive one.
+                Some(AMQPSoftError::ACCESSREFUSED | AMQPSoftError::RESOURCELOCKED) => Ok(false),
+                _ => Err(DeclareError::Refused { what: place.to_string(), error }),
+            },
+        }
+    }
+
+    async fn create_queue(&mut self, name: &str, mut arguments: FieldTable) -> Result<(), DeclareError> {
+        if !arguments.contains_key("x-dead-letter-exchange") {
+            // RabbitMQ 4 would drop a message that was looked at and returned 20 times. Its "-1" is unknown to RabbitMQ 3.
+            arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
+        }
+        arguments.insert("x-queue-type".into(), text("quorum"));
+        let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
+        let channel = self.channel().await?;
+        let outcome = channel.queue_declare(short(name)?, options, arguments).await.map(drop);
+        self.created(channel, &Place::Queue(name.to_owned()), outcome)
+    }
+
+    /// Returns whether the exchange was missing.
+    async fn ensure_exchange(&mut self, name: &str) -> Result<bool, DeclareError> {
+        let place = Place::Exchange(name.to_owned());
+        if !self.is_missing(&place).await? {
+            return Ok(false);
+        }
+        let options = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
+        let channel = self.channel().await?;
+        let outcome = channel.exchange_declare(short(name)?, ExchangeKind::Topic, options, FieldTable::default()).await;
+        self.created(channel, &place, outcome).map(|()| true)
+    }
+
+    /// AMQP can't ask for a binding. Adding one that exists has no effect.
+    async fn bind(&mut self, queue: &str, exchange: &str, key: &str) -> Result<(), DeclareError> {
+        let channel = self.channel().await?;
+        let (options, arguments) = (QueueBindOptions::default(), FieldTable::default());
+        channel.queue_bind(short(queue)?, short(exchange)?, short(key)?, options, arguments).await.map_err(
+            |error| DeclareError::Refused {
+                what: format!("the binding of queue {queue:?} to exchange {exchange:?}"),
+                error,
+            },
+        )?;
+        self.channel = Some(channel);
+        Ok(())
+    }
+
+    fn created(&mut self, channel: Channel, place: &Place, outcome: lapin::Result<()>) -> Result<(), DeclareError> {
+        outcome.map_err(|error| DeclareError::Refused { what: place.to_string(), error })?;
+        self.channel = Some(channel);
+        let (kind, name) = match place {
+            Place::Exchange(name) => ("exchange", name),
+            Place::Queue(name) => ("queue", name),
+        };
+        tracing::info!(event = "declared", route = self.route, kind, name = name.as_str(), "created in the broker");
+        Ok(())
+    }
+
+    async fn channel(&mut self) -> Result<Channel, DeclareError> {
+        match self.channel.take() {
+            Some(channel) => Ok(channel),
+            None => self.connection.create_channel().await.map_err(|error| DeclareError::Connection(describe(&error))),
+        }
+    }
+}
+
+impl DeclareError {
+    fn is_for_lack_of_access(&self) -> bool {
+        let Self::Refused { error, .. } = self else { return false };
+        matches!(soft_error(error), Some(AMQPSoftError::ACCESSREFUSED | AMQPSoftError::RESOURCELOCKED))
+    }
+}
+
+fn soft_error(error: &lapin::Error) -> Option<&AMQPSoftError> {
+    let ErrorKind::ProtocolError(refusal) = error.kind() else { return None };
+    match refusal.kind() {
+        AMQPErrorKind::Soft(kind) => Some(kind),
+        AMQPErrorKind::Hard(_) => None,
+    }
+}
+
+fn short(name: &str) -> Result<ShortString, DeclareError> {
+    ShortString::try_new(name).map_err(|_| DeclareError::TooLong(name.to_owned()))
+}
+
+fn text(value: &str) -> AMQPValue {
+    AMQPValue::LongString(value.into())
+}

@@ -1,0 +1,130 @@
+//! Which configuration a command reads when it has no `--config`.
+
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+
+use crate::config::SYSTEM_FILE;
+
+pub(super) const VARIABLE: &str = "MQBRIDGE_CONFIG";
+/// The main file's name in the current folder, and in the one that `mqbridge new` fills.
+pub(super) const FILE_NAME: &str = "mqbridge.toml";
+/// The id of the argument of [`super::configuration::ConfigArgs`].
+const ARGUMENT: &str = "config";
+
+/// The file that applies without `--config`, and why.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DefaultFile {
+    Variable(PathBuf),
+    /// Also when there is none: the error for this file lists all places.
+    System,
+    Local,
+}
+
+impl DefaultFile {
+    /// For a command in `folder`. `variable` is the value of [`VARIABLE`].
+    pub(super) fn find(variable: Option<OsString>, folder: &Path) -> Self {
+        Self::choose(variable, Path::new(SYSTEM_FILE), &folder.join(FILE_NAME))
+    }
+
+    fn choose(variable: Option<OsString>, system: &Path, local: &Path) -> Self {
+        match variable.filter(|value| !value.is_empty()) {
+            Some(value) => Self::Variable(value.into()),
+            None if is_absent(system) && !is_absent(local) => Self::Local,
+            None => Self::System,
+        }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        match self {
+            Self::Variable(path) => path,
+            Self::System => Path::new(SYSTEM_FILE),
+            Self::Local => Path::new(FILE_NAME),
+        }
+    }
+
+    /// Makes this file the default of every `--config` of the command and its subcommands.
+    pub(super) fn apply(&self, command: Command) -> Command {
+        // clap keeps defaults by static reference. A process parses one command line.
+        let path: &'static Path = Box::leak(self.path().into());
+        map_config_arguments(command, &|argument| argument.default_value(path.as_os_str()))
+    }
+
+    /// A hint for a command line that relies on this file, if the user may have meant another.
+    pub(super) fn hint(&self, matches: &ArgMatches) -> Option<String> {
+        let leaf = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1));
+        let mut with_config = leaf.filter(|matches| matches.try_contains_id(ARGUMENT).is_ok_and(|is_there| is_there));
+        if with_config.next()?.value_source(ARGUMENT) != Some(ValueSource::DefaultValue) {
+            return None;
+        }
+        let local = Path::new(FILE_NAME);
+        match self {
+            Self::Variable(path) if is_absent(path) => Some(format!("the file name comes from {VARIABLE}")),
+            Self::System if !is_absent(local) && !is_same_file(local, self.path()) => {
+                Some(format!("reading {SYSTEM_FILE}; for the file in this folder, add --config {FILE_NAME}"))
+            }
+            Self::Variable(_) | Self::System | Self::Local => None,
+        }
+    }
+}
+
+/// Explains the default in the help of every `--config`.
+pub(super) fn document(command: Command) -> Command {
+    let help = format!(
+        "The main configuration file. Default: the file that {VARIABLE} names, else {SYSTEM_FILE} if it exists, else ./{FILE_NAME}"
+    );
+    map_config_arguments(command, &|argument| argument.help(help.clone()).hide_default_value(true))
+}
+
+fn map_config_arguments(command: Command, change: &impl Fn(clap::Arg) -> clap::Arg) -> Command {
+    command
+        .mut_args(|argument| if argument.get_id() == ARGUMENT { change(argument) } else { argument })
+        .mut_subcommands(|command| map_config_arguments(command, change))
+}
+
+/// Only what is known to be missing is: a folder that may not be read, or a dangling link, must not select another bridge.
+fn is_absent(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
+    matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn the_variable_comes_first_and_the_current_folder_last() {
+        let folder = tempfile::tempdir().unwrap();
+        let [system, local] = ["system.toml", "local.toml"].map(|name| folder.path().join(name));
+        let choose = |variable: Option<&str>| DefaultFile::choose(variable.map(OsString::from), &system, &local);
+        assert_eq!(choose(None), DefaultFile::System);
+        std::fs::write(&local, "").unwrap();
+        assert_eq!((choose(None), choose(Some(""))), (DefaultFile::Local, DefaultFile::Local));
+        std::fs::write(&system, "").unwrap();
+        assert_eq!(choose(None), DefaultFile::System);
+        assert_eq!(choose(Some("missing.toml")), DefaultFile::Variable("missing.toml".into()));
+    }
+
+    /// Permissions do not stop root, so a loop of links stands for the folder that can't be searched.
+    #[test]
+    fn a_system_file_that_can_not_be_read_is_not_passed_over() {
+        let folder = tempfile::tempdir().unwrap();
+        let [looped, dangling, local] = ["loop", "dangling.toml", "local.toml"].map(|name| folder.path().join(name));
+        symlink(&looped, &looped).unwrap();
+        symlink("nowhere", &dangling).unwrap();
+        std::fs::write(&local, "").unwrap();
+        for system in [looped.join(FILE_NAME), dangling] {
+            assert_eq!(DefaultFile::choose(None, &system, &local), DefaultFile::System);
+        }
+    }
+}

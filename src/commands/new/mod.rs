@@ -1,0 +1,215 @@
+//! `mqbridge new`.
+
+mod templates;
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use connector_api::BrokerUri;
+use serde_json::json;
+use toml_edit::{Array, DocumentMut, Item, TableLike};
+
+use self::templates::Template;
+use super::config_file::{DefaultFile, FILE_NAME, VARIABLE, is_same_file};
+use super::said::Said;
+use super::surroundings::{Exit, Surroundings, complain};
+use crate::config::problem::Visible;
+
+const MSMQ_PORT: u16 = 1801;
+
+/// Write a working configuration, and show the next commands
+///
+/// The default has one route each way, listens on 127.0.0.1 only, and expects RabbitMQ on this machine. Other templates may
+/// listen on all addresses. If one of the files exists already, the command writes none.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  mqbridge new\n  \
+                        mqbridge new first --broker 'amqp://mqbridge:${RABBIT_PASSWORD}@rabbit1:5672/%2f' --listen 0.0.0.0:1801\n  \
+                        mqbridge new pilot --template pilot")]
+pub(super) struct NewArgs {
+    /// The folder for the files. It is created if it is missing
+    #[arg(value_name = "DIR", default_value = ".")]
+    folder: PathBuf,
+    /// The example to begin with
+    #[arg(long, value_name = "NAME", default_value = "starter", value_parser = template_names())]
+    template: String,
+    /// The URI of the broker, instead of the template's
+    #[arg(long, value_name = "URI")]
+    broker: Option<String>,
+    /// The address and port for MSMQ senders, instead of the template's
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+fn template_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(
+        Template::all().map(|template| PossibleValue::new(template.name).help(template.description())),
+    )
+}
+
+#[derive(Debug, thiserror::Error)]
+enum NewError {
+    #[error("--broker is no URI of a broker: {0}")]
+    Uri(String),
+    #[error("the template has several brokers; leave out --broker, and edit {FILE_NAME}")]
+    SeveralBrokers,
+    #[error("the template's {FILE_NAME} can't be adapted; this is a defect, please report it")]
+    Template,
+    #[error("nothing was written, because these exist already: {0}; name another folder, as in: mqbridge new first")]
+    Exists(String),
+    #[error("{} can't be written: {}", Visible(&.0.to_string_lossy()), .1)]
+    Write(PathBuf, io::Error),
+}
+
+struct NewFile {
+    path: PathBuf,
+    text: String,
+    /// Before the umask.
+    mode: u32,
+}
+
+pub(super) fn run(args: &NewArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+    let Some(template) = Template::all().find(|template| template.name == args.template) else { return Exit::Usage };
+    let files = match prepare(template, args).and_then(|files| write_all(&files).map(|()| files)) {
+        Ok(files) => files,
+        Err(error @ (NewError::Uri(_) | NewError::SeveralBrokers)) => {
+            complain(surroundings, &error);
+            return Exit::Usage;
+        }
+        Err(error) => return complain(surroundings, &error),
+    };
+    let paths: Vec<_> = files.iter().map(|file| file.path.to_string_lossy()).collect();
+    let steps = preamble(&args.folder, (surroundings.environment)(VARIABLE).map(OsString::from))
+        + &adapt_steps(template.next_steps(), args.listen);
+    let mut text = String::new();
+    for path in &paths {
+        let _ = writeln!(text, "wrote {}", Visible(path));
+    }
+    let commands: Vec<_> = steps.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    let json = json!({ "template": template.name, "files": paths, "next": commands });
+    Said::new(format!("{text}\n{steps}"), json).print(args.json, surroundings.out);
+    Exit::Done
+}
+
+fn prepare(template: Template, args: &NewArgs) -> Result<Vec<NewFile>, NewError> {
+    let file = |(name, text): (&str, &str)| {
+        let path = if args.folder == Path::new(".") { name.into() } else { args.folder.join(name) };
+        let is_main = name == FILE_NAME;
+        let text = if is_main { adapt(text, args)? } else { text.to_owned() };
+        // The URI may hold a password.
+        let mode = if is_main && args.broker.is_some() { 0o640 } else { 0o644 };
+        Ok(NewFile { path, text, mode })
+    };
+    template.files().map(file).collect()
+}
+
+/// Puts the flags into the main file, and keeps its comments.
+fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
+    if args.listen.is_none() && args.broker.is_none() {
+        return Ok(text.to_owned());
+    }
+    let mut document: DocumentMut = text.parse().map_err(|_| NewError::Template)?;
+    if let Some(listen) = args.listen {
+        set_list(table(document.get_mut("queue_manager"))?, "listen", &listen.to_string());
+    }
+    if let Some(uri) = &args.broker {
+        // The bridge replaces ${NAME} when it reads the file.
+        if !uri.contains("${") {
+            BrokerUri::parse(uri).map_err(NewError::Uri)?;
+        }
+        let mut connectors = table(document.get_mut("connectors"))?.iter_mut().map(|(_, connector)| connector);
+        let connector = table(connectors.next())?;
+        if connectors.next().is_some() {
+            return Err(NewError::SeveralBrokers);
+        }
+        connector.remove("uri_file");
+        set_list(connector, "uris", uri);
+    }
+    Ok(document.to_string())
+}
+
+fn table(item: Option<&mut Item>) -> Result<&mut dyn TableLike, NewError> {
+    item.and_then(Item::as_table_like_mut).ok_or(NewError::Template)
+}
+
+fn set_list(table: &mut dyn TableLike, key: &str, text: &str) {
+    *table.entry(key).or_insert(Item::None) = toml_edit::value(Array::from_iter([text]));
+}
+
+/// Writes all files or none.
+fn write_all(files: &[NewFile]) -> Result<(), NewError> {
+    let existing = files.iter().filter(|file| file.path.symlink_metadata().is_ok());
+    let existing: Vec<_> = existing.map(|file| Visible(&file.path.to_string_lossy()).to_string()).collect();
+    if !existing.is_empty() {
+        return Err(NewError::Exists(existing.join(", ")));
+    }
+    let mut created = Vec::new();
+    for file in files {
+        if let Err(error) = write(file, &mut created) {
+            for path in created {
+                // The first error is the one to report. What stays is named by the next attempt.
+                let _ = fs::remove_file(path);
+            }
+            return Err(NewError::Write(file.path.clone(), error));
+        }
+    }
+    Ok(())
+}
+
+fn write<'a>(file: &'a NewFile, created: &mut Vec<&'a Path>) -> io::Result<()> {
+    if let Some(folder) = file.path.parent() {
+        fs::create_dir_all(folder).map_err(|error| match error.kind() {
+            ErrorKind::AlreadyExists => ErrorKind::NotADirectory.into(),
+            _ => error,
+        })?;
+    }
+    let mut handle = OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&file.path)?;
+    created.push(&file.path);
+    handle.write_all(file.text.as_bytes())
+}
+
+/// What makes the next commands find the new files.
+fn preamble(folder: &Path, variable: Option<OsString>) -> String {
+    let mut commands = String::new();
+    if !is_same_file(folder, Path::new(".")) {
+        let dot = if folder.to_string_lossy().starts_with('-') { "./" } else { "" };
+        let _ = writeln!(commands, "  cd {dot}{}", shell_word(&folder.to_string_lossy()));
+    }
+    let default = DefaultFile::find(variable, folder);
+    let other = folder.join(default.path());
+    if is_same_file(&other, &folder.join(FILE_NAME)) {
+        return if commands.is_empty() { commands } else { format!("In each terminal:\n{commands}") };
+    }
+    format!(
+        "In each terminal, because commands would read {} otherwise:\n{commands}  export {VARIABLE}=\"$PWD/{FILE_NAME}\"\n",
+        Visible(&default.path().to_string_lossy())
+    )
+}
+
+fn shell_word(text: &str) -> String {
+    if text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
+        return text.to_owned();
+    }
+    format!("'{}'", Visible(&text.replace('\'', r"'\''")))
+}
+
+/// Points each `mqbridge send` at the address of `--listen`.
+fn adapt_steps(steps: &str, listen: Option<SocketAddr>) -> String {
+    let mut send = "mqbridge send".to_owned();
+    if let Some(ip) = listen.map(|listen| listen.ip()).filter(|ip| !ip.is_unspecified() && *ip != Ipv4Addr::LOCALHOST) {
+        let _ = write!(send, " --host {ip}");
+    }
+    if let Some(port) = listen.map(|listen| listen.port()).filter(|port| *port != MSMQ_PORT) {
+        let _ = write!(send, " --port {port}");
+    }
+    steps.replace("  mqbridge send", &format!("  {send}"))
+}

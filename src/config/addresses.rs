@@ -1,0 +1,59 @@
+//! `[addresses]`: where other machines are, by computer name.
+
+use std::collections::BTreeMap;
+
+use super::machine_address::{MachineAddress, is_host_name};
+use super::problem::Quoted;
+use super::process::QueueManagerConfig;
+use super::raw::Section;
+
+/// Addresses that take precedence over the directory and DNS.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Addresses(BTreeMap<String, Vec<MachineAddress>>);
+
+impl Addresses {
+    /// The addresses of a machine, the best one first.
+    pub(crate) fn of(&self, machine: &str) -> Option<&[MachineAddress]> {
+        self.0.get(&canonical(machine)).map(Vec::as_slice)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Vec<MachineAddress>)> {
+        self.0.iter()
+    }
+}
+
+fn canonical(machine: &str) -> String {
+    machine.strip_suffix('.').unwrap_or(machine).to_lowercase()
+}
+
+pub(super) fn read(section: &Section<'_>, own: &QueueManagerConfig) -> Addresses {
+    let mut table = BTreeMap::new();
+    for (machine, line, texts) in section.named_texts() {
+        let mut addresses = Vec::new();
+        for text in &texts {
+            match text.value.parse() {
+                Ok(address) => addresses.push(address),
+                Err(error) => {
+                    section.error(machine, text.line, format!("{} is no address: {error}", Quoted(&text.value)))
+                }
+            }
+        }
+        let fault = if !is_host_name(machine) {
+            "is not a computer name; write the name as it stands after DIRECT=OS:, such as win01 = \"10.1.2.3\""
+        } else if own.is_called(machine) {
+            "is a name of this bridge; [addresses] is for other machines"
+        } else if texts.is_empty() {
+            "has no address; write one, or remove the line"
+        } else if table.insert(canonical(machine), addresses).is_some() {
+            "is there twice; upper and lower case are the same in computer names"
+        } else {
+            continue;
+        };
+        section.error(machine, line, format!("{} {fault}", Quoted(machine)));
+    }
+    Addresses(table)
+}

@@ -1,0 +1,120 @@
+//! `declare = true`: the names of what a route creates in its broker.
+
+use connector_api::QueueDeclaration;
+
+use super::connector::{AnyConnector, Connectors};
+use super::problem::Quoted;
+use super::route::AnyRoute;
+use super::{Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings};
+use crate::mqqb::wire::QueuePath;
+
+/// Appended to a queue's name for the exchange and the queue of its dead letters.
+const DEAD_LETTERS: &str = ".dead";
+/// Stands for a value that differs from message to message.
+const VARIABLE: char = '\0';
+
+impl Route {
+    /// What the route creates with `declare = true`.
+    pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
+        let main = match self.to.exchange.as_str() {
+            "" => queue(&self.key_pattern()),
+            exchange => queue(&self.name).bound_to(exchange, binding_key(&self.key_pattern())),
+        };
+        let refusals = self.refusal_exchanges().filter(|name| *name != self.to.exchange);
+        let mut queues: Vec<_> = std::iter::once(main).chain(refusals.map(QueueDeclaration::behind_exchange)).collect();
+        queues.dedup();
+        queues
+    }
+
+    /// The routing key, with [`VARIABLE`] for what messages bring.
+    fn key_pattern(&self) -> String {
+        self.to.routing_key.render(|placeholder| match (placeholder, &self.from.queue) {
+            (Placeholder::Queue, QueuePath::Private { name, .. } | QueuePath::Public { name, .. }) => name.clone(),
+            _ => VARIABLE.to_string(),
+        })
+    }
+}
+
+impl ReturnRoute {
+    /// What the route creates with `declare = true`.
+    pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
+        vec![queue(&self.from.queue)]
+    }
+}
+
+impl Settings {
+    /// What all routes of a connector create.
+    pub(crate) fn topology(&self, connector: &str) -> Vec<QueueDeclaration> {
+        let from_msmq = self.routes.iter().filter(|route| route.to.connector == connector);
+        let from_msmq = from_msmq.filter(|route| self.options.route(&route.name).declare);
+        let to_msmq = self.return_routes.iter().filter(|route| route.from.connector == connector);
+        let to_msmq = to_msmq.filter(|route| self.options.return_route(&route.name).declare);
+        from_msmq.flat_map(Route::topology).chain(to_msmq.flat_map(ReturnRoute::topology)).collect()
+    }
+}
+
+fn queue(name: &str) -> QueueDeclaration {
+    QueueDeclaration::new(name).with_dead_letters(format!("{name}{DEAD_LETTERS}"))
+}
+
+/// A topic pattern for all keys of a route. A value may contain dots, so its word becomes `#`, not `*`.
+fn binding_key(pattern: &str) -> String {
+    let any = QueueDeclaration::ANY_KEY;
+    let mut words: Vec<_> = pattern.split('.').map(|word| if word.contains(VARIABLE) { any } else { word }).collect();
+    words.dedup_by(|one, other| *one == any && *other == any);
+    words.join(".")
+}
+
+/// Why the route can't have `declare = true`.
+pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Option<String> {
+    let (connector, queues) = match route {
+        AnyRoute::ToAmqp(route, _) => (&route.to.connector, route.topology()),
+        AnyRoute::ToMsmq(route, _) => (&route.from.connector, route.topology()),
+    };
+    if let AnyConnector::Amqp10(_) = connectors?.configs.get(connector)? {
+        return Some(format!(
+            "connector {connector} has the type \"amqp10\", and AMQP 1.0 has no standard way to create queues; create them in \
+             the broker and remove this line"
+        ));
+    }
+    let name = &queues.first()?.name;
+    let longest = RoutingKeyTemplate::MAX_LENGTH - DEAD_LETTERS.len();
+    if name.is_empty() || name.contains(VARIABLE) {
+        Some(
+            "with the default exchange the routing key names the queue, and this one names no fixed queue; write a fixed \
+             to.routing_key, or name an exchange"
+                .to_owned(),
+        )
+    } else if name.len() > longest {
+        Some(format!("the queue's name may have {longest} bytes, to leave room for \"{DEAD_LETTERS}\""))
+    } else if name.starts_with("amq.") {
+        Some(format!("the queue {} can't be created: names that begin with \"amq.\" are reserved", Quoted(name)))
+    } else {
+        None
+    }
+}
+
+/// A line for `mqbridge check`.
+pub(super) fn describe(queue: &QueueDeclaration) -> String {
+    let bound = queue.binding.as_ref().map(|(exchange, key)| format!(", bound to exchange {exchange:?} with {key:?}"));
+    let dead = queue.dead_letters.as_ref().map(|name| format!(", dead letters in {name:?}"));
+    format!("creates if missing: queue {:?}{}{}", queue.name, bound.unwrap_or_default(), dead.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_with_a_placeholder_matches_any_number_of_words() {
+        for (pattern, key) in [
+            ("orders", "orders"),
+            ("", ""),
+            ("orders.\0", "orders.#"),
+            ("a-\0.\0.b", "#.b"),
+            ("a..\0.b.\0", "a..#.b.#"),
+        ] {
+            assert_eq!(binding_key(pattern), key);
+        }
+    }
+}

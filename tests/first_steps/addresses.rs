@@ -1,0 +1,92 @@
+//! `[addresses]`.
+
+use std::fs;
+
+use testkit::{PortBlock, SharedBroker};
+
+use crate::declare::declaring;
+use crate::process::{NO_BROKER, Site, mqbridge, return_route, route};
+use crate::terminal::{finish, operate, receiver, send};
+
+const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
+/// A retry that is due to the timer would come too late for the test.
+const SLOW_RETRY: &str = "retry_interval = \"10m\"\nretry_interval_max = \"10m\"";
+
+/// What is sent to `private$\in` goes through the broker to `destination`.
+fn site(name: &str, process: &str, destination: &str) -> Site {
+    let queue = format!("{name}-{}", std::process::id());
+    let routes = [route("in", "", &queue, "", ""), return_route(&queue, destination, "", "")].map(|it| declaring(&it));
+    Site::new(&SharedBroker::uri().unwrap(), process, &[("in", &routes[0]), ("out", &routes[1])])
+}
+
+fn set_addresses(site: &Site, lines: &str) {
+    let text = fs::read_to_string(site.config()).unwrap();
+    let rest = text.split("[addresses]").next().unwrap();
+    fs::write(site.config(), format!("{rest}[addresses]\n{lines}\n")).unwrap();
+}
+
+#[test]
+fn a_reload_redirects_waiting_messages_and_an_open_session() {
+    let (site, ports) = (site("addresses", SLOW_RETRY, r"DIRECT=OS:Win01\private$\q"), PortBlock::claim().unwrap());
+    let [closed, first, second] = [0, 1, 2].map(|offset| ports.port(offset));
+    let (mut at_first, mut at_second) = (receiver(first), receiver(second));
+    set_addresses(&site, &format!("win01 = '127.0.0.1:{closed}'"));
+    let bridge = site.start();
+    send(bridge.address.port(), "in", "has-waited");
+    bridge.wait_for_event("outgoing_failing");
+
+    set_addresses(&site, &format!("WIN01 = ['127.0.0.1:{closed}', '127.0.0.1:{first}']"));
+    assert!(!operate(&site, &["reload"]).contains("restart"));
+    at_first.wait_for("has-waited");
+
+    set_addresses(&site, &format!("win01 = '127.0.0.1:{second}'"));
+    operate(&site, &["reload"]);
+    send(bridge.address.port(), "in", "has-moved");
+    at_second.wait_for("has-moved");
+    assert!(!at_first.text().contains("has-moved"));
+
+    assert!(operate(&site, &["check"]).contains(&format!("  calls win01 at 127.0.0.1:{second}\n")));
+    let explained = operate(&site, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
+    assert!(
+        explained.contains("[addresses] has") && explained.contains(&format!("at 127.0.0.1:{second}")),
+        "{explained}"
+    );
+}
+
+#[test]
+fn an_entry_overrides_the_address_in_the_directory() {
+    let process = format!("{SLOW_RETRY}\n[directory]\nkind = 'file'");
+    let (site, ports) =
+        (site("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
+    site.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
+    let address = format!("127.0.0.1:{}", ports.port(1));
+    let mut machine = crate::terminal::Terminal::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
+    machine.wait_for("listening");
+    let bridge = site.start();
+    send(bridge.address.port(), "in", "by-guid");
+    bridge.wait_for_event("outgoing_failing");
+    set_addresses(&site, &format!("win01 = '{address}'"));
+    operate(&site, &["reload"]);
+    machine.wait_for("by-guid");
+}
+
+#[test]
+fn a_wrong_entry_is_named_with_its_remedy() {
+    let site = Site::new(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
+    for (lines, expected) in [
+        ("win01 = '10.1.2.3:0'", "addresses.win01: \"10.1.2.3:0\" is no address"),
+        ("win01 = 1802", "a string or a list of strings is expected, not an integer"),
+        ("win01 = []", "has no address"),
+        ("win01.corp.example = '10.1.2.3'", "put a name that contains dots in quotes"),
+        ("'10.1.2.3' = 'win01'", "is not a computer name"),
+        ("bridge01 = '10.1.2.3'", "is a name of this bridge"),
+        ("win01 = '10.1.2.3'\nWIN01 = '10.1.2.4'", "is there twice"),
+    ] {
+        set_addresses(&site, lines);
+        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(site.config()));
+        assert!(code == 78 && said.contains(expected) && said.contains("\n1 error"), "{lines}: {said}");
+    }
+    set_addresses(&site, "win01 = '10.1.2.3'");
+    let problems = mqbridge::config::load(&site.config(), |_| None).unwrap_err().to_string();
+    assert!(problems.contains("addresses: this program can't apply"), "{problems}");
+}

@@ -1,0 +1,199 @@
+//! `declare = true` against a real RabbitMQ.
+
+use std::fs;
+
+use lapin::options::{BasicGetOptions, BasicRejectOptions, ExchangeDeclareOptions, QueueDeclareOptions};
+use lapin::types::{AMQPValue, FieldTable};
+use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
+use testkit::{BrokerOptions, PrivateBroker, Release};
+
+use crate::process::{NO_BROKER, Site, eventually, mqbridge, return_route, route, status, until};
+use crate::terminal::{finish, operate, send};
+
+/// Nobody listens there, and no message is sent.
+const MACHINE: &str = r"DIRECT=OS:win01\private$\q";
+
+pub(crate) fn declaring(route: &str) -> String {
+    format!("declare = true\n{route}")
+}
+
+/// The sorted rows of a list of `rabbitmqctl`, without the broker's own objects.
+fn list(broker: &PrivateBroker, arguments: &[&str]) -> Vec<String> {
+    let text = broker.rabbitmqctl(&[arguments, &["--no-table-headers"]].concat()).unwrap();
+    let rows = text.lines().filter(|row| !row.is_empty() && !row.starts_with('\t') && !row.starts_with("amq."));
+    let mut rows: Vec<_> = rows.map(|row| row.replace('\t', " ")).collect();
+    rows.sort();
+    rows
+}
+
+fn with_channel<T>(broker: &PrivateBroker, work: impl AsyncFnOnce(&Channel) -> T) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
+        let channel = connection.create_channel().await.unwrap();
+        let result = work(&channel).await;
+        connection.close(200, "OK".into()).await.unwrap();
+        result
+    })
+}
+
+/// Waits for the next message of a queue, rejects it, and returns its routing key.
+fn reject_next(broker: &PrivateBroker, queue: &str, requeue: bool) -> String {
+    let take = async |channel: &Channel| {
+        // The queue may not exist yet.
+        let message = channel.basic_get(queue.into(), BasicGetOptions::default()).await.ok()??;
+        message.delivery.reject(BasicRejectOptions { requeue }).await.unwrap();
+        // A round trip, so that the channel does not close before the reject has reached the queue.
+        let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+        channel.queue_declare(queue.into(), passive, FieldTable::default()).await.unwrap();
+        Some(message.delivery.routing_key.to_string())
+    };
+    eventually(&format!("a message in {queue}"), || with_channel(broker, take))
+}
+
+fn creates_and_repairs(release: Release) {
+    let broker = PrivateBroker::new(BrokerOptions { release: Some(release), ..Default::default() }).unwrap();
+    let on_failure = "[on_failure]\nrefused = 'exchange:refused'\nunroutable = 'drop'";
+    let orders = declaring(&route("orders", "shop", "{queue}.{label}", "", on_failure));
+    let replies = declaring(&return_route("replies", MACHINE, "", ""));
+    let sites = [(); 3].map(|()| Site::new(&broker.uri(), "", &[("orders", &orders), ("replies", &replies)]));
+
+    // Three bridges start before their broker.
+    let bridges = sites.each_ref().map(Site::start);
+    let port = bridges[0].address.port();
+    send(port, "orders", "with.dots");
+    broker.start().unwrap();
+    assert_eq!(reject_next(&broker, "orders", false), "orders.with.dots");
+    for bridge in &bridges {
+        for name in ["orders", "replies"] {
+            bridge.wait_for(|line| line["event"] == "route_forwarding" && line["route"] == name);
+        }
+    }
+    let topology = || {
+        let bindings = list(&broker, &["list_bindings", "source_name", "destination_name", "routing_key"]);
+        [
+            list(&broker, &["list_queues", "name", "type", "durable"]),
+            list(&broker, &["list_exchanges", "name", "type"]),
+            bindings,
+        ]
+    };
+    let expected = [
+        ["orders", "orders.dead", "refused", "replies", "replies.dead"]
+            .map(|name| format!("{name} quorum true"))
+            .to_vec(),
+        ["orders.dead", "refused", "replies.dead", "shop"].map(|name| format!("{name} topic")).to_vec(),
+        ["orders.dead orders.dead #", "refused refused #", "replies.dead replies.dead #", "shop orders orders.#"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
+    assert_eq!(topology(), expected);
+    // The rejected message is a dead letter, and outlasts the default delivery limit of RabbitMQ 4.
+    for _ in 0..25 {
+        assert_eq!(reject_next(&broker, "orders.dead", true), "orders.with.dots");
+    }
+
+    // No channel closes for this, and the route would drop the message.
+    broker.rabbitmqctl(&["delete_queue", "orders"]).unwrap();
+    send(port, "orders", "after-delete");
+    assert_eq!(reject_next(&broker, "orders", false), "orders.after-delete");
+
+    for command in ["stop_app", "reset", "start_app"] {
+        broker.rabbitmqctl(&[command]).unwrap();
+    }
+    send(port, "orders", "after-reset");
+    assert_eq!(reject_next(&broker, "orders", false), "orders.after-reset");
+    until("everything is back", || topology() == expected);
+
+    fs::write(sites[0].path().join("routes/audit.toml"), declaring(&route("audit", "", "{queue}-log", "", "")))
+        .unwrap();
+    operate(&sites[0], &["reload"]);
+    send(port, "audit", "");
+    assert_eq!(reject_next(&broker, "audit-log", false), "audit-log");
+    bridges[0].wait_for(|line| line["event"] == "declared" && line["kind"] == "queue" && line["name"] == "audit-log");
+}
+
+#[test]
+fn routes_create_what_is_missing_and_again_when_it_is_lost() {
+    creates_and_repairs(Release::Packaged);
+}
+
+#[test]
+fn the_same_holds_on_rabbitmq_4() {
+    match Release::Newest.install_if_missing() {
+        Ok(()) => creates_and_repairs(Release::Newest),
+        Err(why) => testkit::left_out(&why),
+    }
+}
+
+#[test]
+fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
+    let broker = PrivateBroker::running().unwrap();
+    with_channel(&broker, async |channel| {
+        let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
+        channel.exchange_declare("old".into(), ExchangeKind::Direct, durable, FieldTable::default()).await.unwrap();
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-max-length".into(), AMQPValue::LongInt(7));
+        let durable = QueueDeclareOptions { durable: true, ..Default::default() };
+        channel.queue_declare("old".into(), durable, arguments).await.unwrap();
+    });
+    let objects = || {
+        [
+            list(&broker, &["list_queues", "name", "type", "arguments"]),
+            list(&broker, &["list_exchanges", "name", "type"]),
+        ]
+    };
+    let before = objects();
+    let [old, fresh] = ["old", "fresh"].map(|name| declaring(&route(name, name, "key", "", "")));
+    let back = declaring(&return_route("back", MACHINE, "", ""));
+    let site = Site::new(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
+    let checked = operate(&site, &["check", "--online"]);
+    let line =
+        r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
+    assert!(checked.contains(line), "{checked}");
+    assert_eq!(objects(), before);
+
+    broker.rabbitmqctl(&["set_permissions", "guest", "^$", ".*", ".*"]).unwrap();
+    let bridge = site.start();
+    send(bridge.address.port(), "fresh", "");
+    send(bridge.address.port(), "old", "");
+    assert_eq!(reject_next(&broker, "old", false), "key");
+    let failed = bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "fresh");
+    assert!(failed["reason"].as_str().unwrap().contains("permissions configure"), "{failed}");
+    assert!(status(&site).to_string().contains(r#"route fresh: queue \"fresh.dead\" can't be created"#));
+    assert_eq!(objects(), before);
+
+    broker.rabbitmqctl(&["set_permissions", "guest", ".*", ".*", ".*"]).unwrap();
+    assert_eq!(reject_next(&broker, "fresh", false), "key");
+    until("the problem is gone", || !status(&site).to_string().contains("can't be created"));
+    assert!(bridge.stop().success());
+
+    // A user who may only publish can't bind, and uses the binding that exists.
+    broker.rabbitmqctl(&["set_permissions", "guest", "^$", "^old$", "^$"]).unwrap();
+    let bridge = site.start();
+    send(bridge.address.port(), "old", "");
+    bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "old");
+    until("the message is in its queue", || {
+        list(&broker, &["list_queues", "name", "messages"]).contains(&"old 1".to_owned())
+    });
+}
+
+#[test]
+fn check_refuses_what_can_not_be_declared() {
+    let amqp10 = "[connectors.bus]\ntype = 'amqp10'\nuris = ['amqp://127.0.0.1:1']";
+    let plain = route("q", "x", "k", "", "");
+    for (text, expected) in [
+        (declaring("[from]\nqueue = 'q'\n[to]\nconnector = 'bus'\naddress = 'q'"), "AMQP 1.0 has no standard way"),
+        (declaring(&return_route("q", MACHINE, "", "").replace("rabbit", "bus")), "AMQP 1.0 has no standard way"),
+        (declaring(&route("q", "", "{label}", "", "")), "names no fixed queue"),
+        (declaring(&route("q", "", "", "", "")), "names no fixed queue"),
+        (declaring(&return_route(&"q".repeat(251), MACHINE, "", "")), "may have 250 bytes"),
+        (declaring(&return_route("amq.q", MACHINE, "", "")), "are reserved"),
+        (format!("{plain}declare = true"), "move this line to the top of the file"),
+    ] {
+        let site = Site::new(NO_BROKER, amqp10, &[("it", &text)]);
+        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(site.config()));
+        assert!(code == 78 && said.contains("declare: ") && said.contains(expected), "{text}: {said}");
+    }
+    let site = Site::new(NO_BROKER, "", &[("it", &declaring(&plain))]);
+    let problems = mqbridge::config::load(&site.config(), |_| None).unwrap_err().to_string();
+    assert!(problems.contains("declare: this program can't apply"), "{problems}");
+}

@@ -1,0 +1,101 @@
+//! Commands as a user sees them: standard output and standard error together.
+
+use std::io::{Read, Seek};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use tempfile::NamedTempFile;
+
+use crate::process::{PATIENCE, Site, mqbridge};
+
+/// A command in a terminal of its own. It is killed when this is dropped.
+pub(crate) struct Terminal {
+    child: Child,
+    screen: NamedTempFile,
+}
+
+impl Terminal {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let screen = tempfile::Builder::new().append(true).tempfile().unwrap();
+        let output = || screen.as_file().try_clone().unwrap();
+        let child = command.stdin(Stdio::null()).stdout(output()).stderr(output()).spawn().unwrap();
+        Self { child, screen }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let (mut file, mut bytes) = (self.screen.reopen().unwrap(), Vec::new());
+        file.rewind().and_then(|()| file.read_to_end(&mut bytes)).unwrap();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    pub(crate) fn wait_for(&mut self, wanted: &str) {
+        self.wait_until(wanted, |terminal| {
+            let has_ended = terminal.status().is_some();
+            let is_there = terminal.text().contains(wanted);
+            assert!(is_there || !has_ended, "it ended without {wanted:?}:\n{}", terminal.text());
+            is_there.then_some(())
+        });
+    }
+
+    /// `None` while it runs.
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().unwrap()
+    }
+
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        self.wait_until("its end", Self::status)
+    }
+
+    /// Ctrl-C.
+    pub(crate) fn interrupt(&mut self) -> ExitStatus {
+        if self.status().is_none() {
+            Command::new("kill").args(["-INT", &self.child.id().to_string()]).status().unwrap();
+        }
+        self.wait()
+    }
+
+    fn wait_until<T>(&mut self, what: &str, mut look: impl FnMut(&mut Self) -> Option<T>) -> T {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            if let Some(found) = look(self) {
+                return found;
+            }
+            assert!(Instant::now() < deadline, "not in {PATIENCE:?}: {what}\n{}", self.text());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The exit code and the output.
+pub(crate) fn finish(command: &mut Command) -> (i32, String) {
+    let mut terminal = Terminal::start(command);
+    (terminal.wait().code().unwrap(), terminal.text())
+}
+
+/// Runs a command with the site's configuration; it must succeed.
+pub(crate) fn operate(site: &Site, arguments: &[&str]) -> String {
+    let (code, text) = finish(mqbridge(arguments).arg("--config").arg(site.config()));
+    assert_eq!(code, 0, "{arguments:?}: {text}");
+    text
+}
+
+/// `mqbridge receive` on a loopback port.
+pub(crate) fn receiver(port: u16) -> Terminal {
+    let mut terminal = Terminal::start(&mut mqbridge(&["receive", "--listen", &format!("127.0.0.1:{port}")]));
+    terminal.wait_for("listening");
+    terminal
+}
+
+/// Sends a message with this label to a private queue of the bridge.
+pub(crate) fn send(port: u16, queue: &str, label: &str) {
+    let to = format!(r"DIRECT=TCP:127.0.0.1\private$\{queue}");
+    let (code, text) = finish(&mut mqbridge(&["send", "--port", &port.to_string(), "--to", &to, "--label", label]));
+    assert_eq!(code, 0, "{text}");
+}
