@@ -13,7 +13,6 @@ mod receiver;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -23,9 +22,8 @@ use self::fault::{ECHO, FAULTS, Fault, SILENCE};
 use self::message::{BRIDGE_KEY, USER, USER_CERTIFICATE};
 use self::powershell::{PowerShell, value};
 use self::queue_manager::QueueManager;
-use crate::broker::{Publisher, unique};
-use crate::process::{Bridge, until};
-use crate::sender::runtime;
+use crate::broker::unique;
+use crate::process::{Bridge, mqbridge, until};
 
 const PUBLIC_QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
@@ -58,25 +56,21 @@ impl Pilot {
         Self::with_users(&format!("[[user]]\nsid = '{USER}'\nname = 'CORP\\alice'\ncertificates = ['alice.der']\n"))
     }
 
-    /// With the shipped configuration, moved to this test's port and queues.
+    /// With the files of `mqbridge new`, moved to this test's port and queues. The bridge creates the queues.
     fn with_users(users: &str) -> Option<Self> {
         let mut pilot = Self::without_bridge()?;
         let (uri, queue) = (SharedBroker::uri().unwrap(), unique("pilot"));
-        for suffix in ["", "-new-id", "-transactional"] {
-            let queue = format!("{queue}{suffix}");
-            runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+        let file = |name| pilot.shell.file(name);
+        let mut new =
+            mqbridge(&["new", "--template", "pilot", "--broker", &uri, "--listen", &pilot.address.to_string()]);
+        let output = new.arg(file("")).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(fs::read(file("windows/pilot.ps1")).unwrap() == fs::read("windows/pilot.ps1").unwrap());
+        for route in fs::read_dir(file("routes")).unwrap().map(|entry| entry.unwrap().path()) {
+            fs::write(&route, fs::read_to_string(&route).unwrap().replace("= \"pilot", &format!("= \"{queue}")))
+                .unwrap();
         }
-        let (example, file) = (Path::new("config/examples/pilot"), |name| pilot.shell.file(name));
-        fs::create_dir(file("routes")).unwrap();
-        for route in fs::read_dir(example.join("routes")).unwrap().map(Result::unwrap) {
-            let text = fs::read_to_string(route.path()).unwrap().replace("= \"pilot", &format!("= \"{queue}"));
-            fs::write(file("routes").join(route.file_name()), text).unwrap();
-        }
-        let mut main: toml_edit::DocumentMut =
-            fs::read_to_string(example.join("mqbridge.toml")).unwrap().parse().unwrap();
-        let list = |only: String| toml_edit::value(toml_edit::Array::from_iter([only]));
-        main["queue_manager"]["listen"] = list(pilot.address.to_string());
-        main["connectors"]["rabbit"]["uris"] = list(uri);
+        let main = fs::read_to_string(file("mqbridge.toml")).unwrap();
         let main = format!("{main}[keys]\nprivate_key_file = 'key.pem'\n[log]\nformat = 'json'\n");
         fs::write(file("mqbridge.toml"), main).unwrap();
         fs::copy(BRIDGE_KEY, file("key.pem")).unwrap();
