@@ -1,5 +1,6 @@
 //! The status page in a browser.
 
+mod labels;
 mod live;
 mod stage;
 

@@ -147,7 +147,7 @@ impl Page {
     }
 
     fn status(&self) -> Told {
-        let FullStatus { report, problems } = self.view.full_status();
+        let FullStatus { report, problems } = self.view.concealed_status();
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();

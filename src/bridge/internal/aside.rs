@@ -5,8 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::naming::Kind;
 use super::preview::{BodyPreview, preview};
 use super::{InternalQueues, QueueError, decode_beginning, delivery, time, unreadable_packet};
+use crate::bridge::RouteTable;
+use crate::bridge::watching::concealing::{conceal_body, conceal_stored};
 use crate::mqqb::wire::{MessageClass, UserMessage};
-use crate::store::StoredMessage;
+use crate::store::{SetAside, StoredMessage};
 
 /// Messages of each queue.
 const NEWEST: usize = 50;
@@ -73,7 +75,7 @@ impl InternalQueues {
     /// What was set aside or became a dead letter last. Reads from the disk: not for a task that others wait for.
     pub fn set_aside(&self, disclosure: Disclosure) -> Vec<AsideQueue> {
         let mut queues = Vec::new();
-        let mut looked_into = 0;
+        let (routes, mut looked_into) = (self.admission.routes(), 0);
         for (name, queue) in self.store.queues() {
             let kind = Kind::of(&name, &self.admission);
             if !matches!(kind, Kind::SubQueue | Kind::DeadLetter) {
@@ -99,7 +101,7 @@ impl InternalQueues {
             match self.store.latest(queue, NEWEST, NEWEST_BYTES) {
                 Ok(latest) => {
                     // The disk was waited for without one.
-                    let rows = || latest.messages.iter().map(|stored| row(stored, disclosure)).collect();
+                    let rows = || latest.messages.iter().map(|stored| row(stored, disclosure, &routes)).collect();
                     aside.newest = self.processors.run_here(rows);
                     aside.not_shown =
                         (latest.unreadable > 0).then(|| format!("{} messages can't be read", latest.unreadable));
@@ -112,7 +114,7 @@ impl InternalQueues {
     }
 }
 
-fn row(stored: &StoredMessage, disclosure: Disclosure) -> AsideMessage {
+fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> AsideMessage {
     let message = decode_beginning(stored);
     let message = message.as_ref();
     let why = stored.reason.as_ref();
@@ -120,7 +122,7 @@ fn row(stored: &StoredMessage, disclosure: Disclosure) -> AsideMessage {
     let mut row = AsideMessage {
         message_id: message.map(|message| message.id().to_string()),
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
-        reason: why.map(|why| why.reason.clone()),
+        reason: why.map(|why| reason(why, message, disclosure, routes)),
         origin: why.map(|why| why.origin.clone()),
         at: why.and_then(|why| time(why.at)),
         sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
@@ -143,13 +145,27 @@ fn row(stored: &StoredMessage, disclosure: Disclosure) -> AsideMessage {
     row
 }
 
+/// Why a message was set aside, without what may not be shown of it.
+fn reason(why: &SetAside, message: Option<&UserMessage>, disclosure: Disclosure, routes: &RouteTable) -> String {
+    if disclosure == Disclosure::Nothing {
+        let label = message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string);
+        let route = why.origin.parse().ok().and_then(|queue| routes.by_path(&queue));
+        return conceal_stored(&why.reason, label.as_deref(), route.map(|route| &route.config));
+    }
+    let mut reason = why.reason.clone();
+    if message.is_none_or(UserMessage::is_encrypted) {
+        conceal_body(&mut reason);
+    }
+    reason
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
 
     use super::*;
     use crate::mqqb::wire::{Guid, MessageId, QueueField, SecurityHeader, WideText};
-    use crate::store::{Position, SetAside};
+    use crate::store::Position;
 
     fn stored(message: &UserMessage) -> StoredMessage {
         StoredMessage {
@@ -178,7 +194,7 @@ mod tests {
 
     #[test]
     fn nothing_of_a_message_is_shown_that_nobody_asked_for() {
-        let row = row(&stored(&message()), Disclosure::Nothing);
+        let row = row(&stored(&message()), Disclosure::Nothing, &RouteTable::default());
         assert_eq!((row.label, row.body), (None, None));
         assert_eq!(row.at.as_deref(), Some("2025-11-30T05:20:00Z"));
         assert_eq!(row.reason.as_deref(), Some("312 NO_ROUTE"));
@@ -187,7 +203,7 @@ mod tests {
 
     #[test]
     fn label_and_beginning_are_shown_where_they_may_be() {
-        let row = row(&stored(&message()), Disclosure::Beginning(5));
+        let row = row(&stored(&message()), Disclosure::Beginning(5), &RouteTable::default());
         assert_eq!(row.label.as_deref(), Some("Mr Smith"));
         let body = row.body.expect("it is in clear");
         assert_eq!((body.shown.as_str(), body.bytes, body.is_cut), ("<sala", 9, true));
@@ -199,7 +215,7 @@ mod tests {
         let mut security = SecurityHeader::default();
         security.flags |= SecurityHeader::ENCRYPTED;
         message.security = Some(security);
-        let row = row(&stored(&message), Disclosure::Beginning(1000));
+        let row = row(&stored(&message), Disclosure::Beginning(1000), &RouteTable::default());
         assert!(row.encrypted, "{row:?}");
         assert_eq!(row.body, None);
     }

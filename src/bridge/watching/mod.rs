@@ -1,5 +1,6 @@
 //! What an operator sees of a running bridge.
 
+pub(super) mod concealing;
 pub(super) mod figures;
 pub(super) mod heartbeat;
 pub(super) mod problems;
@@ -150,9 +151,22 @@ impl View {
         self.heartbeat.clone().run(self.clock, look, stop).await;
     }
 
-    /// Whether every required route can forward.
+    /// The figures without message content in their reasons, for what is served over HTTP.
+    fn concealed_figures(&self) -> Figures {
+        // A reload may come in between, and a reason may be of either table.
+        let before = self.admission.routes();
+        let mut figures = self.figures();
+        figures.conceal(&before);
+        let after = self.admission.routes();
+        if !Arc::ptr_eq(&before, &after) {
+            figures.conceal(&after);
+        }
+        figures
+    }
+
+    /// Whether every required route can forward. The reasons have no message content.
     pub fn readiness(&self) -> Readiness {
-        let Figures { is_ready, not_ready, .. } = self.figures();
+        let Figures { is_ready, not_ready, .. } = self.concealed_figures();
         if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
     }
 

@@ -61,7 +61,15 @@ impl From<ReceivedStatus> for FullStatus {
 impl View {
     /// The report with its problems. Reads the store.
     pub(crate) fn full_status(&self) -> FullStatus {
-        let report = self.report();
+        self.with_problems(self.report())
+    }
+
+    /// The same for the status page: its reasons have no message content.
+    pub(crate) fn concealed_status(&self) -> FullStatus {
+        self.with_problems(self.concealed_figures().into())
+    }
+
+    fn with_problems(&self, report: StatusReport) -> FullStatus {
         let stalls = self.outgoing.sample_stalls().into_iter().collect();
         let damage = self.store().is_damaged().then(|| {
             Problem::new("store-damaged", None, "the store is damaged").with_remedy(

@@ -1,0 +1,102 @@
+//! No HTTP answer of a real bridge has a label or a part of a body, whatever goes wrong with the message.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use mqbridge::mqqb::wire::{UserMessage, WideText};
+use serde_json::json;
+use testkit::{PortBlock, ProtonBroker, SharedBroker};
+
+use crate::process::{PATIENCE, Site, mqbridge, route, until};
+use crate::sender::{deliver, message};
+
+const SECRET: &str = "Salary";
+const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];
+
+struct Served {
+    site: Site,
+    address: SocketAddr,
+    _ports: PortBlock,
+}
+
+impl Served {
+    fn new(uri: &str, routes: &[(&str, &str)]) -> Self {
+        let ports = PortBlock::claim().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
+        Self { site: Site::new(uri, &format!("[http]\nlisten = \"{address}\""), routes), address, _ports: ports }
+    }
+
+    fn get(&self, path: &str) -> String {
+        let mut stream = TcpStream::connect(self.address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        answer
+    }
+
+    /// Waits for a text, and looks for the secret in every answer meanwhile.
+    fn wait_for(&self, path: &str, text: &str) {
+        until(text, || {
+            let is_there = self.get(path).contains(text);
+            for answer in PATHS.map(|path| self.get(path)) {
+                assert!(!answer.to_lowercase().contains(&SECRET.to_lowercase()), "{answer}");
+            }
+            is_there
+        });
+    }
+
+    fn command(&self, arguments: &[&str]) -> String {
+        String::from_utf8(mqbridge(arguments).arg("--config").arg(self.site.config()).output().unwrap().stdout).unwrap()
+    }
+}
+
+fn labelled(queue: &str, ordinal: u32) -> UserMessage {
+    let mut message = message(queue, ordinal);
+    message.properties.label = Some(WideText::from_text(&format!("\"it's\" {SECRET} für {SECRET}")));
+    message
+}
+
+#[test]
+fn reasons_show_the_template_and_not_the_label() {
+    let aside = |key| route("aside", "", key, "", "[on_failure]\nunroutable = ';failed'");
+    let converting = route("bodies", "", "nowhere", "", "body = 'json'\nbody_policy = 'set-aside'");
+    let stuck = route("stuck", "", "orders.{label}", "", "");
+    let routes = [("stuck", &*stuck), ("aside", &aside("orders.{label}")), ("bodies", &converting)];
+    let served = Served::new(&SharedBroker::uri().unwrap(), &routes);
+    let bridge = served.site.start();
+    let mut xml = message("bodies", 3);
+    xml.properties.set_body(format!("<?xml version='1.0' encoding='{SECRET}'?><a/>").into(), 0);
+    deliver(bridge.address, &[labelled("stuck", 1), labelled("aside", 2), xml]);
+    served.wait_for("/readyz", r#"NO_ROUTE, exchange "", routing key "orders.{label}""#);
+    served.wait_for("/status.json", r#"routing key \"orders.{label}\""#);
+    served.wait_for("/set-aside.json", r#"routing key \"orders.{label}\""#);
+    served.wait_for("/set-aside.json", "its XML has the encoding");
+    // The owner of the bridge sees everything.
+    until("status has the key", || served.command(&["status"]).contains(SECRET));
+    assert!(bridge.stop().success());
+
+    // The stored reason outlives the template.
+    fs::write(served.site.path().join("routes/aside.toml"), aside("fixed")).unwrap();
+    let _bridge = served.site.start();
+    served.wait_for("/set-aside.json", r#"routing key \"…\""#);
+}
+
+mod on_proton {
+    use super::*;
+
+    #[test]
+    fn an_address_of_amqp_1_0_is_hidden() {
+        let broker = ProtonBroker::running().unwrap();
+        broker.order(&json!({ "queue": "q" })).unwrap();
+        let route = "[from]\nqueue = 'private$\\stuck'\n[to]\nconnector = 'rabbit'\naddress = 'orders.{label}'\n";
+        let served = Served::new(&broker.uri(), &[("stuck", route)]);
+        let text = fs::read_to_string(served.site.config()).unwrap();
+        fs::write(served.site.config(), text.replace("amqp091", "amqp10")).unwrap();
+        let bridge = served.site.start();
+        deliver(bridge.address, &[labelled("stuck", 1)]);
+        served.wait_for("/status.json", "amqp:not-found");
+        until("status has the address", || served.command(&["status"]).contains(SECRET));
+    }
+}
