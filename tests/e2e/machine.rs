@@ -1,5 +1,7 @@
 //! The machine of `support/machine.rs`, for tests without a runtime of their own.
 
+use std::net::SocketAddr;
+
 use mqbridge::mqqb::wire::UserMessage;
 use tokio::runtime::Runtime;
 
@@ -27,6 +29,10 @@ impl Machine {
 
     pub(crate) fn introduce_to(&self, site: &Site) {
         site.know(&self.peer.name, self.peer.guid, self.peer.address);
+    }
+
+    pub(crate) const fn address(&self) -> SocketAddr {
+        self.peer.address
     }
 
     pub(crate) fn switch_on(&mut self) {

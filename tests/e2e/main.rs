@@ -54,6 +54,7 @@ mod secrets;
 mod security_advice;
 #[path = "../support/dialed_sender.rs"]
 mod sender;
+mod signatures;
 mod source;
 mod standstill;
 mod storm;

@@ -43,6 +43,9 @@ fn in_headers(message: &UserMessage) -> Headers {
     headers.set("msmq-sender-id", Value::Text(SID_A.to_owned()));
     headers.set("msmq-label", Value::Text(properties.label.as_ref().unwrap().to_text()));
     headers.set("msmq-response-queue", Value::Text(message.response_queue().unwrap().to_string()));
+    if let Some(queue) = message.admin_queue() {
+        headers.set("msmq-admin-queue", Value::Text(queue.to_string()));
+    }
     headers
 }
 
@@ -111,6 +114,20 @@ async fn a_message_without_evidence_is_just_a_message() {
     assert_eq!((received.security, received.properties.body.as_ref()), (None, &b"plain"[..]));
 }
 
+/// As older versions of the bridge publish it, and programs that sign for themselves.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_administration_queue_comes_back_without_the_signed_headers() {
+    let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    site.machine.switch_on().await;
+    let mut sent = for_the_machine();
+    sent.user.admin = message(b"").user.admin;
+    sign(&mut sent, SignatureVersion::V1);
+    put(&site, &sent, in_headers(&sent));
+    let received = site.machine.wait_for(1).await.pop().unwrap();
+    let mut body = ClearBody::of(&received).unwrap();
+    assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
+}
+
 /// Half of what it takes is refused: its receiver could not open it, or would take ciphertext for text.
 #[tokio::test(flavor = "multi_thread")]
 async fn evidence_that_makes_no_sense_is_refused() {
@@ -121,7 +138,9 @@ async fn evidence_that_makes_no_sense_is_refused() {
     let key = SealingKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
     key.seal(&mut sent).unwrap();
     let whole = in_headers(&sent);
-    let changes: [(&'static str, Value); 7] = [
+    let changes: [(&'static str, Value); 9] = [
+        ("msmq-signed-headers", Value::Bytes(Bytes::from_static(b"no packet"))),
+        ("msmq-signed-headers", Value::Int(1)),
         ("msmq-dest-symm-key", Value::Null),
         ("msmq-dest-symm-key", Value::Text("text".to_owned())),
         ("msmq-encryption-alg", Value::Null),

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
-use super::{Conversion, frameworks};
+use super::{Conversion, frameworks, signed_headers};
 use crate::bridge::{Marks, RouteEntry};
 use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
 use crate::mqqb::wire::{BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage};
@@ -264,7 +264,7 @@ fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry,
     }
 }
 
-/// The extension is one header, and headers can't be larger than a frame (field report R55).
+/// The extension is one header, and headers can't be larger than a frame.
 fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -> Result<(), Untranslatable> {
     let extension = &message.properties.extension;
     let limit = route.config.to.extension_limit;
@@ -304,6 +304,7 @@ fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
     if let Some(signature) = signature.filter(|value| !value.is_empty()) {
         headers.set("msmq-signature", Value::Bytes(signature.clone()));
         headers.set("msmq-hash-alg", Value::Int(i64::from(message.properties.hash_algorithm)));
+        signed_headers::write(message, headers);
     }
     if !security.sender_certificate.data.is_empty() {
         headers.set("msmq-sender-cert", Value::Bytes(security.sender_certificate.data.clone()));
@@ -344,7 +345,7 @@ fn correlation_id(bytes: [u8; MessageId::SIZE]) -> Option<String> {
     (bytes != [0; MessageId::SIZE]).then(|| MessageId::from_wire(bytes).to_string())
 }
 
-/// By the body type, when the route does not say: only what is certain about the bytes (field reports 2.3).
+/// By the body type, when the route does not say: only what is certain about the bytes.
 fn content_type<'a>(route: &'a RouteEntry, body_type: u32, conversion: &Conversion) -> &'a str {
     const LPSTR: u32 = 30;
     const BSTR: u32 = 8;

@@ -1,6 +1,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use connector_api::{Address, Headers, Incoming, Value};
 
+use super::signed_headers::{Malformed, Signed, text};
 use super::{carried, frameworks};
 use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute, check_sendable};
 use crate::mqqb::wire::{
@@ -8,6 +9,7 @@ use crate::mqqb::wire::{
     MessageProperties, QueueField, SecurityHeader, SecurityItem, Sid, TransactionHeader, TxSequenceId, UserHeader,
     UserMessage, WideText,
 };
+use crate::security::SignatureVersion;
 
 /// What a translation needs to know besides the message and its route.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +74,41 @@ pub enum Unsendable {
 
 /// The MSMQ form of a message from the queue of this route.
 pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'_>) -> Result<Translated, Unsendable> {
+    let signed = match route.protection {
+        Protection::Transparent => Signed::read(&incoming.headers)
+            .map_err(|Malformed| Unsendable::Header { name: Signed::HEADER, what: "not a packet of up to 16 KiB" })?,
+        Protection::Own { .. } => None,
+    };
+    let Some(signed) = signed else { return translate(incoming, route, world, None) };
+    let mut translated = translate(incoming, &yielding_to(&signed, route), world, Some(&signed))?;
+    signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
+    Ok(translated)
+}
+
+/// The route without the settings that would change what a signature is known to cover.
+fn yielding_to(signed: &Signed, route: &ReturnRoute) -> ReturnRoute {
+    let mut route = route.clone();
+    let to = &mut route.to;
+    // Every version covers the administration queue.
+    to.acknowledgments = AckWanted::default();
+    // A transactional message has the bridge as its source, which voids these versions anyway.
+    if to.delivery != Some(Delivery::Transactional) {
+        if signed.covers(SignatureVersion::V2) {
+            (to.delivery, to.body_type, to.journal, to.dead_letter) = (None, None, false, false);
+        }
+        if signed.covers(SignatureVersion::V3) {
+            (to.carry_headers, to.pack) = (false, None);
+        }
+    }
+    route
+}
+
+fn translate(
+    incoming: &Incoming,
+    route: &ReturnRoute,
+    world: &Circumstances<'_>,
+    signed: Option<&Signed>,
+) -> Result<Translated, Unsendable> {
     let headers = &incoming.headers;
     let destination = destination(incoming, route)?;
     let (machine, field) = address(&destination)?;
@@ -99,13 +136,21 @@ pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'
     if route.to.journal {
         message.user.flags |= UserHeader::POSITIVE_SOURCE_JOURNAL;
     }
-    if let Some(queue) = response_queue(incoming, &destination, world.leads_to) {
+    // Usually it only says where the message itself goes. A signer may mean it.
+    let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
+    if let Some(queue) =
+        response_queue(incoming, world.leads_to).filter(|queue| may_be_destination || *queue != destination)
+    {
         message.user.response = QueueField::naming(&queue, machine).unwrap_or_default();
     }
     let properties = &mut message.properties;
     if route.to.acknowledgments.any() {
         message.user.admin = QueueField::naming(world.acks, machine).unwrap_or_default();
         properties.ack_request = ack_request(route.to.acknowledgments);
+    } else if route.protection == Protection::Transparent
+        && let Some(queue) = text(headers, "msmq-admin-queue").and_then(|name| name.parse::<FormatName>().ok())
+    {
+        message.user.admin = QueueField::naming(&queue, machine).unwrap_or_default();
     }
     properties.class = MessageClass(
         u16::try_from(integer(headers, "msmq-class")?.unwrap_or(0))
@@ -113,10 +158,13 @@ pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'
     );
     properties.correlation_id = correlation_id(incoming);
     properties.extension = extension(incoming, route, properties.correlation_id)?;
-    let intent =
-        || route.to.pack.filter(|pack| *pack == Framework::NServiceBus).and_then(|_| frameworks::intent(incoming));
+    let has_intent = route.to.pack == Some(Framework::NServiceBus) && signed.is_none();
+    let intent = || has_intent.then(|| frameworks::intent(incoming)).flatten();
     properties.app_specific = integer(headers, "msmq-app-specific")?.or_else(intent).unwrap_or(0);
-    properties.label = label(headers)?;
+    properties.label = match signed.and_then(|signed| signed.label(headers)) {
+        Some(label) => Some(label),
+        None => label(headers)?,
+    };
     let body_type = match route.to.body_type {
         Some(configured) => configured,
         None => integer(headers, "msmq-body-type")?.unwrap_or_else(|| body_type(incoming.content_type.as_deref())),
@@ -283,20 +331,19 @@ fn correlation_id(incoming: &Incoming) -> [u8; MessageId::SIZE] {
 /// The 20 bytes that a correlation id is in MSMQ; all zero for what has no place in them.
 pub(super) fn correlation(text: &str) -> [u8; MessageId::SIZE] {
     let bare = |text: &str| text.trim().parse().ok().map(|source| MessageId { source, ordinal: 0 });
-    message_id(text).or_else(|| bare(text)).map_or([0; MessageId::SIZE], MessageId::to_wire)
+    // Applications may use any 20 bytes, also with a null GUID.
+    text.parse().ok().or_else(|| bare(text)).map_or([0; MessageId::SIZE], MessageId::to_wire)
 }
 
-/// The queue for replies: what the header says, else the queue of ours that leads to the AMQP address for replies. Not
-/// when it is where the message itself goes.
-fn response_queue(incoming: &Incoming, destination: &FormatName, leads_to: &dyn LeadsTo) -> Option<FormatName> {
+/// The queue for replies: what the header says, else the queue of ours that leads to the AMQP address for replies.
+fn response_queue(incoming: &Incoming, leads_to: &dyn LeadsTo) -> Option<FormatName> {
     let named = |text: &str| text.parse::<FormatName>().ok();
     let from_header = text(&incoming.headers, "msmq-response-queue").and_then(named);
-    let found = from_header.or_else(|| {
+    from_header.or_else(|| {
         let reply_to = incoming.reply_to.as_deref()?;
         let address = Address { exchange: String::new(), routing_key: reply_to.to_owned() };
         named(reply_to).or_else(|| leads_to.queue(&address))
-    });
-    found.filter(|queue| queue != destination)
+    })
 }
 
 fn time_to_be_received(incoming: &Incoming, route: &ReturnRoute) -> u32 {
@@ -333,7 +380,7 @@ const fn ack_request(wanted: AckWanted) -> AckRequest {
 fn label(headers: &Headers) -> Result<Option<WideText>, Unsendable> {
     let label = match headers.get("msmq-label") {
         None | Some(Value::Null) => return Ok(None),
-        Some(Value::Text(label)) => WideText::from_text(label),
+        Some(_) if let Some(label) = text(headers, "msmq-label") => WideText::from_text(label),
         Some(_) => return Err(Unsendable::Header { name: "msmq-label", what: "no text" }),
     };
     if label.units() > MessageProperties::MAX_LABEL_UNITS {
@@ -388,12 +435,5 @@ fn integer(headers: &Headers, name: &'static str) -> Result<Option<u32>, Unsenda
             Err(_) => Err(Unsendable::Header { name, what: "not between 0 and 4294967295" }),
         },
         Some(_) => Err(Unsendable::Header { name, what: "no integer" }),
-    }
-}
-
-fn text<'a>(headers: &'a Headers, name: &str) -> Option<&'a str> {
-    match headers.get(name) {
-        Some(Value::Text(text)) => Some(text),
-        _ => None,
     }
 }

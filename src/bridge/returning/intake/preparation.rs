@@ -9,9 +9,9 @@ use crate::bridge::bodies::sealer::Unsealed;
 use crate::bridge::deliveries::ledger::Number;
 use crate::bridge::outgoing::{InUse, NoQueue, Purpose};
 use crate::bridge::returning::consumer::{Event, Job, Parcel};
-use crate::bridge::translate::{Circumstances, Translated, Unsendable, encode, for_windows, to_msmq};
+use crate::bridge::translate::{Circumstances, Translated, Unsendable, encode, for_windows, to_msmq, why_invalidated};
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
 use crate::store::QueueId;
 use crate::telemetry::Kind;
 
@@ -46,6 +46,15 @@ impl RouteIntake {
                         event = "body_unwritten", route = %config.name, message_id = %message.id(),
                         foreign_id = incoming.message_id.as_deref(), reason = %reason,
                         "a body can't be converted for Windows, and goes on as it came"
+                    );
+                }
+                if config.protection == Protection::Transparent
+                    && let Some(reason) = why_invalidated(&incoming.headers, &destination, &message)
+                {
+                    tracing::warn!(
+                        event = "signature_invalidated", route = %config.name, queue = %destination, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                        "a message is sent with a signature that its receiver will refuse"
                     );
                 }
                 tracing::debug!(
@@ -102,7 +111,7 @@ impl RouteIntake {
         let Translated { destination, mut message } = to_msmq(incoming, config, &world).map_err(unsendable)?;
         // An id with the bridge's own GUID could collide with one that it assigns.
         if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
-            (message.user.source_queue_manager, message.user.message_id) = (world.fresh.source, world.fresh.ordinal);
+            renumber(&mut message, world.fresh);
         }
         let message = self.ground.sealer.seal(message, &destination, config.protection).await?;
         let packet = encode(&message).map_err(unsendable)?;
@@ -143,6 +152,17 @@ impl RouteIntake {
         };
         self.deliveries.with(|ledger, _| ledger.keep_id(number, id, machine.unwrap_or_default()))
     }
+}
+
+/// Gives a message another id. Queues that are numbers on its source machine stay on that machine.
+fn renumber(message: &mut UserMessage, id: MessageId) {
+    let user = &mut message.user;
+    for queue in [&mut user.admin, &mut user.response] {
+        if let QueueField::PrivateOnSource(number) = *queue {
+            *queue = QueueField::Private { machine: user.source_queue_manager, id: number };
+        }
+    }
+    (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
 }
 
 /// The exchange that it was published to; none for the default one, whose name is empty.

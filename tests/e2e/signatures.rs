@@ -1,0 +1,240 @@
+//! Transparent routes keep signatures: from MSMQ through a broker to MSMQ, over either AMQP protocol.
+//!
+//! Signatures are made and verified here, from MS-MQMQ 2.5, without the bridge's code for that.
+
+mod generate;
+mod specification;
+
+use std::fs;
+
+use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
+use serde_json::{Value, json};
+use testkit::{ProtonBroker, SharedBroker};
+
+use self::generate::{Case, Generator, PRIVATE_ID, direct, public_queue};
+use self::specification::{Form, Signer, Version};
+use crate::broker::{Publisher, unique};
+use crate::machine::Machine;
+use crate::process::{Bridge, RETURNING, Site, eventually, mqbridge};
+use crate::sender::{deliver, message_to, runtime, source};
+
+/// The queue manager that senders address. The first bridge has its name and GUID, and the second one sends to it.
+const RECEIVER: &str = "win01";
+const ORDERS: &str = r"DIRECT=OS:win01\private$\orders";
+const TRANSPARENT: &str = "[security]\nmode = 'transparent'\n";
+const CASES: u32 = 600;
+
+fn receiver_guid() -> Guid {
+    Guid::derived(Guid::NULL, RECEIVER)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocol {
+    Amqp091,
+    Amqp10,
+}
+
+/// Two bridges with a broker between them, and the machines around them.
+struct Detour {
+    first: Bridge,
+    second: Bridge,
+    receiver: Machine,
+    /// Gets the acknowledgments.
+    _sender: Machine,
+    _sites: [Site; 2],
+}
+
+/// A queue of the first bridge (its `[from]`), the broker's queue, and `[to]` and `[security]` of the second bridge.
+struct Way {
+    from: String,
+    queue: String,
+    to: String,
+}
+
+impl Way {
+    fn orders(queue: String, to: &str) -> Self {
+        Self { from: r"queue = 'private$\orders'".to_owned(), queue, to: to.to_owned() }
+    }
+}
+
+impl Detour {
+    fn start(uri: &str, [there, back]: [Protocol; 2], ways: &[Way]) -> Self {
+        let site = |name, protocol, route: &dyn Fn(&Way) -> String| {
+            let routes: Vec<_> = ways.iter().map(route).collect();
+            let routes: Vec<_> = ["a", "b", "c"].into_iter().zip(routes.iter().map(String::as_str)).collect();
+            let site = Site::called(name, "127.0.0.1:0", uri, RETURNING, &routes);
+            if protocol == Protocol::Amqp10 {
+                let text = fs::read_to_string(site.config()).unwrap();
+                fs::write(site.config(), text.replace("amqp091", "amqp10")).unwrap();
+            }
+            site
+        };
+        let first = site(RECEIVER, there, &|Way { from, queue, .. }| {
+            let key = if there == Protocol::Amqp10 { "address" } else { "exchange = ''\nrouting_key" };
+            format!("[from]\n{from}\n[to]\nconnector = 'rabbit'\n{key} = '{queue}'\n{TRANSPARENT}")
+        });
+        let second = site("bridge02", back, &|Way { queue, to, .. }| {
+            format!("[from]\nconnector = 'rabbit'\nqueue = '{queue}'\n[to]\n{to}")
+        });
+        let mut sender = Machine::new("win-a");
+        sender.switch_on();
+        for site in [&first, &second] {
+            site.know("win-a", source(), sender.address());
+        }
+        let receiver = Machine::known_to(&second, RECEIVER);
+        let directory = second.path().join("directory.toml");
+        let queue = format!("[[queue]]\npath = 'win01\\public'\nguid = '{}'\n", public_queue());
+        fs::write(&directory, fs::read_to_string(&directory).unwrap() + &queue).unwrap();
+        let id = receiver_guid().to_string();
+        let init = mqbridge(&["init", "--id", &id]).arg("--config").arg(first.config()).output().unwrap();
+        assert!(init.status.success(), "{init:?}");
+        Self { first: first.start(), second: second.start(), receiver, _sender: sender, _sites: [first, second] }
+    }
+
+    /// What arrives, in the order of the sender's numbers.
+    fn carry(&self, messages: &[UserMessage]) -> Vec<UserMessage> {
+        deliver(self.first.address, messages);
+        let is_loss = |line: &Value| {
+            matches!(line["event"].as_str(), Some("message_refused" | "message_set_aside" | "delivery_refused"))
+        };
+        let mut arrived = eventually("all messages arrive", || {
+            assert_eq!(self.first.log().into_iter().chain(self.second.log()).find(is_loss), None);
+            Some(self.receiver.messages()).filter(|arrived| arrived.len() >= messages.len())
+        });
+        arrived.sort_by_key(|message| message.id().ordinal);
+        arrived
+    }
+}
+
+fn declared(uri: &str) -> String {
+    let queue = unique("signed");
+    runtime().block_on(async { Publisher::connect(uri).await.declare(&queue, None).await });
+    queue
+}
+
+/// Sends generated messages to a direct, a private and a public name.
+fn assert_all_signatures_hold(uri: &str, protocols: [Protocol; 2], seed: u64, mut declare: impl FnMut() -> String) {
+    let names = [
+        (r"queue = 'private$\orders'".to_owned(), ORDERS.to_owned()),
+        (
+            format!("queue = 'private$\\numbered'\nprivate_id = {PRIVATE_ID}"),
+            format!(r"PRIVATE={}\{PRIVATE_ID:08X}", receiver_guid()),
+        ),
+        (format!("queue = 'public'\nguid = '{}'", public_queue()), format!("PUBLIC={}", public_queue())),
+    ];
+    let ways = names.map(|(from, name)| Way { from, queue: declare(), to: format!("queue = '{name}'\n{TRANSPARENT}") });
+    let detour = Detour::start(uri, protocols, &ways);
+    let (signer, mut generator) = (Signer::new(), Generator::new(seed));
+    let cases: Vec<Case> = (1..=CASES).map(|ordinal| generator.case(ordinal, receiver_guid(), &signer)).collect();
+    let arrived = detour.carry(&cases.iter().map(|case| case.message.clone()).collect::<Vec<_>>());
+    for (case, arrived) in cases.iter().zip(&arrived) {
+        let Case { message, plaintext, version, form } = case;
+        assert_eq!((arrived.id(), &arrived.properties.body), (message.id(), &message.properties.body));
+        assert!(signer.verifies(arrived, plaintext, *version, *form), "seed {seed}: {case:?} arrived as {arrived:?}");
+        // The same bytes could stand for other queues.
+        assert_eq!(arrived.admin_queue(), message.admin_queue(), "seed {seed}: {case:?}");
+        assert_eq!(arrived.response_queue(), message.response_queue(), "seed {seed}: {case:?}");
+    }
+    assert_eq!(detour.second.count("signature_invalidated"), 0);
+}
+
+#[test]
+fn every_signed_field_passes_amqp_0_9_1() {
+    let uri = SharedBroker::uri().unwrap();
+    assert_all_signatures_hold(&uri, [Protocol::Amqp091; 2], 1, || declared(&uri));
+}
+
+mod on_proton {
+    use super::*;
+
+    #[test]
+    fn every_signed_field_passes_amqp_1_0() {
+        let broker = ProtonBroker::running().unwrap();
+        assert_all_signatures_hold(&broker.uri(), [Protocol::Amqp10; 2], 2, || {
+            let queue = unique("signed");
+            broker.order(&json!({ "queue": queue })).unwrap();
+            queue
+        });
+    }
+}
+
+mod on_rabbitmq4 {
+    use super::*;
+
+    #[test]
+    fn every_signed_field_passes_from_one_protocol_to_the_other() {
+        let uri = SharedBroker::newest_uri().unwrap();
+        assert_all_signatures_hold(&uri, [Protocol::Amqp10, Protocol::Amqp091], 3, || declared(&uri));
+        assert_all_signatures_hold(&uri, [Protocol::Amqp091, Protocol::Amqp10], 4, || declared(&uri));
+    }
+}
+
+/// A message that asks for acknowledgments in a numbered queue of its sender.
+fn asking(ordinal: u32) -> UserMessage {
+    let mut message = message_to(r"OS:win01\private$\orders", ordinal);
+    message.user.admin = QueueField::PrivateOnSource(9);
+    message.user.response = QueueField::SameAsAdmin;
+    message.properties.ack_request = AckRequest(AckRequest::NEGATIVE_ARRIVAL);
+    message
+}
+
+fn signed(signer: &Signer, mut message: UserMessage, version: Version) -> UserMessage {
+    signer.sign(&mut message, version, Form::Property);
+    message
+}
+
+fn holds(signer: &Signer, message: &UserMessage, version: Version) -> bool {
+    signer.verifies(message, &message.properties.body, version, Form::Property)
+}
+
+fn over_rabbitmq(to: &str) -> Detour {
+    let uri = SharedBroker::uri().unwrap();
+    Detour::start(&uri, [Protocol::Amqp091; 2], &[Way::orders(declared(&uri), to)])
+}
+
+#[test]
+fn a_1_0_signature_holds_for_another_queue_and_a_new_id_and_a_2_0_one_is_reported() {
+    let to = format!("queue = 'DIRECT=OS:win01\\private$\\elsewhere'\nmessage_id = 'new'\n{TRANSPARENT}");
+    let (detour, signer) = (over_rabbitmq(&to), Signer::new());
+    let sent = [signed(&signer, asking(1), Version::V1), signed(&signer, asking(2), Version::V2)];
+    let arrived = detour.carry(&sent);
+    assert!(holds(&signer, &arrived[0], Version::V1));
+    assert_eq!(arrived[0].admin_queue(), sent[0].admin_queue());
+    assert_ne!(arrived[0].id().source, source());
+    assert!(!holds(&signer, &arrived[1], Version::V2));
+    let event = detour.second.wait_for_event("signature_invalidated");
+    assert_eq!(event["message_id"], arrived[1].id().to_string());
+}
+
+#[test]
+fn settings_of_the_route_leave_alone_what_a_signature_covers() {
+    let settings = "ack = ['receive']\njournal = true\ndead_letter = true\ndelivery = 'express'\nbody_type = 'bstr'\ncarry_headers = true";
+    let (detour, signer) = (over_rabbitmq(&format!("queue = '{ORDERS}'\n{settings}\n{TRANSPARENT}")), Signer::new());
+    let versions = [Version::V1, Version::V2, Version::V3];
+    let mut sent: Vec<_> =
+        (1..).zip(versions).map(|(ordinal, version)| signed(&signer, asking(ordinal), version)).collect();
+    sent.push(asking(4));
+    let arrived = detour.carry(&sent);
+    for (message, version) in arrived.iter().zip(versions) {
+        assert!(holds(&signer, message, version), "{version:?}: {message:?}");
+    }
+    // They apply to the rest.
+    assert!(arrived[0].user.has(UserHeader::POSITIVE_SOURCE_JOURNAL) && arrived[0].delivery == DeliveryMode::Express);
+    assert!(!arrived[1].properties.extension.is_empty());
+    assert_eq!(arrived[3].admin_queue().unwrap().to_string(), r"DIRECT=OS:bridge02\private$\acks");
+}
+
+#[test]
+fn only_a_transparent_route_lets_a_publisher_name_the_administration_queue() {
+    let signer = Signer::new();
+    let mut unsigned = asking(2);
+    unsigned.user.admin = direct(r"OS:win-a\private$\acks");
+    let sent = [signed(&signer, asking(1), Version::V1), unsigned];
+    for message in over_rabbitmq(&format!("queue = '{ORDERS}'")).carry(&sent) {
+        assert_eq!((message.admin_queue(), message.properties.ack_request), (None, AckRequest(0)));
+    }
+    let arrived = over_rabbitmq(&format!("queue = '{ORDERS}'\n{TRANSPARENT}")).carry(&sent);
+    assert_eq!(arrived[0].properties.ack_request, sent[0].properties.ack_request);
+    // The first bridge has acknowledged it, and no signature needs the request.
+    assert_eq!((arrived[1].admin_queue(), arrived[1].properties.ack_request), (sent[1].admin_queue(), AckRequest(0)));
+}
