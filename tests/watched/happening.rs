@@ -47,6 +47,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("headers_unparsed", "tests/e2e/frameworks.rs"),
     ("body_unread", "tests/e2e/bodies.rs"),
     ("body_unwritten", "tests/e2e/bodies.rs"),
+    ("signature_invalidated", "tests/e2e/signatures.rs"),
     ("config_not_reloaded", "tests/reload/commands.rs"),
     ("change_waits_for_restart", "tests/reload/events.rs"),
     ("log_level_changed", "tests/reload/commands.rs"),
