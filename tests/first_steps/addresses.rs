@@ -6,7 +6,7 @@ use testkit::{PortBlock, SharedBroker};
 
 use crate::declare::declaring;
 use crate::process::{NO_BROKER, Site, mqbridge, return_route, route};
-use crate::terminal::{finish, operate, receiver, send};
+use crate::terminal::{Terminal, finish, operate, receiver, send};
 
 const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 /// A retry that is due to the timer would come too late for the test.
@@ -60,7 +60,7 @@ fn an_entry_overrides_the_address_in_the_directory() {
         (site("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
     site.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
     let address = format!("127.0.0.1:{}", ports.port(1));
-    let mut machine = crate::terminal::Terminal::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
+    let mut machine = Terminal::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
     machine.wait_for("listening");
     let bridge = site.start();
     send(bridge.address.port(), "in", "by-guid");

@@ -1,7 +1,7 @@
 //! The default of `--config`, and help that is of use without the repository.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
 
@@ -58,10 +58,10 @@ fn no_help_names_a_file_of_the_repository() {
 
 #[test]
 fn no_message_names_a_file_of_the_repository() {
-    let mut paths: Vec<_> = ["src", "connectors/amqp091/src", "connectors/amqp10/src"].map(Into::into).into();
+    let mut paths: Vec<PathBuf> = ["src", "connectors/amqp091/src", "connectors/amqp10/src"].map(Into::into).into();
     let mut found = Vec::new();
     while let Some(path) = paths.pop() {
-        if let Ok(entries) = fs::read_dir::<&std::path::PathBuf>(&path) {
+        if let Ok(entries) = fs::read_dir(&path) {
             paths.extend(entries.map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("tests.rs") {
             let text = fs::read_to_string(&path).unwrap();

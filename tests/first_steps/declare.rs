@@ -108,7 +108,7 @@ fn creates_and_repairs(release: Release) {
     operate(&sites[0], &["reload"]);
     send(port, "audit", "");
     assert_eq!(reject_next(&broker, "audit-log", false), "audit-log");
-    bridges[0].wait_for(|line| line["event"] == "declared" && line["kind"] == "queue" && line["name"] == "audit-log");
+    bridges[0].wait_for(|line| line["event"] == "declared" && line["queue"] == "audit-log");
 }
 
 #[test]

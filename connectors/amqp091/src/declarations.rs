@@ -31,6 +31,7 @@ pub(crate) struct Declarations {
     settings: Arc<Settings>,
     routes: Mutex<HashMap<String, Arc<Topology>>>,
     turns: Semaphore,
+    creating: tokio::sync::Mutex<()>,
 }
 
 struct Topology {
@@ -48,7 +49,12 @@ struct Problem {
 
 impl Declarations {
     pub(crate) fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, routes: Mutex::default(), turns: Semaphore::new(CONCURRENCY) }
+        Self {
+            settings,
+            routes: Mutex::default(),
+            turns: Semaphore::new(CONCURRENCY),
+            creating: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
@@ -102,7 +108,7 @@ impl Declarations {
             .await
             .map_err(|error| DeclareError::Connection(format!("no connection for declare = true: {error}")))?;
         // It outlives the connection: lapin can't close one in order while a dropped channel is closing.
-        let mut declarer = Declarer::new(&own.connection, route);
+        let mut declarer = Declarer::new(&own.connection, route, &self.creating);
         let all = async {
             let mut first_refusal = None;
             for queue in queues {

@@ -6,6 +6,7 @@ use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptio
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
+use tokio::sync::Mutex;
 
 use crate::error::describe;
 use crate::places::{look, refuses_access};
@@ -33,20 +34,25 @@ fn remedy(error: &lapin::Error) -> &'static str {
 pub(crate) struct Declarer<'a> {
     connection: &'a Connection,
     route: &'a str,
+    /// Held while a queue is created, so that routes which share one create it once.
+    creating: &'a Mutex<()>,
     /// `None` after an error, for which the broker closes the channel.
     channel: Option<Channel>,
 }
 
 impl<'a> Declarer<'a> {
-    pub(crate) const fn new(connection: &'a Connection, route: &'a str) -> Self {
-        Self { connection, route, channel: None }
+    pub(crate) const fn new(connection: &'a Connection, route: &'a str, creating: &'a Mutex<()>) -> Self {
+        Self { connection, route, creating, channel: None }
     }
 
     /// Every step can be repeated, so several bridges may do this at once, and an interrupted attempt is completed by the next.
     /// Returns the refusal of a binding between objects that existed: that binding may well exist too.
     pub(crate) async fn declare(&mut self, queue: &QueueDeclaration) -> Result<Option<DeclareError>, DeclareError> {
-        let is_missing = self.is_missing(&Place::Queue(queue.name.clone())).await?;
-        if is_missing {
+        let (place, creating) = (Place::Queue(queue.name.clone()), self.creating);
+        let is_missing = self.is_missing(&place).await?;
+        let turn = if is_missing { Some(creating.lock().await) } else { None };
+        // Another route may have created it meanwhile.
+        if is_missing && self.is_missing(&place).await? {
             let mut arguments = FieldTable::default();
             if let Some(dead_letters) = &queue.dead_letters {
                 self.declare_dead_letters(dead_letters).await?;
@@ -57,6 +63,7 @@ impl<'a> Declarer<'a> {
             }
             self.create_queue(&queue.name, arguments).await?;
         }
+        drop(turn);
         let Some((exchange, key)) = &queue.binding else { return Ok(None) };
         let is_new = self.ensure_exchange(exchange).await? || is_missing;
         match self.bind(&queue.name, exchange, key).await {
@@ -92,7 +99,7 @@ impl<'a> Declarer<'a> {
 
     async fn create_queue(&mut self, name: &str, mut arguments: FieldTable) -> Result<(), DeclareError> {
         if !arguments.contains_key("x-dead-letter-exchange") {
-            // RabbitMQ 4 would drop a message that was looked at and returned 20 times. Its "-1" is unknown to RabbitMQ 3.
+            // RabbitMQ 4 would drop a message that was looked at and returned 20 times. -1 means "no limit" only since 4.0.
             arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
         }
         arguments.insert("x-queue-type".into(), text("quorum"));
@@ -131,11 +138,11 @@ impl<'a> Declarer<'a> {
     fn created(&mut self, channel: Channel, place: &Place, outcome: lapin::Result<()>) -> Result<(), DeclareError> {
         outcome.map_err(|error| DeclareError::Refused { what: place.to_string(), error })?;
         self.channel = Some(channel);
-        let (kind, name) = match place {
-            Place::Exchange(name) => ("exchange", name),
-            Place::Queue(name) => ("queue", name),
+        let (exchange, queue) = match place {
+            Place::Exchange(name) => (Some(name.as_str()), None),
+            Place::Queue(name) => (None, Some(name.as_str())),
         };
-        tracing::info!(event = "declared", route = self.route, kind, name = name.as_str(), "created in the broker");
+        tracing::info!(event = "declared", route = self.route, exchange, queue, "created in the broker");
         Ok(())
     }
 

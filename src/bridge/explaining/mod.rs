@@ -540,7 +540,10 @@ impl Explainer {
         let found_by = match (&machine, called) {
             (Some(machine), _) => format!("the directory has the machine {}, {}", machine.name, machine.guid),
             (None, FormatName::Direct(direct)) => {
-                format!("the directory does not have it; the name \"{}\" is resolved when it is called", direct.address)
+                format!(
+                    "neither [addresses] nor the directory has it; DNS is asked for \"{}\" when it is called",
+                    direct.address
+                )
             }
             (None, FormatName::Private { machine, .. }) => format!(
                 "the directory does not have queue manager {machine}; only one that has sent something to this bridge is found"
