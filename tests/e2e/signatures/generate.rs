@@ -50,7 +50,7 @@ impl Generator {
             (receiver, QueueField::PrivateOnDestination(PRIVATE_ID)),
             (receiver, QueueField::Public(public_queue())),
         ]);
-        // The exception that docs/signatures.md names.
+        // The exception that docs/message-form.md names.
         let may_be_on_destination = form == Form::Property || !matches!(destination, QueueField::Public(_));
         let mut message = UserMessage::new(MessageId { source: source(), ordinal }, now(), address, destination);
         message.base.flags = self.below(8) as u16;
