@@ -7,6 +7,7 @@ pub mod queues;
 pub mod reload;
 pub mod socket;
 pub(crate) mod stored_names;
+pub(crate) mod tap;
 mod turn;
 
 // The commands were here before they had a place of their own, and their paths stay.

@@ -15,12 +15,13 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pin::{self, PinRequest};
 use super::queues;
 use super::reload::Asked;
 use super::stored_names::{self, NamesRequest};
+use super::tap::{self, TapRequest};
 use super::turn::Turn;
 use crate::bridge::{StatusReport, Stopping, View};
 use crate::config::LogLevel;
@@ -136,6 +137,8 @@ pub(crate) const MAX_LINE: u64 = 8 * 1024 * 1024;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// For the next line of what is long.
 const LONG_PATIENCE: Duration = Duration::from_mins(1);
+/// For taps to write their last lines when the bridge stops.
+const LAST_LINES: Duration = Duration::from_millis(500);
 
 /// The socket of a running bridge; the file is removed at the end.
 #[derive(Debug)]
@@ -172,10 +175,12 @@ impl ControlSocket {
                         continue;
                     }
                 },
-                () = shutdown.requested() => return,
+                () = shutdown.requested() => break,
             };
             tokio::spawn(attend(stream, desk.clone()));
         }
+        desk.stopping.send_replace(());
+        let _ = tokio::time::timeout(LAST_LINES, desk.stopping.closed()).await;
     }
 }
 
@@ -194,6 +199,9 @@ pub(crate) trait Answers {
     /// Answers a [`PinRequest`].
     async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
+    /// Answers a [`TapRequest`].
+    async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+
     /// The answer to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
 }
@@ -205,6 +213,8 @@ pub struct ControlDesk {
     reload: mpsc::Sender<Asked>,
     log: LogHandle,
     turn: Turn,
+    /// Changes when the bridge stops. Each tap holds a receiver.
+    stopping: watch::Sender<()>,
 }
 
 impl Answers for ControlDesk {
@@ -228,6 +238,10 @@ impl Answers for ControlDesk {
         pin::answer(&self.view, lines).await
     }
 
+    async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        tap::answer(&self.view, request, self.stopping.subscribe(), lines).await
+    }
+
     async fn stored_names(&self) -> Value {
         let view = Arc::clone(&self.view);
         let read = self.turn.read(move || stored_names::answer(&view)).await;
@@ -238,7 +252,7 @@ impl Answers for ControlDesk {
 impl ControlDesk {
     /// Of a bridge, with whoever reads its configuration anew, and its log.
     pub fn new(view: Arc<View>, reload: mpsc::Sender<Asked>, log: LogHandle) -> Self {
-        Self { view, reload, log, turn: Turn::new() }
+        Self { view, reload, log, turn: Turn::new(), stopping: watch::Sender::new(()) }
     }
 
     /// What only the store knows.
@@ -309,6 +323,11 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
         self.send_line(format!("{value}\n").as_bytes()).await
     }
 
+    /// Both ends, without time limits.
+    pub(super) const fn halves(&mut self) -> (&mut BufReader<R>, &mut W) {
+        (&mut self.reader, &mut self.writer)
+    }
+
     /// A line with its end.
     pub(crate) async fn send_line(&mut self, line: &[u8]) -> io::Result<()> {
         // Whoever reads may have something to do with each line.
@@ -346,7 +365,10 @@ async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
             Err(_) if serde_json::from_slice::<NamesRequest>(&line).is_ok() => {
                 lines.send(&answers.stored_names().await).await?;
             }
-            Err(error) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
+            Err(error) => match serde_json::from_slice(&line) {
+                Ok(request) => return answers.tap(request, &mut lines).await,
+                Err(_) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
+            },
         }
     }
     Ok(())
@@ -464,6 +486,10 @@ mod tests {
         }
 
         async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+            self.answer(Request::Status, lines).await
+        }
+
+        async fn tap(&self, _: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
         }
 

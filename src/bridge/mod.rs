@@ -21,6 +21,7 @@ mod running;
 #[cfg(test)]
 mod simulation;
 mod stored;
+mod tapping;
 pub mod translate;
 mod watching;
 

@@ -10,11 +10,13 @@ use super::config_file::{self, DefaultFile};
 use super::new::NewArgs;
 use super::receive::ReceiveArgs;
 use super::store::StoreArgs;
+use super::tap::TapArgs;
 use super::{Cli, Command, Exit};
 
 const NEW: &str = "new";
 const RECEIVE: &str = "receive";
 const STORE: &str = "store";
+const TAP: &str = "tap";
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -28,6 +30,7 @@ pub(super) enum Action {
     New(NewArgs),
     Receive(ReceiveArgs),
     Store(StoreArgs),
+    Tap(TapArgs),
 }
 
 impl Invocation {
@@ -38,6 +41,7 @@ impl Invocation {
         let added = [
             NewArgs::augment_args(clap::Command::new(NEW)).display_order(beside("run")),
             ReceiveArgs::augment_args(clap::Command::new(RECEIVE)).display_order(beside("send")),
+            TapArgs::augment_args(clap::Command::new(TAP)).display_order(beside("status")),
             StoreArgs::augment_args(clap::Command::new(STORE)).display_order(beside("queue")),
         ];
         config_file::document(released.subcommands(added))
@@ -56,6 +60,7 @@ impl Invocation {
         let action = match matches.subcommand() {
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
+            Some((TAP, matches)) => TapArgs::from_arg_matches(matches).map(Action::Tap),
             Some((STORE, matches)) => StoreArgs::from_arg_matches(matches).map(Action::Store),
             _ => Command::from_arg_matches(&matches).map(Action::Released),
         };

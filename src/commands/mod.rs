@@ -26,6 +26,7 @@ pub(crate) mod send;
 pub(crate) mod status;
 mod store;
 pub(crate) mod surroundings;
+mod tap;
 pub(crate) mod version;
 
 use std::ffi::OsString;
@@ -220,6 +221,7 @@ impl Invocation {
             Action::Released(command) => command,
             Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
             Action::New(args) => return new::run(&args, surroundings),
+            Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, surroundings),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),
         };
         match command {

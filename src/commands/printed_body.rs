@@ -34,6 +34,11 @@ impl PrintedBody {
         Self::binary(bytes, " of ciphertext")
     }
 
+    /// Marks it as the beginning of a longer body.
+    pub(super) fn cut(self) -> Self {
+        Self { body_cut: true, ..self }
+    }
+
     fn binary(bytes: &[u8], kind: &str) -> Self {
         const SHOWN_BYTES: usize = 32;
         let mut summary = format!("{}{kind}: ", counted(bytes.len(), "byte"));

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use super::tap::Taps;
 use super::{Latency, Skew, WordCounters};
 use crate::mqqb::wire::MessageClass;
 
@@ -202,6 +203,8 @@ pub struct Counters {
     pub outward: OutwardCounters,
     /// How far the clocks of senders are from ours.
     pub skew: Skew,
+    /// Readers of `mqbridge tap`.
+    pub(crate) taps: Taps,
 }
 
 impl Default for Counters {
@@ -214,6 +217,7 @@ impl Default for Counters {
             out_of_sequence: WordCounters::new([GAP, STALE]),
             outward: OutwardCounters::default(),
             skew: Skew::default(),
+            taps: Taps::default(),
         }
     }
 }

@@ -12,6 +12,7 @@ mod line;
 pub mod log;
 mod sink;
 mod skew;
+pub(crate) mod tap;
 
 pub use crate::net::WordCounters;
 pub(crate) use counters::Advice;

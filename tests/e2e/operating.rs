@@ -128,7 +128,7 @@ fn told_failures(told: &Value) -> Vec<String> {
 }
 
 /// Compared in `tests/domain`, which has Active Directory, and in `tests/tools`.
-const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive"];
+const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "tap"];
 
 #[test]
 fn every_command_prints_the_object_that_the_document_says() {

@@ -1,20 +1,23 @@
 //! A command that keeps printing, and `send` to feed it.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use serde_json::Value;
 
-use crate::process::{eventually, mqbridge};
+use crate::process::{PATIENCE, eventually, mqbridge};
 
 pub(crate) struct Follower {
     pub(crate) child: Child,
     /// The first line on standard error, which says that the command is ready.
     pub(crate) greeting: String,
-    errors: BufReader<ChildStderr>,
-    reader: Option<JoinHandle<String>>,
+    pub(crate) notices: Receiver<String>,
+    lines: Arc<Mutex<Vec<String>>>,
+    reader: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
@@ -34,14 +37,26 @@ impl Follower {
     /// Its standard output is a pipe that is not read yet.
     pub(crate) fn unread(arguments: &[&str]) -> Self {
         let mut child = mqbridge(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut errors, mut greeting) = (BufReader::new(child.stderr.take().unwrap()), String::new());
-        errors.read_line(&mut greeting).unwrap();
-        Self { child, greeting, errors, reader: None }
+        let (errors, (notice, notices)) = (BufReader::new(child.stderr.take().unwrap()), channel());
+        std::thread::spawn(move || errors.lines().try_for_each(|line| notice.send(line.unwrap() + "\n")));
+        let mut follower = Self { child, greeting: String::new(), notices, lines: Arc::default(), reader: None };
+        follower.greeting = follower.next_notice();
+        follower
     }
 
     pub(crate) fn read(&mut self) {
-        let out = self.child.stdout.take().unwrap();
-        self.reader = Some(std::thread::spawn(|| std::io::read_to_string(out).unwrap()));
+        let (out, lines) = (BufReader::new(self.child.stdout.take().unwrap()), Arc::clone(&self.lines));
+        let read = move || out.lines().for_each(|line| lines.lock().unwrap().push(line.unwrap() + "\n"));
+        self.reader = Some(std::thread::spawn(read));
+    }
+
+    pub(crate) fn lines_read(&self) -> usize {
+        self.lines.lock().unwrap().len()
+    }
+
+    /// Waits for the next line on standard error.
+    pub(crate) fn next_notice(&self) -> String {
+        self.notices.recv_timeout(PATIENCE).unwrap()
     }
 
     pub(crate) fn receive(more: &[&str]) -> Self {
@@ -61,9 +76,12 @@ impl Follower {
 
     pub(crate) fn wait(mut self) -> Ended {
         let code = eventually("the command ends", || self.child.try_wait().unwrap()).code();
-        let mut err = String::new();
-        self.errors.read_to_string(&mut err).unwrap();
-        Ended { code, out: self.reader.take().map(|reader| reader.join().unwrap()).unwrap_or_default(), err }
+        let err = self.notices.iter().collect();
+        if let Some(reader) = self.reader.take() {
+            reader.join().unwrap();
+        }
+        let out = self.lines.lock().unwrap().concat();
+        Ended { code, out, err }
     }
 }
 

@@ -8,6 +8,9 @@
     reason = "tests fail by panicking and run in real time"
 )]
 
+#[path = "../e2e/broker.rs"]
+#[expect(dead_code, reason = "these tests need only a part of it")]
+mod broker;
 mod encrypting;
 mod follower;
 #[path = "../support/json_table.rs"]
@@ -18,3 +21,4 @@ mod process;
 mod receiving;
 #[path = "../support/dialed_sender.rs"]
 mod sender;
+mod tapping;

@@ -22,6 +22,7 @@ use super::{capture, following};
 /// Events that other tests bring about, and name.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
+    ("tap_attached", "tests/tools/tapping.rs"),
     ("accept_failed", "tests/e2e/abuse.rs"),
     ("sessions_limited", "tests/e2e/abuse.rs"),
     ("bodies_slowed", "tests/guarded/oracle.rs"),

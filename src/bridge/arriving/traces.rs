@@ -7,7 +7,7 @@ use crate::store::InSequence;
 use crate::telemetry::{Counters, GAP, STALE};
 
 use super::diagnosis::Diagnosis;
-use crate::bridge::Rejection;
+use crate::bridge::{Rejection, tapping};
 
 /// Which message it is, where it was to go and who sent it.
 pub(crate) struct Traces {
@@ -41,6 +41,7 @@ impl Traces {
     pub(super) fn refused(&self, counters: &Counters, route: &str, rejection: &Rejection, diagnosis: &Diagnosis) {
         let terms = rejection.terms();
         counters.rejected_with(route, terms.reason, terms.class, diagnosis.advice.clone());
+        counters.taps.offer(route, || tapping::refused(self.id, &self.destination, rejection.to_string()));
         tracing::warn!(
             event = "message_refused", route = (!route.is_empty()).then_some(route), queue = %self.destination, peer = %self.peer,
             source_machine = %self.id.source, message_id = %self.id, sender_id = self.sender.as_deref(), class = %terms.class,

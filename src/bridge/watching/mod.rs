@@ -28,6 +28,7 @@ use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Sessions, Stop};
 use crate::store::{Pulse, QueueId, Store};
 use crate::telemetry::Counters;
+use crate::telemetry::tap::{Attached, TooManyTaps};
 
 /// What can be asked of a running bridge.
 pub struct View {
@@ -105,6 +106,20 @@ impl View {
 
     pub(crate) const fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// The routes of both directions, sorted.
+    pub(crate) fn route_names(&self) -> Vec<String> {
+        let roster = self.roster.now();
+        let to_broker = roster.routes.entries().iter().map(|route| &route.config.name);
+        let to_msmq = roster.return_routes.iter().map(|route| &route.config.name);
+        let mut names: Vec<_> = to_broker.chain(to_msmq).cloned().collect();
+        names.sort();
+        names
+    }
+
+    pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<Attached<'_>, TooManyTaps> {
+        self.counters.taps.attach(route, bodies, self.clock)
     }
 
     /// This queue manager.

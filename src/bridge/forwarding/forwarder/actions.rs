@@ -5,7 +5,6 @@ use std::time::Duration;
 use connector_api::{DeliveryError, Message};
 
 use super::{Driver, MANY};
-use crate::bridge::RouteState;
 use crate::bridge::forwarding::in_flight::{Delivered, Settled, Ticket};
 use crate::bridge::forwarding::machine::{Action, Event, Outcome, Queued};
 use crate::bridge::forwarding::pace::Pace;
@@ -13,6 +12,7 @@ use crate::bridge::forwarding::preparation::{Preparation, Unprepared, expired};
 use crate::bridge::forwarding::reading::Decoded;
 use crate::bridge::forwarding::refusal_exchange::Diverted;
 use crate::bridge::forwarding::set_aside::Misfit;
+use crate::bridge::{RouteState, tapping};
 use crate::config::{Aside, Unroutable};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};
@@ -107,6 +107,8 @@ impl<'a> Driver<'a> {
                         source_machine = %ticket.id.source, message_id = %ticket.id, redelivered = is_repeat,
                         "a message is handed to the broker"
                     );
+                    let describe = || tapping::published(&message, &ticket.packet, is_repeat);
+                    ground.counters.taps.offer(&route.config.name, describe);
                     burst.push(message);
                     tickets.push(ticket);
                 }
@@ -244,6 +246,8 @@ impl<'a> Driver<'a> {
         let mut moves = Vec::new();
         for (mut misfit, place) in misfits {
             misfit.is_repeat = self.machine.is_in_doubt(misfit.position);
+            let describe = || tapping::set_aside(&misfit.packet, &misfit.reason);
+            self.ground.counters.taps.offer(&self.route.config.name, describe);
             match place {
                 Aside::DeadLetter => moves.push((misfit, None)),
                 Aside::SubQueue(name) => moves.push((misfit, Some(name.as_str()))),

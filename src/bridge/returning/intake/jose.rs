@@ -26,7 +26,7 @@ pub(super) async fn opened(incoming: &Incoming, opener: &Opener) -> Result<Optio
 }
 
 /// Either form (RFC 7515 9.2), whatever parameters come with it.
-fn is_jose(content_type: &str) -> bool {
+pub(super) fn is_jose(content_type: &str) -> bool {
     let bare = content_type.split(';').next().unwrap_or_default().trim();
     ["application/jose", "application/jose+json"].iter().any(|jose| bare.eq_ignore_ascii_case(jose))
 }

@@ -9,6 +9,7 @@ use crate::bridge::bodies::sealer::Unsealed;
 use crate::bridge::deliveries::ledger::Number;
 use crate::bridge::outgoing::{InUse, NoQueue, Purpose};
 use crate::bridge::returning::consumer::{Event, Job, Parcel};
+use crate::bridge::tapping::{self, Arrived};
 use crate::bridge::translate::{Circumstances, Translated, Unsendable, encode, for_windows, to_msmq, why_invalidated};
 use crate::config::{BodyPolicy, Destination, Protection};
 use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
@@ -33,13 +34,15 @@ pub(super) struct Prepared {
     queue: QueueId,
     /// Why its body is not in the form that the route asks for.
     unwritten: Option<String>,
+    /// Whether it was a JWE for this bridge.
+    is_opened: bool,
 }
 
 impl RouteIntake {
     pub(super) async fn prepare(&self, job: Box<Job>) -> Event<Packet> {
         let (config, incoming) = (&self.route.config, &job.message);
         match self.translate(&job).await {
-            Ok(Prepared { message, packet, destination, queue, unwritten }) => {
+            Ok(Prepared { message, packet, destination, queue, unwritten, is_opened }) => {
                 if let Some(reason) = unwritten {
                     self.route.counters.unread_body();
                     tracing::warn!(
@@ -62,6 +65,8 @@ impl RouteIntake {
                     foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
                     "a message came from the foreign system"
                 );
+                let describe = || tapping::taken(incoming, self.arrived(incoming, is_opened), &message);
+                self.ground.counters.taps.offer(&config.name, describe);
                 let kind = match message.delivery {
                     DeliveryMode::Express => Kind::Express,
                     DeliveryMode::Recoverable => Kind::Recoverable,
@@ -86,6 +91,7 @@ impl RouteIntake {
                     exchange = exchange(incoming), routing_key = %incoming.address.routing_key, reason = %reason,
                     "a message can't be sent: it goes to the dead-letter exchange of its queue, and is dropped by the broker where there is none"
                 );
+                self.ground.counters.taps.offer(&config.name, || tapping::refused_delivery(incoming, &reason));
                 Event::Invalid(job.number)
             }
         }
@@ -123,7 +129,15 @@ impl RouteIntake {
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.outgoing.keep_until_final(queue).map_err(no_queue)?;
         }
-        Ok(Prepared { message, packet, destination, queue, unwritten })
+        Ok(Prepared { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
+    }
+
+    fn arrived(&self, incoming: &Incoming, is_opened: bool) -> Arrived {
+        match self.route.config.protection {
+            _ if incoming.content_type.as_deref().is_some_and(jose::is_jose) => Arrived::Jwe { is_opened },
+            Protection::Transparent => Arrived::Unchanged,
+            Protection::Own { .. } => Arrived::Clear,
+        }
     }
 
     /// The delivery with the body that `to.body` asks for, or why it passes as it came.

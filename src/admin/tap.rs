@@ -1,0 +1,158 @@
+//! Streams the messages that pass through the bridge to `mqbridge tap`.
+//!
+//! After `{"command": "tap", "route": …, "bodies": …}` the bridge answers `{"begin": …}`, and then an `{"item": …}` for each
+//! message. `{"progress": …}` comes after lost messages and while nothing happens. `{"ok": …}` says that the bridge stops.
+
+use std::io;
+use std::time::Duration;
+
+use base64ct::{Base64, Encoding};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::watch;
+
+use super::socket::Lines;
+use crate::bridge::View;
+use crate::config::problem::Visible;
+use crate::telemetry::tap::{Attached, Passage, Tapped};
+
+/// Bytes that are encoded and written at once.
+const BATCH: usize = 64 << 10;
+/// Lets messages gather, so that a busy route does not wake the tap for each.
+const GATHERING: Duration = Duration::from_millis(10);
+/// Well below the time that a command waits for a line.
+const HEARTBEAT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "command", rename_all = "kebab-case")]
+pub(crate) enum TapRequest {
+    Tap {
+        /// `None` for all routes.
+        route: Option<String>,
+        #[serde(default)]
+        bodies: bool,
+    },
+}
+
+/// An `item` line.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TapItem {
+    /// RFC 3339.
+    pub(crate) time: String,
+    pub(crate) route: Option<String>,
+    #[serde(flatten)]
+    pub(crate) passage: Passage,
+    /// The beginning of the body in base64, and the body type. The command converts it, to spare the bridge that work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) raw_body: Option<(String, u32)>,
+}
+
+/// A `progress` line.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TapProgress {
+    /// Messages left out at this point, because the reader was too slow.
+    pub(crate) lost: u64,
+    /// A reload has removed the tapped route.
+    pub(crate) route_is_missing: bool,
+}
+
+/// Streams until the client leaves or `stopping` changes.
+pub(super) async fn answer(
+    view: &View,
+    TapRequest::Tap { route, bodies }: TapRequest,
+    mut stopping: watch::Receiver<()>,
+    lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>,
+) -> io::Result<()> {
+    let missing = || route.as_ref().filter(|route| !view.route_names().contains(route));
+    if let Some(route) = missing() {
+        let names = view.route_names();
+        let known =
+            if names.is_empty() { "it has no routes".to_owned() } else { format!("it has: {}", names.join(", ")) };
+        return lines
+            .send(&json!({ "error": format!("the bridge has no route \"{}\"; {known}", Visible(route)) }))
+            .await;
+    }
+    let tap = match view.attach_tap(route.clone(), bodies) {
+        Ok(tap) => tap,
+        Err(error) => return lines.send(&json!({ "error": error.to_string() })).await,
+    };
+    // Writes have no time limit here: a paused reader loses messages, not its tap.
+    let (reader, writer) = lines.halves();
+    let client = writer.as_ref().peer_cred()?;
+    // Zero for a process of another PID namespace.
+    let (uid, pid) = (client.uid(), client.pid().filter(|pid| *pid > 0));
+    if bodies {
+        tracing::warn!(
+            event = "tap_attached",
+            route = route.as_deref(),
+            uid,
+            pid,
+            bodies,
+            "an operator reads message bodies"
+        );
+    } else {
+        tracing::info!(
+            event = "tap_attached",
+            route = route.as_deref(),
+            uid,
+            pid,
+            bodies,
+            "an operator watches messages"
+        );
+    }
+    writer.write_all(b"{\"begin\":{}}\n").await?;
+    loop {
+        tokio::select! {
+            () = tap.filled() => tokio::time::sleep(GATHERING).await,
+            () = tokio::time::sleep(HEARTBEAT) => {
+                let progress = TapProgress { lost: 0, route_is_missing: missing().is_some() };
+                writer.write_all(format!("{}\n", json!({ "progress": progress })).as_bytes()).await?;
+            }
+            _ = stopping.changed() => {
+                write_waiting(&tap, writer).await?;
+                return writer.write_all(b"{\"ok\":{}}\n").await;
+            }
+            // The client says nothing more, so this is the end of its connection.
+            _ = reader.read_u8() => return Ok(()),
+        }
+        write_waiting(&tap, writer).await?;
+    }
+}
+
+async fn write_waiting(tap: &Attached<'_>, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+    loop {
+        let mut batch = Vec::new();
+        while batch.len() < BATCH
+            && let Some(tapped) = tap.pop()
+        {
+            encode(tapped, &mut batch)?;
+        }
+        if batch.is_empty() {
+            return Ok(());
+        }
+        writer.write_all(&batch).await?;
+        // The routes share this thread.
+        tokio::task::yield_now().await;
+    }
+}
+
+fn encode(Tapped { time, route, passage, body, lost_after, .. }: Tapped, out: &mut Vec<u8>) -> io::Result<()> {
+    let item = TapItem {
+        time: format!("{:.3}", Timestamp::UNIX_EPOCH.checked_add(time).unwrap_or_default()),
+        route: Some(route).filter(|route| !route.is_empty()),
+        passage,
+        raw_body: body.map(|(bytes, body_type)| (Base64::encode_string(&bytes), body_type)),
+    };
+    out.extend(b"{\"item\":");
+    serde_json::to_writer(&mut *out, &item)?;
+    out.extend(b"}\n");
+    if lost_after > 0 {
+        let progress = TapProgress { lost: lost_after, route_is_missing: false };
+        out.extend(format!("{}\n", json!({ "progress": progress })).bytes());
+    }
+    Ok(())
+}

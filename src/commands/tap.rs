@@ -1,0 +1,182 @@
+//! `mqbridge tap`: prints the messages that pass through a running bridge.
+
+use std::fmt::Write as _;
+use std::io;
+use std::path::Path;
+
+use base64ct::{Base64, Encoding};
+use clap::Args;
+use serde::Serialize;
+
+use super::configuration::{ConfigArgs, control_socket};
+use super::printed_body::PrintedBody;
+use super::said::{counted, json_line};
+use super::surroundings::{Exit, Surroundings, complain};
+use crate::admin::socket::{Answer, AskError, Conversation};
+use crate::admin::tap::{TapItem, TapProgress, TapRequest};
+use crate::config::problem::Visible;
+use crate::telemetry::tap::Passage;
+
+/// Show the messages that pass through the running bridge
+///
+/// The command shows both directions, and refused messages. It consumes nothing, and no route waits for it: if it reads too
+/// slowly, it misses messages and says how many on standard error. It keeps running through reloads, and ends when the bridge stops.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  mqbridge tap\n  mqbridge tap orders --body --count 1\n  \
+                        mqbridge tap --json | jq 'select(.outcome == \"refused\")'")]
+pub(super) struct TapArgs {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Show only this route
+    #[arg(value_name = "ROUTE")]
+    route: Option<String>,
+    /// Also show the first 64 KiB of each body, as it leaves the bridge. The bridge logs who does this
+    #[arg(long)]
+    body: bool,
+    /// Exit after this many messages
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Print one JSON object per message, each on one line
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum TapError {
+    #[error(transparent)]
+    Ask(#[from] AskError),
+    #[error("the running bridge is of an older version, which can't be tapped; restart it")]
+    OlderBridge,
+    #[error("the connection to the bridge has ended: {0}")]
+    CutOff(io::Error),
+    #[error("the bridge has stopped after {shown} of {}", counted(*.wanted, "message"))]
+    Stopped { shown: u64, wanted: u64 },
+    #[error("standard output can't be written: {0}")]
+    Output(io::Error),
+}
+
+pub(super) async fn run(args: &TapArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+    let socket = match control_socket(&args.config.config, surroundings) {
+        Ok(socket) => socket,
+        Err(exit) => return exit,
+    };
+    match follow(args, &socket, surroundings).await {
+        Ok(()) => Exit::Done,
+        // A reader such as `head` has seen enough.
+        Err(TapError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+        Err(error) => complain(surroundings, &error),
+    }
+}
+
+async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut Surroundings<'_>) -> Result<(), TapError> {
+    let mut bridge =
+        Conversation::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
+    match bridge.next().await {
+        Ok(Answer::Begin(_)) => {}
+        Ok(_) => return Err(bridge.unknown().into()),
+        Err(AskError::Refused(why)) if why.starts_with("not a request") => return Err(TapError::OlderBridge),
+        Err(error) => return Err(error.into()),
+    }
+    let Surroundings { out, err, .. } = surroundings;
+    let subject = args.route.as_ref().map_or_else(|| "all routes".to_owned(), |route| format!("route {route}"));
+    let _ = writeln!(err, "tapping {subject}, {} bodies", if args.body { "with" } else { "without" });
+    let (mut shown, mut was_missing) = (0, false);
+    while args.count != Some(shown) {
+        let answer = bridge.next().await.map_err(|error| match error {
+            AskError::NoAnswer { source, .. } => TapError::CutOff(source),
+            error => error.into(),
+        })?;
+        match answer {
+            Answer::Item(item) => {
+                let printed =
+                    serde_json::from_value(item).ok().and_then(Printed::new).ok_or_else(|| bridge.unknown())?;
+                let text = if args.json { json_line(&printed) } else { printed.to_text() };
+                out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(TapError::Output)?;
+                (shown, was_missing) = (shown + 1, false);
+            }
+            Answer::Progress(progress) => {
+                let TapProgress { lost, route_is_missing } =
+                    serde_json::from_value(progress).map_err(|_| bridge.unknown())?;
+                if lost > 0 {
+                    let _ = writeln!(err, "{} not shown: the tap was read too slowly", counted(lost, "message"));
+                }
+                if route_is_missing && !was_missing {
+                    let _ = writeln!(err, "a reload has removed {subject}; waiting for it to return");
+                }
+                was_missing = route_is_missing;
+            }
+            Answer::End(_) => {
+                if let Some(wanted) = args.count {
+                    return Err(TapError::Stopped { shown, wanted });
+                }
+                let _ = writeln!(err, "the bridge has stopped");
+                break;
+            }
+            Answer::Begin(_) => return Err(bridge.unknown().into()),
+        }
+    }
+    Ok(())
+}
+
+/// The object of `--json`.
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    item: TapItem,
+    #[serde(flatten)]
+    body: Option<PrintedBody>,
+}
+
+impl Printed {
+    /// `None` if the body is not base64.
+    fn new(mut item: TapItem) -> Option<Self> {
+        let Some((base64, body_type)) = item.raw_body.take() else { return Some(Self { item, body: None }) };
+        let bytes = Base64::decode_vec(&base64).ok()?;
+        let body = match item.passage.encryption_out {
+            Some(_) => PrintedBody::ciphertext(&bytes),
+            None => PrintedBody::clear(&bytes, body_type),
+        };
+        let is_cut = item.passage.bytes.is_some_and(|whole| whole > bytes.len());
+        Some(Self { item, body: Some(if is_cut { body.cut() } else { body }) })
+    }
+
+    /// A line in the form of the log, and the body below it.
+    fn to_text(&self) -> String {
+        let TapItem { time, route, passage, .. } = &self.item;
+        let mut line = format!("{time} {} {}", route.as_deref().unwrap_or("-"), passage.outcome);
+        let bytes = passage.bytes.map(|bytes| bytes.to_string());
+        for (name, value) in [
+            ("message_id", passage.message_id.as_deref()),
+            ("foreign_id", passage.foreign_id.as_deref()),
+            ("queue", passage.queue.as_deref()),
+            ("exchange", passage.exchange.as_deref()),
+            ("routing_key", passage.routing_key.as_deref()),
+            ("label", passage.label.as_deref()),
+            ("bytes", bytes.as_deref()),
+            ("signed", passage.signed.filter(|signed| *signed).map(|_| "yes")),
+            ("encryption", encryption(passage).as_deref()),
+            ("redelivered", passage.redelivered.filter(|again| *again).map(|_| "yes")),
+            ("reason", passage.reason.as_deref()),
+        ] {
+            let _ = match value {
+                Some(value) if value.is_empty() || value.contains([' ', '"']) => {
+                    write!(line, " {name}=\"{}\"", value.replace('"', "\"\""))
+                }
+                Some(value) => write!(line, " {name}={value}"),
+                None => Ok(()),
+            };
+        }
+        format!("{}\n{}", Visible(&line), self.body.as_ref().map(PrintedBody::to_text).unwrap_or_default())
+    }
+}
+
+fn encryption(passage: &Passage) -> Option<String> {
+    Some(match (&passage.encryption_in, &passage.encryption_out) {
+        (None, None) => return None,
+        // The message does not leave.
+        (Some(cipher), _) if passage.bytes.is_none() => cipher.clone(),
+        (Some(cipher), None) => format!("arrived as {cipher}, leaves decrypted"),
+        (None, Some(cipher)) => format!("arrived clear, leaves as {cipher}"),
+        (Some(arrived), Some(leaves)) => format!("arrived as {arrived}, leaves as {leaves}"),
+    })
+}

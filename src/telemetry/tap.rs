@@ -1,0 +1,233 @@
+//! Copies of what passes through the routes, for `mqbridge tap`. A route never waits for a reader.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::net::Clock;
+
+const MAX_TAPS: usize = 8;
+/// Bytes that may wait for one reader.
+const MAX_WAITING: usize = 4 << 20;
+/// Bytes of a body that are copied.
+const MAX_BODY: usize = 64 << 10;
+/// Bytes of a name, label or reason that are kept.
+const MAX_TEXT: usize = 1024;
+
+/// What happened to one message. It has no headers, because those hold encrypted keys and application data.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Passage {
+    /// `published`, `taken`, `refused` or `set-aside`.
+    pub(crate) outcome: String,
+    pub(crate) message_id: Option<String>,
+    /// The `message-id` of a delivery from the broker.
+    pub(crate) foreign_id: Option<String>,
+    /// The MSMQ queue that the message is addressed to.
+    pub(crate) queue: Option<String>,
+    pub(crate) exchange: Option<String>,
+    pub(crate) routing_key: Option<String>,
+    pub(crate) label: Option<String>,
+    /// Size of the body as it leaves.
+    pub(crate) bytes: Option<usize>,
+    pub(crate) signed: Option<bool>,
+    /// The cipher of the body as it arrived.
+    pub(crate) encryption_in: Option<String>,
+    /// The cipher of the body as it leaves.
+    pub(crate) encryption_out: Option<String>,
+    pub(crate) redelivered: Option<bool>,
+    pub(crate) reason: Option<String>,
+}
+
+impl Passage {
+    /// Shortens long texts, and returns the memory that is left in use.
+    fn shorten(&mut self) -> usize {
+        let Self { message_id, foreign_id, queue, exchange, routing_key, label, reason, .. } = self;
+        let mut size = size_of::<Tapped>();
+        for text in [message_id, foreign_id, queue, exchange, routing_key, label, reason].into_iter().flatten() {
+            if text.len() > MAX_TEXT {
+                *text = text.split_at(text.floor_char_boundary(MAX_TEXT)).0.to_owned() + "…";
+            }
+            size += text.capacity();
+        }
+        size
+    }
+}
+
+/// A body as it leaves the bridge, and its MSMQ body type.
+pub(crate) type BodyRef<'a> = (&'a [u8], u32);
+
+/// A message that a tap has seen.
+#[derive(Debug)]
+pub(crate) struct Tapped {
+    /// Since 1970.
+    pub(crate) time: Duration,
+    /// Empty if the message was for no route.
+    pub(crate) route: String,
+    pub(crate) passage: Passage,
+    /// The beginning of the body, and the body type. Only for a tap with bodies.
+    pub(crate) body: Option<(Vec<u8>, u32)>,
+    /// Messages that followed this one and did not fit.
+    pub(crate) lost_after: u64,
+    size: usize,
+}
+
+/// The attached taps.
+#[derive(Debug, Default)]
+pub(crate) struct Taps {
+    is_tapped: AtomicBool,
+    attached: RwLock<Vec<Arc<Tap>>>,
+}
+
+#[derive(Debug)]
+struct Tap {
+    /// `None` for all routes.
+    route: Option<String>,
+    bodies: bool,
+    clock: Clock,
+    waiting: Mutex<Waiting>,
+    filled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    messages: VecDeque<Tapped>,
+    bytes: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{MAX_TAPS} taps are attached already; end one of them")]
+pub(crate) struct TooManyTaps;
+
+impl Taps {
+    /// Offers a message of `route` to the taps. `describe` is called only for a tap that wants it and has space.
+    #[inline]
+    pub(crate) fn offer<'a>(&self, route: &str, describe: impl Fn() -> (Passage, Option<BodyRef<'a>>)) {
+        if self.is_tapped.load(Ordering::Relaxed) {
+            self.distribute(route, &describe);
+        }
+    }
+
+    #[cold]
+    fn distribute<'a>(&self, route: &str, describe: &dyn Fn() -> (Passage, Option<BodyRef<'a>>)) {
+        let attached = self.attached.read().unwrap_or_else(PoisonError::into_inner);
+        for tap in attached.iter().filter(|tap| tap.route.as_ref().is_none_or(|wanted| wanted == route)) {
+            if tap.count_if_full() {
+                continue;
+            }
+            let (mut passage, body) = describe();
+            // A copy, because a slice would keep the whole packet in memory.
+            let body = body.filter(|_| tap.bodies);
+            let body = body.map(|(bytes, body_type)| (bytes.get(..MAX_BODY).unwrap_or(bytes).to_vec(), body_type));
+            let size = passage.shorten() + route.len() + body.as_ref().map_or(0, |(bytes, _)| bytes.len());
+            let (time, route) = (tap.clock.since_epoch(), route.to_owned());
+            let mut waiting = tap.waiting();
+            waiting.bytes += size;
+            waiting.messages.push_back(Tapped { time, route, passage, body, lost_after: 0, size });
+            drop(waiting);
+            tap.filled.notify_one();
+        }
+    }
+
+    /// Attaches a tap until the result is dropped. It finds routes by name, so it outlives reloads.
+    pub(crate) fn attach(
+        &self,
+        route: Option<String>,
+        bodies: bool,
+        clock: Clock,
+    ) -> Result<Attached<'_>, TooManyTaps> {
+        let mut attached = self.attached.write().unwrap_or_else(PoisonError::into_inner);
+        if attached.len() >= MAX_TAPS {
+            return Err(TooManyTaps);
+        }
+        let tap = Arc::new(Tap { route, bodies, clock, waiting: Mutex::default(), filled: Notify::new() });
+        attached.push(Arc::clone(&tap));
+        self.is_tapped.store(true, Ordering::Relaxed);
+        Ok(Attached { taps: self, tap })
+    }
+}
+
+impl Tap {
+    /// Counts a lost message, and returns true, if the reader is too far behind.
+    fn count_if_full(&self) -> bool {
+        let mut waiting = self.waiting();
+        let is_full = waiting.bytes >= MAX_WAITING;
+        if let Some(last) = waiting.messages.back_mut().filter(|_| is_full) {
+            last.lost_after += 1;
+        }
+        is_full
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The reading end of a tap.
+#[derive(Debug)]
+pub(crate) struct Attached<'a> {
+    taps: &'a Taps,
+    tap: Arc<Tap>,
+}
+
+impl Attached<'_> {
+    /// The oldest waiting message.
+    pub(crate) fn pop(&self) -> Option<Tapped> {
+        let mut waiting = self.tap.waiting();
+        let tapped = waiting.messages.pop_front()?;
+        waiting.bytes -= tapped.size;
+        Some(tapped)
+    }
+
+    /// Resolves when a message may be waiting. Cancel safe.
+    pub(crate) async fn filled(&self) {
+        self.tap.filled.notified().await;
+    }
+}
+
+impl Drop for Attached<'_> {
+    fn drop(&mut self) {
+        let mut attached = self.taps.attached.write().unwrap_or_else(PoisonError::into_inner);
+        attached.retain(|tap| !Arc::ptr_eq(tap, &self.tap));
+        self.taps.is_tapped.store(!attached.is_empty(), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn nothing_is_described_or_copied_unless_a_tap_wants_it() {
+        let taps = Taps::default();
+        taps.offer("orders", || panic!("there is no tap"));
+        let tap = taps.attach(Some("orders".to_owned()), false, Clock::start()).unwrap();
+        taps.offer("other", || panic!("it is for another route"));
+        taps.offer("orders", || (Passage::default(), Some((b"secret".as_slice(), 0))));
+        assert_eq!(tap.pop().unwrap().body, None);
+        drop(tap);
+        assert!(!taps.is_tapped.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn memory_is_bounded_and_every_lost_message_is_counted() {
+        let (taps, body) = (Taps::default(), vec![0; 4 << 20]);
+        let attach = || taps.attach(None, true, Clock::start());
+        let attached: Vec<_> = (0..MAX_TAPS).map(|_| attach().unwrap()).collect();
+        assert!(attach().is_err());
+        for _ in 0..1000 {
+            let passage = || Passage { reason: Some("é".repeat(50_000)), ..Passage::default() };
+            taps.offer("orders", || (passage(), Some((body.as_slice(), 0))));
+        }
+        for tap in attached {
+            let kept: Vec<_> = std::iter::from_fn(|| tap.pop()).collect();
+            assert!((60..=64).contains(&kept.len()), "{}", kept.len());
+            assert_eq!(kept.len() as u64 + kept.last().unwrap().lost_after, 1000);
+        }
+    }
+}
