@@ -1,6 +1,6 @@
 //! Reads what the bridge has published, and prints it: `cargo run --example consumer -- --help`.
 //!
-//! Makes the exchange, the queue and the binding first, since the bridge itself declares nothing in the broker.
+//! Makes the exchange, the queue and the binding first, so the route needs no `declare = true`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
 use std::time::Duration;

@@ -12,18 +12,18 @@ use crate::step::{Failure, binary, cargo_command, clock, headline, missing, show
 /// How long anything may take here.
 const PATIENCE: Duration = Duration::from_mins(1);
 const MESSAGES: usize = 3;
+const SECRET: &str = "card 4711";
 const QUESTION: &str = "how many orders are there?";
 
-/// From nothing to messages that arrive in RabbitMQ, and an answer that comes back.
+/// From nothing to messages that arrive in RabbitMQ, an answer that comes back, and both security modes.
 pub(crate) fn run_all() -> Result<(), Failure> {
     headline("building the bridge (3 to 5 minutes the first time, then seconds)");
-    let build = ["build", "--quiet", "--package", "mqbridge", "--package", "msmq", "--bins", "--examples"];
+    let build = ["build", "--quiet", "--package", "mqbridge", "--bins", "--examples"];
     quietly(&mut cargo_command(&build), Stdio::inherit())?;
 
     headline("starting a private RabbitMQ on this machine (10 seconds; a minute more if it has to be installed)");
     PrivateBroker::install_if_missing()?;
     let broker = PrivateBroker::running()?;
-    // The bridge itself declares nothing in the broker.
     quietly(&mut consumer(&broker, &["--declare-only"]), Stdio::piped())?;
 
     headline(
@@ -34,52 +34,118 @@ pub(crate) fn run_all() -> Result<(), Failure> {
     let mut responder = Command::new(binary("examples/responder"));
     responder.args([&broker.uri(), "requests", "answers"]);
     let (_responder, _) = Running::start("service", &mut responder, &logs, "waiting for requests ")?;
-    let mut receiver = Command::new(binary("examples/receiver"));
-    receiver.args(["127.0.0.1:0", "--count", "1", "--timeout", "60"]);
+    let mut receiver = Command::new(binary("mqbridge"));
+    receiver.args(["receive", "--listen", "127.0.0.1:0", "--count", "1"]);
     let (mut win01, address) = Running::start("win01", &mut receiver, &logs, "listening at ")?;
     let config = configure(scratch.path(), &broker.uri(), &address)?;
     let mut bridge = Command::new(binary("mqbridge"));
     bridge.args(["run", "--config"]).arg(&config);
     let (mut bridge, port) = Running::start("bridge", &mut bridge, &logs, "listening address=127.0.0.1:")?;
     println!("    the bridge's log: {}", bridge.log.display());
+    let user = User { folder: scratch.path(), port };
 
     headline("three messages, sent in MSMQ's own protocol");
     for number in 1..=MESSAGES {
         let (label, body) = (format!("order-{number}"), format!("<order number=\"{number}\"/>"));
-        send(&port, r"DIRECT=TCP:127.0.0.1\private$\orders", &["--label", &label, "--body", &body])?;
+        user.send("orders", &["--label", &label, "--body", &body])?;
     }
 
     headline("what RabbitMQ has received");
-    let arrived =
-        quietly(&mut consumer(&broker, &["--count", &MESSAGES.to_string(), "--timeout", "30"]), Stdio::piped())?;
-    show(&arrived, &["routing key", "body"]);
+    show(&consume(&broker, MESSAGES)?, &["routing key", "body"]);
 
     headline("a question to the service, which asks for the answer on win01");
-    let requests = r"DIRECT=TCP:127.0.0.1\private$\requests";
-    send(&port, requests, &["--response-queue", ANSWERS, "--body", QUESTION])?;
+    user.send("requests", &["--response-queue", ANSWERS, "--body", QUESTION])?;
 
     headline("what win01 has received");
     win01.wait()?;
-    show(&win01.said()?, &["for", "body"]);
+    show(&win01.said()?, &["queue", "body"]);
+
+    non_transparent(&user, &broker)?;
+    transparent(&user, &broker)?;
+    key_cache(&user)?;
 
     bridge.stop()?;
     println!(
-        "\n{MESSAGES} messages went from MSMQ to RabbitMQ, and an answer came back. Go on with docs/getting-started.md"
+        "\nMessages went from MSMQ to RabbitMQ, clear and encrypted, and an answer came back. Go on with docs/getting-started.md"
     );
     Ok(())
 }
 
-/// Sends with the command that a user would type.
-fn send(port: &str, to: &str, more: &[&str]) -> Result<(), Failure> {
-    let mut command = Command::new(binary("mqbridge"));
-    command.args(["send", "--to", to, "--port", port]).args(more);
-    let typed = shown(&command);
-    // Where it was built matters to nobody.
-    println!(
-        "    {}",
-        typed.split_once("mqbridge ").map_or_else(|| typed.clone(), |(_, rest)| format!("mqbridge {rest}"))
-    );
-    quietly(&mut command, Stdio::piped()).map(drop)
+fn non_transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
+    headline("non-transparent mode: two messages with one AES key, encrypted for the bridge, which decrypts them");
+    user.save(&["id", "--config", CONFIG], "bridge01.txt")?;
+    user.send("orders", &["--label", "card", "--body", SECRET, "--encrypt", "aes256,bridge01.txt", "--count", "2"])?;
+    let arrived = consume(broker, 2)?;
+    println!("    RabbitMQ has received plaintext:");
+    show(&arrived, &["routing key", "body"]);
+    expect(arrived.matches(SECRET).count() == 2, "RabbitMQ has not received the plaintext", &arrived)
+}
+
+fn transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
+    headline("transparent mode: a message encrypted for the consumer, which the bridge passes on unread");
+    user.run(&["key", "new", "consumer.pem"])?;
+    user.send("sealed", &["--body", SECRET, "--encrypt", "aes256,consumer.pub"])?;
+    let arrived = consume(broker, 1)?;
+    let value = |name| arrived.lines().find_map(|line| line.trim_start().strip_prefix(name)).map(str::trim);
+    let (Some("true"), Some(key), Some(body)) = (value("msmq-encrypted"), value("msmq-dest-symm-key"), value("body "))
+    else {
+        return expect(false, "RabbitMQ has not received the headers of an encrypted message", &arrived);
+    };
+    // The plaintext is shorter than one AES block.
+    expect(body.contains("16 bytes") && !body.contains(SECRET), "RabbitMQ has not received ciphertext", &arrived)?;
+    println!("    RabbitMQ has received 16 bytes of ciphertext, and the encrypted AES key in a header of {key}");
+    Ok(())
+}
+
+fn key_cache(user: &User<'_>) -> Result<(), Failure> {
+    headline("the key cache: a miss for the first message, a hit for the second, nothing for the transparent one");
+    let shown = user.run(&["status", "--keys", "--config", CONFIG])?;
+    for line in shown.lines().skip_while(|line| !line.starts_with("key cache")) {
+        println!("    {line}");
+    }
+    let json = quietly(&mut user.command(&["status", "--keys", "--json", "--config", CONFIG]), Stdio::piped())?;
+    let cache: serde_json::Value = serde_json::from_str(&json).unwrap_or_default();
+    expect(cache["misses"] == 1 && cache["hits"] == 1, "the key cache has not counted one miss and one hit", &json)
+}
+
+fn expect(holds: bool, otherwise: &str, seen: &str) -> Result<(), Failure> {
+    holds.then_some(()).ok_or_else(|| Failure::Because(format!("{otherwise}:\n{seen}")))
+}
+
+/// Runs commands in the bridge's folder, and shows them as a user would type them.
+struct User<'a> {
+    folder: &'a Path,
+    /// Of the bridge.
+    port: String,
+}
+
+impl User<'_> {
+    fn send(&self, queue: &str, more: &[&str]) -> Result<(), Failure> {
+        let to = format!(r"DIRECT=TCP:127.0.0.1\private$\{queue}");
+        self.run(&[&["send", "--to", &to, "--port", &self.port], more].concat()).map(drop)
+    }
+
+    fn run(&self, arguments: &[&str]) -> Result<String, Failure> {
+        println!("    {}", shown(Command::new("mqbridge").args(arguments)));
+        quietly(&mut self.command(arguments), Stdio::piped())
+    }
+
+    fn save(&self, arguments: &[&str], file: &str) -> Result<(), Failure> {
+        println!("    {} > {file}", shown(Command::new("mqbridge").args(arguments)));
+        let (output, path) = (quietly(&mut self.command(arguments), Stdio::piped())?, self.folder.join(file));
+        fs::write(&path, output).map_err(|source| Failure::File { path, source })
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(binary("mqbridge"));
+        command.args(arguments).current_dir(self.folder);
+        command
+    }
+}
+
+/// The next messages in RabbitMQ, as the example `consumer` prints them.
+fn consume(broker: &PrivateBroker, count: usize) -> Result<String, Failure> {
+    quietly(&mut consumer(broker, &["--count", &count.to_string(), "--timeout", "30"]), Stdio::piped())
 }
 
 /// The lines of these names, as the examples print them.
@@ -97,7 +163,10 @@ fn show(printed: &str, names: &[&str]) {
 
 /// Runs a command whose output matters only when it fails, and gives it.
 fn quietly(command: &mut Command, errors: Stdio) -> Result<String, Failure> {
-    let output = command.current_dir(crate::step::root()).stdin(Stdio::null()).stderr(errors).output();
+    if command.get_current_dir().is_none() {
+        command.current_dir(crate::step::root());
+    }
+    let output = command.stdin(Stdio::null()).stderr(errors).output();
     let output = output.map_err(|source| missing(command, source))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
@@ -114,7 +183,9 @@ fn logs() -> Result<PathBuf, Failure> {
     Ok(logs)
 }
 
-const ROUTES: [(&str, &str); 3] = [
+const CONFIG: &str = "mqbridge.toml";
+
+const ROUTES: [(&str, &str); 4] = [
     (
         "orders.toml",
         r#"
@@ -126,6 +197,21 @@ connector = "rabbit"
 exchange = "orders"
 routing_key = "orders.{label}"
 content_type = "text/xml"
+"#,
+    ),
+    (
+        "sealed.toml",
+        r#"
+[from]
+queue = 'private$\sealed'
+
+[to]
+connector = "rabbit"
+exchange = "orders"
+routing_key = "sealed"
+
+[security]
+mode = "transparent"
 "#,
     ),
     (
@@ -166,8 +252,8 @@ state_dir = "state"
 listen = ["127.0.0.1:0"]
 ping = []
 
-[directory]
-kind = "file"
+[addresses]
+win01 = "{win01}"
 
 [connectors.rabbit]
 type = "amqp091"
@@ -180,16 +266,12 @@ socket = "admin.sock"
 format = "text"
 "#
     );
-    let machine = format!(
-        "[[machine]]\nguid = \"c778ca24-7c5a-4060-80c0-aeee428d53ae\"\nname = \"win01\"\naddresses = [\"{win01}\"]\n"
-    );
-    let config = directory.join("mqbridge.toml");
+    let config = directory.join(CONFIG);
     let routes = directory.join("routes");
     let file = |path: &Path, source| Failure::File { path: path.to_owned(), source };
     let write = |path: PathBuf, text: &str| fs::write(&path, text).map_err(|source| file(&path, source));
     fs::create_dir_all(&routes).map_err(|source| file(&routes, source))?;
     write(config.clone(), &process)?;
-    write(directory.join("directory.toml"), &machine)?;
     for (name, route) in ROUTES {
         write(routes.join(name), route)?;
     }
