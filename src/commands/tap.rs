@@ -140,9 +140,10 @@ impl Printed {
         Some(Self { item, body: Some(if is_cut { body.cut() } else { body }) })
     }
 
-    /// A line in the form of the log, and the body below it.
+    /// One line, and the body below it.
     fn to_text(&self) -> String {
         let TapItem { time, route, passage, .. } = &self.item;
+        let time = time.split_once('T').map_or(time.as_str(), |(_, time_of_day)| time_of_day);
         let mut line = format!("{time} {} {}", route.as_deref().unwrap_or("-"), passage.outcome);
         let bytes = passage.bytes.map(|bytes| bytes.to_string());
         for (name, value) in [
