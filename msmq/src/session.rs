@@ -152,6 +152,11 @@ impl Session {
         Self::new(settings, State::WaitingForRequest { refusal: Some(reason) }, now)
     }
 
+    /// Makes an acceptor that has not answered yet another queue manager.
+    pub(crate) const fn answer_as(&mut self, local: Guid) {
+        self.settings.local = local;
+    }
+
     /// The side that calls (3.1.5.2.3). `server` is the queue manager called, null for a direct name.
     pub fn initiator(settings: SessionSettings, server: Guid, now: Moment) -> Self {
         Self::calling(settings, server, false, now)

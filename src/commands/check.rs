@@ -10,7 +10,7 @@ use connector_api::{Connector, Place};
 use serde_json::{Map, Value, json};
 
 use super::configuration::{ConfigArgs, read, show};
-use super::directory::domain::check_domain_online;
+use super::directory::domain::check_domain_with;
 use super::references;
 use super::said::said_as_json;
 use super::surroundings::{Exit, Surroundings, complain};
@@ -169,7 +169,7 @@ async fn check_online(
         }
     }
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, Problems::default()) };
-    let (of_domain, problems) = check_domain_online(config, ldap, surroundings).await;
+    let (of_domain, problems) = check_domain_with(config, ldap, surroundings).await;
     (if of_domain == Exit::Done { exit } else { Exit::Failed }, problems)
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn read(
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> (Option<Settings>, Option<Snapshot>, Problems) {
-    let Settings { mut config, options } = match Settings::load(path, environment) {
+    let mut config = match Settings::load(path, environment) {
         Ok(settings) => settings,
         Err(problems) => return (None, None, problems),
     };
@@ -92,9 +92,9 @@ pub(crate) fn read(
         Some(DirectoryConfig::Ldap(ldap)) => {
             let of_ldap = of_ldap(&config, ldap, &problems);
             problems = problems.and(of_ldap);
-            return (Some(Settings { config, options }), None, problems);
+            return (Some(config), None, problems);
         }
-        None => return (Some(Settings { config, options }), None, problems),
+        None => return (Some(config), None, problems),
     };
     let (snapshot, of_directory) = match file::read_for(&config, path, environment) {
         Ok((snapshot, warnings)) => {
@@ -104,8 +104,8 @@ pub(crate) fn read(
         Err(problems) => (None, problems),
     };
     // The log of a running bridge shows them with its own.
-    config.warnings.extend(of_directory.warnings().cloned());
-    (Some(Settings { config, options }), snapshot, problems.and(of_directory))
+    config.config.warnings.extend(of_directory.warnings().cloned());
+    (Some(config), snapshot, problems.and(of_directory))
 }
 
 /// What is wrong with the files that the login to Active Directory needs, besides what is known.

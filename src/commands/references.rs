@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use crate::config::problem::{Quoted, suggestion};
 use crate::config::{
-    Config, Destination, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders, Severity,
+    Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
+    Settings, Severity,
 };
 use crate::directory::file::{Snapshot, WhoseName, whose_name};
 use crate::directory::{Machine, PathName, User};
@@ -15,18 +16,57 @@ use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
 
 /// What the routes name and the directory does not have. The bridge runs all the same: both may change.
-pub(super) fn inspect(config: &Config, snapshot: &Snapshot) -> Vec<Problem> {
+pub(super) fn inspect(config: &Settings, snapshot: &Snapshot) -> Vec<Problem> {
     let references = References { config, snapshot };
     let of_routes = config.routes.iter().flat_map(|route| references.of_route(route));
     let of_return_routes = config.return_routes.iter().filter_map(|route| references.of_return_route(route));
-    of_routes.chain(of_return_routes).collect()
+    let of_computers = config.options.foreign.iter().filter_map(|computer| {
+        of_foreign_computer(config, computer, snapshot.machine_by_name(&computer.name).map(AsRef::as_ref))
+    });
+    of_routes.chain(of_return_routes).chain(of_computers).collect()
+}
+
+/// Compares a foreign computer with its entry in the directory.
+pub(crate) fn of_foreign_computer(
+    config: &Config,
+    computer: &ForeignComputer,
+    entry: Option<&Machine>,
+) -> Option<Problem> {
+    let name = &computer.name;
+    let other_key = |entry: &Machine| {
+        let file = computer.public_key_file.as_deref()?;
+        match super::files::public_key(file) {
+            Ok(key) if entry.keys.named().any(|(_, known)| *known == key) => None,
+            Ok(_) => Some(format!(
+                "the directory does not have the key in {} for {name}, so senders can't encrypt for it",
+                file.display()
+            )),
+            Err(why) => Some(why),
+        }
+    };
+    let text = match entry {
+        Some(entry) => computer.guid_conflict(entry.guid).or_else(|| other_key(entry))?,
+        None if config.directory_file().is_none() => {
+            format!(
+                "the directory has no queue manager {name}, so only DIRECT= names reach it; run mqbridge directory register"
+            )
+        }
+        None if computer.guid.is_none() => {
+            format!(
+                "the directory has no machine {name}; add it with mqbridge directory add-machine, or write guid here"
+            )
+        }
+        None => return None,
+    };
+    let (file, key) = (config.source_files.first()?.clone(), Some(format!("foreign_computers.{name}")));
+    Some(Problem { severity: Severity::Warning, file, line: None, key, text })
 }
 
 /// Who may send by the lists of the directory, for the routes whose queues it has, a line each.
-pub(super) fn senders(config: &Config, snapshot: &Snapshot) -> String {
+pub(super) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     for route in config.routes.iter().filter(|route| route.from.in_directory) {
-        let path = PathName { machine: config.queue_manager.name.clone(), queue: route.from.queue.clone() };
+        let path = path_of(config, route);
         let Some(access) = snapshot.queue_by_path(&path).and_then(|queue| queue.access.as_ref()) else { continue };
         let both = match route.from.senders {
             Senders::Everyone => "",
@@ -38,8 +78,13 @@ pub(super) fn senders(config: &Config, snapshot: &Snapshot) -> String {
     text
 }
 
+fn path_of(config: &Settings, route: &Route) -> PathName {
+    let machine = config.options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+    PathName { machine, queue: route.from.queue.clone() }
+}
+
 struct References<'a> {
-    config: &'a Config,
+    config: &'a Settings,
     snapshot: &'a Snapshot,
 }
 
@@ -51,7 +96,7 @@ impl References<'_> {
             found.extend(texts.map(|text| route_warning(self.config, &route.name, "from.senders", text)));
         }
         if found.is_empty() {
-            let nobody = no_sender::warning(route, &self.config.queue_manager.name, self.snapshot);
+            let nobody = no_sender::warning(route, &path_of(self.config, route), self.snapshot);
             found.extend(nobody.map(|(key, text)| route_warning(self.config, &route.name, key, text)));
         }
         if let Some(text) = route.reseal.as_ref().and_then(|reseal| self.of_reseal(reseal)) {

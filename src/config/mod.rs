@@ -17,6 +17,7 @@ mod connector;
 mod directory;
 mod environment;
 pub(crate) mod files;
+mod foreign;
 mod framework;
 pub(crate) mod machine_address;
 pub(crate) mod own_names;
@@ -47,6 +48,7 @@ pub use connector::{
 pub(crate) use directory::USUAL_DIRECTORY;
 pub use directory::{DirectoryConfig, LdapConfig, LdapSecurity, LdapUri, Password, PasswordSource};
 pub use files::{FileUse, NamedFile, private_key, read_trust};
+pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub use problem::{Problem, Problems, Severity};
 pub use process::{
@@ -195,7 +197,7 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
-    let Some(Main { process, addresses, mut connectors }) = main.filter(|_| problems.is_fine()) else {
+    let Some(Main { process, addresses, mut connectors, .. }) = main.filter(|_| problems.is_fine()) else {
         return Err(problems);
     };
     let config = Config {
@@ -230,6 +232,7 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     let socket = process::read(&root).admin.socket;
     root.section("connectors");
     root.section("addresses");
+    root.section("foreign_computers");
     root.finish();
     let (problems, known) = (context.problems.take(), context.known.take());
     let is_given = root.section("admin").has("socket");
@@ -271,6 +274,7 @@ impl StatePaths {
         let directory = process::read(&root).queue_manager.state_dir;
         root.section("connectors");
         root.section("addresses");
+        root.section("foreign_computers");
         root.finish();
         let (problems, known) = (context.problems.take(), context.known.take());
         let is_given = root.section("queue_manager").has("state_dir");
@@ -287,6 +291,7 @@ impl StatePaths {
 struct Main {
     process: Process,
     addresses: Addresses,
+    foreign: ForeignComputers,
     connectors: Connectors,
 }
 
@@ -297,9 +302,10 @@ fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<Main> {
     let process = process::read(&root);
     let connectors = connector::read(&root.section("connectors"), &process.queue_manager.name);
     let addresses = addresses::read(&root.section("addresses"), &process.queue_manager);
+    let foreign = foreign::read(&root.section("foreign_computers"), &process.queue_manager);
     root.finish();
     warn_of_modes(path, process.secret_line.or(connectors.secret_line), context);
-    Some(Main { process, addresses, connectors })
+    Some(Main { process, addresses, foreign, connectors })
 }
 
 fn read_routes(
@@ -342,12 +348,17 @@ fn read_routes(
         // A machine whose own name is missing can't tell which queues are its own.
         machine: main.map(|main| &main.process.queue_manager).filter(|machine| !machine.name.is_empty()),
         connectors: main.map(|main| &main.connectors),
+        foreign: main.map(|main| &main.foreign),
         has_directory: main.map(|main| main.process.has_directory),
     };
     let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
     route::check_all(context, &drafts, surroundings);
     source_files.extend(files);
     let (mut routes, mut return_routes, mut options) = (Vec::new(), Vec::new(), Options::default());
+    options.foreign = main.map(|main| main.foreign.clone()).unwrap_or_default();
+    for (route, computer) in drafts.iter().filter_map(RouteDraft::foreign_computer) {
+        options.foreign.assign(route, computer);
+    }
     for route in drafts.into_iter().filter_map(RouteDraft::into_route) {
         match route {
             AnyRoute::ToAmqp(route, own) => {
@@ -498,9 +509,10 @@ mod tests {
     fn the_shipped_files_show_every_key() {
         let nothing: [&str; 0] = [];
         let of_process = undocumented(&uncommented("mqbridge.toml"), |_, root| {
-            process::read(root);
+            let process = process::read(root);
             connector::read(&root.section("connectors"), "bridge01");
             root.section("addresses");
+            foreign::read(&root.section("foreign_computers"), &process.queue_manager);
             root.finish();
         });
         assert_eq!(of_process, nothing);

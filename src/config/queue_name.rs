@@ -210,6 +210,11 @@ pub(super) fn identity(queue: &QueuePath) -> String {
     queue.to_string().to_lowercase()
 }
 
+/// The machine in the name of a queue, if there is one.
+pub(super) fn machine_of(text: &str) -> Option<String> {
+    split(text).ok()?.0
+}
+
 /// Splits off the machine, when one is named.
 fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
     let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));

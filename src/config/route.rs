@@ -7,6 +7,7 @@ use super::address;
 use super::body::{self, BodyConversion};
 use super::connector::{AnyConnector, Connectors, is_name};
 use super::files::FileUse;
+use super::foreign::{self, ForeignComputers};
 use super::framework::Unpack;
 use super::problem::{Quoted, Severity, suggestion};
 use super::process::QueueManagerConfig;
@@ -293,6 +294,8 @@ pub(super) struct RouteDraft {
     file: PathBuf,
     /// The queue, once its spelling was understood.
     queue: Option<At<QueuePath>>,
+    /// The foreign computer that has the queue.
+    computer: Option<String>,
     private_id: Option<At<u32>>,
     guid: Option<At<Guid>>,
 }
@@ -302,6 +305,7 @@ pub(super) struct RouteDraft {
 pub(super) struct Surroundings<'a> {
     pub(super) machine: Option<&'a QueueManagerConfig>,
     pub(super) connectors: Option<&'a Connectors>,
+    pub(super) foreign: Option<&'a ForeignComputers>,
     /// Whether there is a section `[directory]`.
     pub(super) has_directory: Option<bool>,
 }
@@ -318,7 +322,7 @@ impl Surroundings<'_> {
 
 /// Reads one route file.
 pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Surroundings<'_>) -> RouteDraft {
-    let Surroundings { machine, connectors, .. } = surroundings;
+    let connectors = surroundings.connectors;
     let name = document.path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
     if !is_name(&name) {
         let text = format!(
@@ -342,6 +346,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         name: name.clone(),
         file: document.path.to_owned(),
         queue: None,
+        computer: None,
         private_id: None,
         guid: None,
     };
@@ -350,7 +355,8 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         let route = return_route::read(name, root, &security, mode, surroundings, required);
         draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), options));
     } else {
-        draft.queue = read_queue(&from, machine);
+        (draft.queue, draft.computer) =
+            read_queue(&from, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let from = read_from_msmq(&from, &draft, surroundings);
@@ -390,18 +396,22 @@ fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Op
     }
 }
 
-fn read_queue(from: &Section<'_>, machine: Option<&QueueManagerConfig>) -> Option<At<QueuePath>> {
+/// Also returns the foreign computer that has the queue.
+fn read_queue(from: &Section<'_>, surroundings: Surroundings<'_>) -> Option<(At<QueuePath>, Option<String>)> {
     let Some(text) = from.text("queue") else {
         if !from.has("queue") {
             from.missing("queue", "write the MSMQ queue of this machine, such as queue = 'private$\\orders'");
         }
         return None;
     };
+    let computer = queue_name::machine_of(&text.value).and_then(|host| surroundings.foreign?.named(&host));
+    let foreign = computer.zip(surroundings.machine).map(|(computer, bridge)| computer.as_queue_manager(bridge));
+    let machine = foreign.as_ref().or(surroundings.machine);
     let queue = from.parsed("queue", &text, |text| queue_name::parse_local(text, machine))?;
     if let Some(hint) = queue_name::doubt(&text.value, machine) {
         from.warning("queue", text.line, hint);
     }
-    Some(queue)
+    Some((queue, computer.map(|computer| computer.name.clone())))
 }
 
 fn read_private_id(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<At<u32>> {
@@ -692,8 +702,8 @@ fn aside(text: &str, others: &str) -> Result<Aside, String> {
 /// Checks what concerns several routes: no two may receive for the same queue, whatever it is called.
 pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundings: Surroundings<'_>) {
     let mut names: HashMap<String, &RouteDraft> = HashMap::new();
-    let mut queues: HashMap<String, &RouteDraft> = HashMap::new();
-    let mut private_ids: HashMap<u32, &RouteDraft> = HashMap::new();
+    let mut queues: HashMap<(Option<&str>, String), &RouteDraft> = HashMap::new();
+    let mut private_ids: HashMap<(Option<&str>, u32), &RouteDraft> = HashMap::new();
     let mut guids: HashMap<Guid, &RouteDraft> = HashMap::new();
     for draft in drafts {
         let report = |line: Option<u32>, key: Option<&str>, what: String, other: &RouteDraft| {
@@ -706,14 +716,20 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
         // Without knowing who we are, queues of two machines can't be told apart.
         if surroundings.machine.is_some()
             && let Some(queue) = &draft.queue
-            && let Some(other) = queues.insert(queue_name::identity(&queue.value), draft)
+            && let Some(other) = queues.insert((draft.computer.as_deref(), queue_name::identity(&queue.value)), draft)
         {
             report(Some(queue.line), Some("from.queue"), format!("{} is also the queue", queue.value), other);
         }
         if let Some(id) = &draft.private_id
-            && let Some(other) = private_ids.insert(id.value, draft)
+            && let Some(other) = private_ids.insert((draft.computer.as_deref(), id.value), draft)
         {
             report(Some(id.line), Some("from.private_id"), format!("{} is also the number", id.value), other);
+        }
+        if let (Some(AnyRoute::ToAmqp(route, _)), Some(computer), Some(queue)) =
+            (&draft.route, &draft.computer, &draft.queue)
+            && let Some(text) = foreign::fault_of_route(route, computer)
+        {
+            context.report(Severity::Error, &draft.file, Some(queue.line), Some("from.queue".to_owned()), text);
         }
         if let Some(guid) = &draft.guid
             && let Some(other) = guids.insert(guid.value, draft)
@@ -724,6 +740,11 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
 }
 
 impl RouteDraft {
+    /// The route's name, and the foreign computer that has its queue.
+    pub(super) fn foreign_computer(&self) -> Option<(String, String)> {
+        Some((self.name.clone(), self.computer.clone()?))
+    }
+
     /// The route, when nothing was missing in its file.
     pub(super) fn into_route(self) -> Option<AnyRoute> {
         self.route

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::addresses::Addresses;
-use super::{Acknowledge, Config, Problem, Problems, Severity};
+use super::{Acknowledge, Config, ForeignComputers, Problem, Problems, Severity};
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,7 @@ pub struct Options {
     pub(super) return_routes: BTreeMap<String, ReturnOptions>,
     /// `[addresses]`.
     pub(crate) addresses: Addresses,
+    pub(crate) foreign: ForeignComputers,
 }
 
 /// Options of a route from MSMQ.
@@ -81,6 +82,16 @@ impl Settings {
                 text:
                     "this program can't apply the value; it must read its files with config::Settings::load".to_owned(),
             }));
+        }
+        if options.foreign.iter().next().is_some() {
+            lost.push(Problem {
+                severity: Severity::Error,
+                file: config.source_files.first().cloned().unwrap_or_default(),
+                line: None,
+                key: Some("foreign_computers".to_owned()),
+                text: "this program can't apply the section; it must read its files with config::Settings::load"
+                    .to_owned(),
+            });
         }
         if lost.is_empty() {
             return Ok(config);

@@ -4,7 +4,7 @@ use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 use super::files::meant_as;
 use super::problem::Visible;
-use super::process::{HttpConfig, KeysConfig, QueueManagerConfig};
+use super::process::{HttpConfig, KeysConfig};
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
     Accepts, Acknowledge, Aside, Authenticate, ExtensionPolicy, OnQuota, Privacy, Reseal, ResealForm, Route,
@@ -68,6 +68,17 @@ impl Summary<'_> {
         for (machine, addresses) in options.addresses.iter() {
             writeln!(f, "  calls {machine} at {}", list(addresses))?;
         }
+        for computer in options.foreign.iter() {
+            write!(f, "foreign computer {}: GUID ", computer.name)?;
+            match computer.guid {
+                Some(guid) => write!(f, "{guid}")?,
+                None => write!(f, "from the directory")?,
+            }
+            match &computer.public_key_file {
+                Some(file) => writeln!(f, ", public key in {}", file.display())?,
+                None => writeln!(f)?,
+            }
+        }
         for (name, connector) in self.0.all_connectors() {
             let amqp = connector.broker();
             let version = if matches!(connector, AnyConnector::Amqp10(_)) { "1.0" } else { "0-9-1" };
@@ -79,7 +90,8 @@ impl Summary<'_> {
             writeln!(f, ", heartbeat {}", Time(amqp.heartbeat))?;
         }
         for route in routes {
-            write_route(f, route, options.route(&route.name), queue_manager)?;
+            let machine = options.foreign.machine_of(&route.name, &queue_manager.name);
+            write_route(f, route, options.route(&route.name), machine)?;
             if options.route(&route.name).declare {
                 route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
             }
@@ -130,14 +142,9 @@ fn write_keys(f: &mut fmt::Formatter<'_>, keys: &KeysConfig) -> fmt::Result {
     Ok(())
 }
 
-fn write_route(
-    f: &mut fmt::Formatter<'_>,
-    route: &Route,
-    options: RouteOptions,
-    machine: &QueueManagerConfig,
-) -> fmt::Result {
+fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions, machine: &str) -> fmt::Result {
     let Route { name, from, to, mode, reseal, .. } = route;
-    let direct = DirectName { protocol: Protocol::Os, address: machine.name.clone(), queue: from.queue.clone() };
+    let direct = DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue: from.queue.clone() };
     writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
     write!(f, "  to {}, ", to.connector)?;
     let key = &to.routing_key;

@@ -11,6 +11,7 @@
 
 #[path = "../support/bridge.rs"]
 mod bridge;
+mod foreign;
 mod machine;
 #[path = "../support/patience.rs"]
 mod patience;

@@ -20,6 +20,7 @@ mod chaos;
 mod commands;
 mod copies;
 mod credentials;
+mod foreign_computers;
 mod forms;
 mod frameworks;
 mod full_disk;

@@ -18,7 +18,7 @@ use super::verdict::{Intake, Reception, Told, Verdict};
 use super::{Arrival, Clock, Peer, Sessions, Stop};
 use crate::Moment;
 use crate::session::{CloseCause, Event, Outgoing, Receipt, SendToken, Session, SessionSettings};
-use crate::wire::{EstablishConnection, Frame, FrameCutter, Guid, Malformed, Unreadable};
+use crate::wire::{EstablishConnection, Frame, FrameCutter, Guid, Malformed, Packet, Unreadable};
 
 /// What every link is configured with.
 #[derive(Clone, Copy, Debug)]
@@ -362,7 +362,7 @@ impl Link {
             Ok(Some(frame)) => {
                 self.packet_began = (!self.input.is_empty()).then_some(now);
                 if self.progress == Progress::Silent {
-                    self.on_first_words(now);
+                    self.on_first_words(now, &frame);
                 }
                 if let Err(packet) = self.session.handle_readable_frame(now, frame) {
                     self.on_unreadable(now, packet);
@@ -405,8 +405,14 @@ impl Link {
     }
 
     /// Only now is the place of a session wanted: whoever stays silent takes none.
-    fn on_first_words(&mut self, now: Moment) {
+    fn on_first_words(&mut self, now: Moment, frame: &Frame) {
         self.progress = Progress::Speaking;
+        if let Ok(Packet::Establish(request)) = Packet::decode(frame)
+            && self.reception.stands_in_for(request.server)
+        {
+            self.settings.session.local = request.server;
+            self.session.answer_as(request.server);
+        }
         if !self.seat.is_there_room() {
             self.is_one_too_many = true;
             let reason = "refused: queue_manager.max_sessions are open".to_owned();

@@ -4,7 +4,7 @@ use tokio::sync::mpsc;
 
 use super::{Arrival, Peer};
 use crate::session::{Receipt, Settled};
-use crate::wire::Unreadable;
+use crate::wire::{Guid, Unreadable};
 
 /// What happens to the messages that come in. Implemented by the program that receives.
 pub trait Reception: Send + Sync + 'static {
@@ -13,6 +13,11 @@ pub trait Reception: Send + Sync + 'static {
 
     /// Resolves when there is room for more: nothing is read from any connection before. Cancel safe.
     fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+
+    /// Whether this program also answers as the queue manager `server`, which a caller asks for (MS-MQQB 3.1.5.3.1).
+    fn stands_in_for(&self, _server: Guid) -> bool {
+        false
+    }
 }
 
 /// What happens to the messages of one session.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::left_behind::LeftBehind;
 use super::rejection::Aim;
+use crate::bridge::routes::foreign::Computer;
 use crate::bridge::routes::is_destination;
 use crate::bridge::{Live, OwnNames, Rejection, RouteEntry, RouteTable};
 use crate::config::{Accepts, Privacy};
@@ -42,10 +43,18 @@ impl Admission {
     /// `accept_as` may be another machine's, too. `called` is as for [`Admission::judge`].
     pub fn is_ours(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
-            FormatName::Direct(direct) => self.names.now().why_exactly(direct, called).is_some(),
-            FormatName::Private { machine, .. } => *machine == self.own,
+            FormatName::Direct(direct) => {
+                self.names.now().why_exactly(direct, called).is_some()
+                    || !direct.address.contains('.') && self.routes().foreign().of_direct(direct).is_some()
+            }
+            FormatName::Private { machine, .. } => *machine == self.own || self.stands_in_for(*machine),
             _ => false,
         }
+    }
+
+    /// Whether this is the GUID of one of the bridge's foreign computers.
+    pub(crate) fn stands_in_for(&self, machine: Guid) -> bool {
+        self.routes().foreign().by_guid(machine).is_some()
     }
 
     /// The largest packet that is taken.
@@ -60,8 +69,8 @@ impl Admission {
 
     /// Gives this machine other names. What was left with its senders for want of a name comes again; gives the number of
     /// sessions that begin anew for that. `None` when the names are the same.
-    pub(crate) fn rename(&self, names: OwnNames) -> Option<usize> {
-        if *self.names.now() == names {
+    pub(crate) fn rename(&self, names: OwnNames, has_other_computers: bool) -> Option<usize> {
+        if *self.names.now() == names && !has_other_computers {
             return None;
         }
         self.names.replace(names);
@@ -97,16 +106,18 @@ impl Admission {
     ) -> Result<Arc<RouteEntry>, Rejection> {
         let machine = message.user.queue_manager_address;
         // Null is "this machine" everywhere.
-        if !machine.is_null() && machine != self.own {
-            return Err(Rejection::OtherQueueManager { machine, own: self.own });
-        }
+        let computer = if machine.is_null() || machine == self.own { None } else { Some(self.computer(machine)?) };
         let hops = message.user.hop_count();
         if hops > MAX_HOPS {
             return Err(Rejection::HopCount { hops });
         }
         let name = message.destination().ok_or(Rejection::NoDestination)?;
         let route = self.find(&name, called)?;
-        let name = || route.config.from.queue.to_string();
+        // Its body is encrypted for the computer that it is addressed to.
+        if computer.is_some_and(|computer| computer.prefix != route.prefix()) {
+            return Err(Rejection::UnknownQueue { name: name.to_string(), nearest: None, registered: None });
+        }
+        let name = || route.queue_name.clone();
         match (route.config.from.accepts, message.transaction().is_some()) {
             (Accepts::NonTransactional, true) => return Err(Rejection::NotTransactionalQueue { name: name() }),
             (Accepts::Transactional, false) => return Err(Rejection::NotTransactionalMessage { name: name() }),
@@ -124,25 +135,30 @@ impl Admission {
         Ok(route)
     }
 
+    fn computer(&self, machine: Guid) -> Result<Arc<Computer>, Rejection> {
+        self.routes().foreign().by_guid(machine).cloned().ok_or(Rejection::OtherQueueManager { machine, own: self.own })
+    }
+
     /// The route of a queue, in every spelling that means it.
     pub fn find(&self, name: &FormatName, called: IpAddr) -> Result<Arc<RouteEntry>, Rejection> {
         let routes = self.routes();
         let unknown = |nearest| Rejection::UnknownQueue { name: name.to_string(), nearest, registered: None };
         let found = match name {
             FormatName::Direct(direct) => {
-                if !self.names.now().mean(direct, called) {
+                if !self.names.now().mean(direct, called) && routes.foreign().of_direct(direct).is_none() {
                     return Err(Rejection::OtherHost { name: name.to_string(), host: direct.address.clone() });
                 }
                 if !is_destination(&direct.queue) {
                     return Err(Rejection::NotADestination { name: name.to_string() });
                 }
-                routes.by_path(&direct.queue).ok_or_else(|| unknown(routes.nearest(&direct.queue)))
+                let path = routes.path_of(direct);
+                routes.of_path(&path).ok_or_else(|| unknown(routes.nearest_to(&path)))
             }
             FormatName::Private { machine, id, suffix: None } if *machine == self.own || machine.is_null() => {
                 routes.by_private_id(*id).ok_or_else(|| unknown(None))
             }
-            FormatName::Private { machine, suffix: None, .. } => {
-                Err(Rejection::OtherQueueManager { machine: *machine, own: self.own })
+            FormatName::Private { machine, id, suffix: None } => {
+                routes.by_number(&self.computer(*machine)?.prefix, *id).ok_or_else(|| unknown(None))
             }
             FormatName::Public { queue, suffix: None } => {
                 routes.by_guid(*queue).ok_or_else(|| Rejection::UnknownQueue {

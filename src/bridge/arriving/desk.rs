@@ -17,7 +17,7 @@ use crate::bridge::running::SESSION_WINDOW;
 use crate::bridge::running::ground::Ground;
 use crate::bridge::{Admission, Rejection, RouteEntry};
 use crate::config::{Acknowledge, OnQuota};
-use crate::mqqb::wire::{AckRequest, MessageClass, MessageId, UserKind, UserMessage};
+use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, UserMessage};
 use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
 use crate::store::{InSequence, Instead, NewMessage, Offer, SetAside, Stream, Writing};
 
@@ -61,6 +61,10 @@ impl Desk {
 impl Reception for Desk {
     fn ready(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.ground.store.ready())
+    }
+
+    fn stands_in_for(&self, server: Guid) -> bool {
+        self.admission.stands_in_for(server)
     }
 
     fn begin(&self) -> Box<dyn Intake> {
@@ -148,7 +152,7 @@ impl Desk {
             priority: if sequence.is_some() { 0 } else { message.base.priority() },
             frame: frame.bytes().clone(),
             received_at: now,
-            duplicate_key: sequence.is_none().then(|| known_as(&message, &route.config.from.queue, marks)),
+            duplicate_key: sequence.is_none().then(|| known_as(&message, &route.path, marks)),
             sequence,
             foreign: None,
             marks: marks.to_bits(),
@@ -161,9 +165,9 @@ impl Desk {
         if route.config.from.on_quota == OnQuota::Refuse {
             let class = MessageClass::NACK_Q_EXCEED_QUOTA;
             let answers = self.everything(&message, class, peer);
-            let (origin, reason) = (route.config.from.queue.to_string(), QUEUE_WAS_FULL.to_owned());
+            let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
             let why = SetAside { origin, class: class.0, reason, at: now };
-            let known_as = known_as(&message, &route.config.from.queue, marks);
+            let known_as = known_as(&message, &route.path, marks);
             let dead_letter = self.ground.dead_letters.letter(&message, frame.bytes(), known_as, why);
             new.if_full = Some(Instead { answers, dead_letter });
         }

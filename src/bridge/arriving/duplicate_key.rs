@@ -1,4 +1,4 @@
-use crate::mqqb::wire::{Guid, MessageId, QueuePath, SecurityHeader, SenderId, UserMessage};
+use crate::mqqb::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
 
 use crate::bridge::Marks;
 
@@ -7,10 +7,10 @@ use crate::bridge::Marks;
 /// A message id is what its sender writes, and anybody can write another one's. Were it all that tells duplicates, junk with
 /// the number that a machine will use next, sent to any queue, would make the machine's own message a duplicate:
 /// acknowledged and lost. So the source that is remembered is made of the message's source, its queue and the one who was
-/// proven to have sent it. Nobody is shadowed by those of whom less, or somebody else, was proven.
-pub(crate) fn known_as(message: &UserMessage, queue: &QueuePath, marks: Marks) -> MessageId {
+/// proven to have sent it. Nobody is shadowed by those of whom less, or somebody else, was proven. `queue` is the name in the store.
+pub(crate) fn known_as(message: &UserMessage, queue: &str, marks: Marks) -> MessageId {
     let MessageId { source, ordinal } = message.id();
-    let of_queue = Guid::derived(source, &queue.to_string().to_lowercase());
+    let of_queue = Guid::derived(source, queue);
     let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
     let source = match (marks, &message.security, sender) {
         (Marks { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
@@ -49,7 +49,7 @@ mod tests {
             });
             message
         };
-        let queue = |name: &str| format!("private$\\{name}").parse::<QueuePath>().unwrap();
+        let queue = |name: &str| format!("private$\\{name}");
         let (nothing, proven) = (Marks::default(), Marks { authenticated: true, ..Marks::default() });
         let verified = Marks { certificate_verified: true, ..Marks::default() };
         let (a, b) = ("S-1-5-21-1-2-3-1", "S-1-5-21-1-2-3-2");
@@ -64,8 +64,8 @@ mod tests {
         ];
         assert_eq!(different.iter().map(|id| id.source).collect::<BTreeSet<_>>().len(), different.len());
         assert!(different.iter().all(|id| id.ordinal == 7));
-        // What only claims something is known as what claims nothing; and the name of a queue has many spellings.
+        // What only claims something is known as what claims nothing.
         let first = known_as(&message(1, a, b"x"), &queue("orders"), nothing);
-        assert_eq!(known_as(&message(1, b, b"y"), &queue("ORDERS"), nothing), first);
+        assert_eq!(known_as(&message(1, b, b"y"), &queue("orders"), nothing), first);
     }
 }

@@ -125,7 +125,7 @@ impl Particulars {
             Ok(Enqueued::Duplicate) => {
                 route.counters.duplicate();
                 tracing::debug!(
-                    event = "message_duplicate", route = %route.config.name, queue = %route.config.from.queue, peer = %peer,
+                    event = "message_duplicate", route = %route.config.name, queue = %route.queue_name, peer = %peer,
                     source_machine = %id.source, message_id = %id,
                     "a message came again and is safe already"
                 );
@@ -140,7 +140,7 @@ impl Particulars {
             }
             Ok(Enqueued::Refused { used, quota, kept }) => {
                 let rejection = Rejection::QueueFull(StoreError::QueueFull { used, quota }.to_string());
-                let traces = Traces { peer, id, destination: route.config.from.queue.to_string(), sender: None };
+                let traces = Traces { peer, id, destination: route.queue_name.clone(), sender: None };
                 traces.refused(counters, &route.config.name, &rejection, &Diagnosis::of(&rejection, message, None));
                 if self.is_to_be_kept {
                     note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
@@ -154,7 +154,7 @@ impl Particulars {
                     route.pace.prefer_broker();
                 }
                 tracing::warn!(
-                    event = "message_held", route = %route.config.name, queue = %route.config.from.queue, peer = %peer,
+                    event = "message_held", route = %route.config.name, queue = %route.queue_name, peer = %peer,
                     source_machine = %id.source, message_id = %id, reason = %error,
                     "a message could not be stored; its session is closed and the sender keeps it"
                 );

@@ -73,7 +73,7 @@ impl Desk {
         let class = rejection.terms().class;
         let answers = self.companions(&message, class, peer);
         let dead_letter = rejection.leaves_dead_letter().then(|| {
-            let queue = route.as_ref().map(|route| route.config.from.queue.to_string());
+            let queue = route.as_ref().map(|route| route.queue_name.clone());
             let origin = shortened(queue.unwrap_or_else(|| traces.destination.clone()));
             let why = SetAside { origin, class: class.0, reason: shortened(diagnosis.reason.clone()), at: now };
             self.ground.dead_letters.letter(&message, frame.bytes(), refused_as(&message), why)

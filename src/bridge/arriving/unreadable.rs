@@ -97,7 +97,7 @@ impl Unread {
             if route.is_some() && has_credible_place(message, desk.ground.clock.unix_now()) {
                 sequence = in_sequence(message, peer, destinations);
             }
-            let queue = route.as_ref().map(|route| route.config.from.queue.to_string());
+            let queue = route.as_ref().map(|route| route.queue_name.clone());
             origin = Some(queue.unwrap_or_else(|| name.to_string()));
         }
         Some(Self { packet, fingerprint, beginning, origin, route, sequence, peer, verdict })

@@ -305,10 +305,11 @@ impl Explainer {
             .collect();
         let of_file = directory.as_ref().filter(|directory| !directory.is_kept_elsewhere());
         for (index, route) in config.routes.iter_mut().enumerate() {
-            let queue = route.from.queue.to_string().to_lowercase();
+            let queue = options.foreign.queue_name(route).to_lowercase();
             let mut known = stored.numbers.get(&queue).map(|&id| private_id(id, &queue, &records));
             if let (None, Some(directory)) = (known, of_file) {
-                let path = PathName { machine: config.queue_manager.name.clone(), queue: route.from.queue.clone() };
+                let machine = options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+                let path = PathName { machine, queue: route.from.queue.clone() };
                 known = directory.queue_by_path(&path).await?.and_then(|queue| queue.private_id);
             }
             if route.from.private_id.is_none() && known.is_none() {
@@ -319,7 +320,7 @@ impl Explainer {
             route.from.private_id = route.from.private_id.or(known).or(Some(unknown));
         }
         let manager = &config.queue_manager;
-        let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
+        let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
         let opener = opener(&config, Keyring::default(), clock);
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::default());
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
@@ -330,6 +331,7 @@ impl Explainer {
             RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
         match &directory {
             Some(directory) if directory.is_kept_elsewhere() => {
+                routes.foreign().learn_guids(directory.as_ref()).await;
                 for route in routes.entries() {
                     // What it can't say is said of each message.
                     let _ = route.ask(directory.as_ref(), false).await;
@@ -384,10 +386,16 @@ impl Explainer {
         Element {
             format_name: name.to_string(),
             verdict: Verdict::Taken,
-            because: self.because(name, called),
+            because: match &route.computer {
+                Some(computer) => format!(
+                    "the bridge stands in for foreign computer {}, and a route has the queue",
+                    computer.config.name
+                ),
+                None => self.because(name, called),
+            },
             route: Some(RouteShown {
                 name: config.name.clone(),
-                queue: config.from.queue.to_string(),
+                queue: route.queue_name.clone(),
                 format_names: format_names.iter().map(ToString::to_string).collect(),
                 connector: config.to.connector.clone(),
                 exchange: config.to.exchange.clone(),
@@ -427,12 +435,13 @@ impl Explainer {
         const ANOTHER_MACHINE: &str = "the machine of an example";
         let now = u32::try_from(self.clock.unix_now()).unwrap_or(BaseHeader::INFINITE);
         let source = example.machine.unwrap_or_else(|| Guid::derived(self.own, ANOTHER_MACHINE));
+        let machine = route.queue_manager(self.own);
         let destination = match name {
             FormatName::Private { id, .. } => QueueField::PrivateOnDestination(*id),
-            name => QueueField::naming(name, self.own).unwrap_or(QueueField::None),
+            name => QueueField::naming(name, machine).unwrap_or(QueueField::None),
         };
         let id = MessageId { source, ordinal: 1 };
-        let mut message = UserMessage::new(id, now, self.own, destination);
+        let mut message = UserMessage::new(id, now, machine, destination);
         let wanted = match route.config.from.accepts {
             Accepts::Transactional => ExampleDelivery::Transactional,
             Accepts::NonTransactional | Accepts::Both => ExampleDelivery::Recoverable,
@@ -448,7 +457,7 @@ impl Explainer {
                 connector_queue_manager: None,
             }),
         };
-        let response = example.response_queue.as_ref().and_then(|queue| QueueField::naming(queue, self.own));
+        let response = example.response_queue.as_ref().and_then(|queue| QueueField::naming(queue, machine));
         message.user.response = response.unwrap_or(QueueField::None);
         message.properties.label = example.label.as_deref().map(WideText::from_text);
         message.properties.app_specific = example.app_specific;

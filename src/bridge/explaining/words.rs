@@ -53,7 +53,7 @@ pub(super) fn placeholders(key: &RoutingKeyTemplate) -> Vec<Line> {
 /// What a queue takes.
 pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<Line> {
     let from = &route.config.from;
-    let name = || from.queue.to_string();
+    let name = || route.queue_name.clone();
     let transactional = match from.accepts {
         Accepts::Transactional => line("transactional", "only messages of a transaction")
             .otherwise(&Rejection::NotTransactionalMessage { name: name() }),
@@ -161,7 +161,7 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<Line> {
             "it becomes a dead letter, its sender is told when it asked, and the next one proceeds".to_owned()
         }
         Aside::SubQueue(name) => {
-            format!("it goes into {};{name}, its sender is told nothing, and the next one proceeds", route.from.queue)
+            format!("it goes into {};{name}, its sender is told nothing, and the next one proceeds", entry.queue_name)
         }
         Aside::Exchange(name) => format!(
             "its packet goes to exchange \"{name}\" with routing key \"{}\", its sender is told when it asked, and the next one proceeds",

@@ -109,7 +109,7 @@ impl Siding {
         answers: Vec<NewMessage>,
     ) -> impl Future<Output = Result<(), StoreError>> + use<> {
         let why = SetAside {
-            origin: self.route.config.from.queue.to_string(),
+            origin: self.route.queue_name.clone(),
             class: misfit.class.0,
             reason: misfit.reason.clone(),
             at: self.ground.clock.unix_now(),

@@ -108,12 +108,12 @@ impl InternalQueues {
 
     /// The queue of a route that a message is for, when there is one.
     pub(super) fn queue_of(&self, message: &UserMessage) -> Option<String> {
-        let name = message.destination()?;
+        let (name, routes) = (message.destination()?, self.admission.routes());
         let route = match &name {
-            FormatName::Direct(direct) => self.admission.routes().by_path(&direct.queue).cloned(),
+            FormatName::Direct(direct) => routes.of_path(&routes.path_of(direct)).cloned(),
             _ => self.admission.find(&name, CALLED).ok(),
         };
-        route.map(|route| route.config.from.queue.to_string().to_lowercase())
+        route.map(|route| route.path())
     }
 
     fn is_for_us(&self, message: &UserMessage) -> bool {
@@ -121,6 +121,8 @@ impl InternalQueues {
         match &name {
             FormatName::Direct(direct) => {
                 self.admission.is_ours(&name, CALLED)
+                    // With a domain behind the name.
+                    || self.admission.find(&name, CALLED).is_ok() && self.admission.routes().foreign().of_direct(direct).is_some()
                     || (direct.address.parse::<IpAddr>().is_ok()
                         && self.admission.routes().by_path(&direct.queue).is_some())
             }

@@ -158,15 +158,19 @@ impl InternalQueues {
             if machine == "." {
                 return Ok(queue.to_string().to_lowercase());
             }
+            // A foreign computer that is no longer configured may have left messages.
+            if self.store.find(&text.to_lowercase()).is_some() {
+                return Ok(text.to_lowercase());
+            }
             FormatName::Direct(DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue })
         };
         if let FormatName::Direct(direct) = &name
             && self.admission.is_ours(&name, CALLED)
         {
-            return Ok(direct.queue.to_string().to_lowercase());
+            return Ok(self.admission.routes().path_of(direct));
         }
         if let Ok(route) = self.admission.find(&name, CALLED) {
-            return Ok(route.config.from.queue.to_string().to_lowercase());
+            return Ok(route.path());
         }
         Err(QueueError::Senseless(format!(
             "{name} is not a queue of this machine; what waits to be sent there is in {PREFIX}{name}"
@@ -233,8 +237,7 @@ fn whole_of(name: &str) -> &str {
 }
 
 fn route_of(name: &str, admission: &Admission) -> Option<Arc<RouteEntry>> {
-    let path: QueuePath = name.parse().ok()?;
-    admission.routes().by_path(&path).cloned()
+    admission.routes().of_path(&name.to_lowercase()).cloned()
 }
 
 fn starts_with(text: &str, prefix: &str) -> bool {

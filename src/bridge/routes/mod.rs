@@ -1,6 +1,7 @@
 //! Which queue has which route, and by which names.
 
 pub(super) mod floor;
+pub(super) mod foreign;
 pub(super) mod registered;
 pub(super) mod replies;
 pub(super) mod return_entry;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::floor::{Floor, Floors};
+use self::foreign::{Computer, Computers, prefix_of};
 use self::registered::{Records, Source};
 use super::bodies::decrypted::DecryptedBodies;
 use super::forwarding::pace::Pace;
@@ -17,7 +19,7 @@ use super::{Live, Opener, QueueObject, ReplyAddresses, Resealer, Sealer, Senders
 use crate::bridge::queue_names::JOURNAL;
 use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
-use crate::mqqb::wire::{FormatName, Guid, QueuePath, QueueSuffix};
+use crate::mqqb::wire::{DirectName, FormatName, Guid, QueuePath, QueueSuffix};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 use crate::store::{Keep, QueueId, Store, StoreError};
 use crate::telemetry::RouteCounters;
@@ -29,6 +31,12 @@ pub struct RouteEntry {
     pub config: config::Route,
     /// The settings that `config` has no field for.
     pub(crate) options: RouteOptions,
+    /// The foreign computer that has its queue.
+    pub(super) computer: Option<Arc<Computer>>,
+    /// Its queue as operators name it, with the foreign computer.
+    pub(super) queue_name: String,
+    /// The same in lower case, as the store has it.
+    pub(super) path: String,
     /// Its queue in the store.
     pub queue: QueueId,
     /// The number in `PRIVATE=guid\number` that the route or the store gives it; senders may use that of the directory, too.
@@ -68,13 +76,15 @@ impl RouteEntry {
     /// Makes a route ready. What is known of its queue and counted under its name goes on.
     fn begin(
         config: config::Route,
-        options: RouteOptions,
+        options: &Options,
         on: &Foundation,
         listed: &BTreeMap<String, Listed>,
         before: &RouteTable,
-        records: &Records,
+        table: &RouteTable,
     ) -> Result<Self, RouteTableError> {
-        let path = config.from.queue.to_string().to_lowercase();
+        let (records, queue_name) = (&table.records, options.foreign.queue_name(&config));
+        let computer = options.foreign.of_route(&config.name).and_then(|it| table.foreign.named(&it.name)).cloned();
+        let path = queue_name.to_lowercase();
         let queue = on.store.queue(&path)?;
         let journal = match config.from.journal {
             Some(quota) => Some(Keep { queue: on.store.queue(&format!("{path};{JOURNAL}"))?, quota }),
@@ -100,13 +110,13 @@ impl RouteEntry {
             },
             signatures: signatures(&config.from),
             trust: trust(&config)?,
-            access: Live::new(access_lists(&config, listed)),
+            access: Live::new(access_lists(&config, listed.get(&path))),
             object,
             private_id: config
                 .from
                 .private_id
                 .unwrap_or_else(|| private_id(FIRST_PRIVATE_ID + queue.number(), &path, records)),
-            guid: config.from.guid_at(on.own),
+            guid: config.from.guid_at(computer.as_ref().map_or(on.own, |computer| computer.guid)),
             clock_skew: on.clock_skew,
             replies: on.replies.clone(),
             counters: namesake.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(),
@@ -115,9 +125,12 @@ impl RouteEntry {
             pace: Pace::new(),
             decrypted: DecryptedBodies::default(),
             records: records.clone(),
+            computer,
+            queue_name,
+            path,
             queue,
+            options: options.route(&config.name),
             config,
-            options,
         })
     }
 
@@ -126,7 +139,7 @@ impl RouteEntry {
         let (from, path) = (&self.config.from, self.path());
         let id = from.private_id.or_else(|| self.records.private_id_of(&path)).unwrap_or(self.private_id);
         let guid = from.guid.or_else(|| self.records.guid_of(&path)).unwrap_or(self.guid);
-        let private = FormatName::Private { machine: own, id, suffix: None };
+        let private = FormatName::Private { machine: self.queue_manager(own), id, suffix: None };
         let is_private = matches!(from.queue, QueuePath::Private { .. });
         let public = (!is_private).then_some(FormatName::Public { queue: guid, suffix: None });
         std::iter::once(private).chain(public).collect()
@@ -134,7 +147,22 @@ impl RouteEntry {
 
     /// Its queue, as the store knows it.
     pub(super) fn path(&self) -> String {
-        self.config.from.queue.to_string().to_lowercase()
+        self.path.clone()
+    }
+
+    /// The GUID of the queue manager that has its queue; `own` is the bridge's.
+    pub(super) fn queue_manager(&self, own: Guid) -> Guid {
+        self.computer.as_ref().map_or(own, |computer| computer.current_guid(&self.records))
+    }
+
+    /// The name of that queue manager; `own` is the bridge's.
+    fn machine<'a>(&'a self, own: &'a str) -> &'a str {
+        self.computer.as_ref().map_or(own, |computer| &computer.config.name)
+    }
+
+    /// What [`Self::path`] begins with for a foreign computer; otherwise empty.
+    pub(super) fn prefix(&self) -> &str {
+        self.computer.as_ref().map_or("", |computer| &computer.prefix)
     }
 
     /// The name of a sub-queue of its queue, as the store knows it.
@@ -175,9 +203,11 @@ pub struct RouteTable {
     entries: Vec<Arc<RouteEntry>>,
     by_name: HashMap<String, usize>,
     by_path: HashMap<String, usize>,
-    by_private_id: HashMap<u32, usize>,
+    /// By [`RouteEntry::prefix`] and number.
+    by_private_id: HashMap<(String, u32), usize>,
     by_guid: HashMap<Guid, usize>,
     by_queue: HashMap<QueueId, usize>,
+    foreign: Computers,
     floors: Floors,
     records: Records,
     source: Source,
@@ -239,14 +269,14 @@ const ANOTHER_NUMBER: u32 = 0x4000_0000;
 
 /// The number of a queue that the configuration gives none. `id` is the store's number for it.
 pub(super) fn private_id(id: u32, path: &str, records: &Records) -> u32 {
-    let is_another_ones = records.queue_of_private_id(id).is_some_and(|known| known != path);
+    let is_another_ones = records.queue_of_private_id(prefix_of(path), id).is_some_and(|known| known != path);
     if is_another_ones { id | ANOTHER_NUMBER } else { id }
 }
 
 /// Asks for all new queues at once, so that they share their commits. [`RouteEntry::begin`] waits for each and reports a failure.
-fn request_queues(routes: &[config::Route], store: &Store) {
+fn request_queues(routes: &[config::Route], options: &Options, store: &Store) {
     for route in routes {
-        let path = route.from.queue.to_string().to_lowercase();
+        let path = options.foreign.queue_name(route).to_lowercase();
         drop(store.queue_when_made(&path));
         if route.from.journal.is_some() {
             drop(store.queue_when_made(&format!("{path};{JOURNAL}")));
@@ -287,17 +317,21 @@ impl RouteTable {
         let records = if before.records.are_loaded() { Ok(before.records.clone()) } else { Records::load(&on.store) };
         let records = records.map_err(|error| vec![error.into()])?;
         let (floors, source) = (before.floors.clone(), before.source.clone());
-        let mut table = Self { floors, records, source, ..Self::default() };
+        let foreign = Computers::new(&options.foreign, on.own, records.clone());
+        let mut table = Self { foreign, floors, records, source, ..Self::default() };
         let mut errors = Vec::new();
-        request_queues(&routes, &on.store);
+        request_queues(&routes, options, &on.store);
         for config in routes {
-            let options = options.route(&config.name);
-            let same = before
-                .by_name(&config.name)
-                .filter(|entry| entry.config == config && entry.options == options && !renewed(&config));
+            let same = before.by_name(&config.name).filter(|entry| {
+                entry.config == config
+                    && entry.options == options.route(&config.name)
+                    && entry.computer.as_ref().map(|computer| &computer.config)
+                        == options.foreign.of_route(&config.name)
+                    && !renewed(&config)
+            });
             let entry = match same {
                 Some(entry) => Ok(Arc::clone(entry)),
-                None => RouteEntry::begin(config, options, on, listed, before, &table.records).map(Arc::new),
+                None => RouteEntry::begin(config, options, on, listed, before, &table).map(Arc::new),
             };
             match entry.and_then(|entry| table.add(entry)) {
                 Ok(()) => {}
@@ -309,7 +343,8 @@ impl RouteTable {
 
     fn add(&mut self, entry: Arc<RouteEntry>) -> Result<(), RouteTableError> {
         let index = self.entries.len();
-        if let Some(&first) = self.by_private_id.get(&entry.private_id) {
+        let number = (entry.prefix().to_owned(), entry.private_id);
+        if let Some(&first) = self.by_private_id.get(&number) {
             let name_of = |index: usize| self.entries.get(index).map(|entry| entry.config.name.clone());
             return Err(RouteTableError::PrivateId {
                 id: entry.private_id,
@@ -319,7 +354,7 @@ impl RouteTable {
         }
         self.by_name.insert(entry.config.name.clone(), index);
         self.by_path.insert(entry.path(), index);
-        self.by_private_id.insert(entry.private_id, index);
+        self.by_private_id.insert(number, index);
         self.by_guid.insert(entry.guid, index);
         self.by_queue.insert(entry.queue, index);
         self.entries.push(entry);
@@ -330,7 +365,7 @@ impl RouteTable {
     /// anew.
     pub(super) fn list(&self, listed: &BTreeMap<String, Listed>) {
         for entry in &self.entries {
-            entry.access.replace(access_lists(&entry.config, listed));
+            entry.access.replace(access_lists(&entry.config, listed.get(&entry.path)));
         }
         self.source.ask_anew(self);
     }
@@ -362,12 +397,27 @@ impl RouteTable {
 
     /// The route of `PRIVATE=own\id`. What a route or the store gives counts before what a directory has or had.
     pub fn by_private_id(&self, id: u32) -> Option<&Arc<RouteEntry>> {
-        self.numbered(id).or_else(|| self.of_path(&self.records.queue_of_private_id(id)?))
+        self.by_number("", id)
+    }
+
+    /// The same on the computer with this prefix.
+    pub(super) fn by_number(&self, prefix: &str, id: u32) -> Option<&Arc<RouteEntry>> {
+        self.numbered(prefix, id).or_else(|| self.of_path(&self.records.queue_of_private_id(prefix, id)?))
+    }
+
+    pub(super) const fn foreign(&self) -> &Computers {
+        &self.foreign
+    }
+
+    /// The name in the store of the queue that a direct name means, if it is for this bridge.
+    pub(super) fn path_of(&self, name: &DirectName) -> String {
+        let prefix = self.foreign.of_direct(name).map_or("", |computer| &computer.prefix);
+        format!("{prefix}{}", name.queue).to_lowercase()
     }
 
     /// The route to which itself or the store gives this number.
-    pub(super) fn numbered(&self, id: u32) -> Option<&Arc<RouteEntry>> {
-        self.entries.get(*self.by_private_id.get(&id)?)
+    pub(super) fn numbered(&self, prefix: &str, id: u32) -> Option<&Arc<RouteEntry>> {
+        self.entries.get(*self.by_private_id.get(&(prefix.to_owned(), id))?)
     }
 
     /// The route of `PUBLIC=guid`, the same way.
@@ -386,7 +436,8 @@ impl RouteTable {
         self.entries.get(*self.by_queue.get(&queue)?)
     }
 
-    fn of_path(&self, path: &str) -> Option<&Arc<RouteEntry>> {
+    /// The route of a queue by its name in the store.
+    pub(super) fn of_path(&self, path: &str) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_path.get(path)?)
     }
 
@@ -406,13 +457,18 @@ impl RouteTable {
 
     /// The queue whose name comes nearest, when one comes near.
     pub fn nearest(&self, path: &QueuePath) -> Option<String> {
-        let wanted = path.to_string().to_lowercase();
+        self.nearest_to(&path.to_string().to_lowercase())
+    }
+
+    /// The same for a name in the store.
+    pub(super) fn nearest_to(&self, wanted: &str) -> Option<String> {
         // The most likely mistake of all.
-        let private = format!("private$\\{wanted}");
+        let (prefix, queue) = wanted.split_at(prefix_of(wanted).len());
+        let private = format!("{prefix}private$\\{queue}");
         if self.by_path.contains_key(&private) {
             return Some(private);
         }
-        let close = |name: &String| strsim::damerau_levenshtein(&wanted, name);
+        let close = |name: &String| strsim::damerau_levenshtein(wanted, name);
         let name = self.by_path.keys().min_by_key(|name| close(name))?;
         (close(name) <= 1 + wanted.len() / 6).then(|| name.clone())
     }
@@ -456,9 +512,9 @@ fn trust(config: &config::Route) -> Result<Option<Trust>, RouteTableError> {
 }
 
 /// Who may send by a route, and by what the directory has listed.
-fn access_lists(config: &config::Route, listed: &BTreeMap<String, Listed>) -> Vec<(SendersList, AccessList)> {
+fn access_lists(config: &config::Route, listed: Option<&Listed>) -> Vec<(SendersList, AccessList)> {
     let of_route = config.from.senders.access_list().map(|list| (SendersList::Route, list));
-    let of_directory = match listed.get(&config.from.queue.to_string().to_lowercase()) {
+    let of_directory = match listed {
         Some(Listed::List(list)) => Some((SendersList::Directory, list.clone())),
         Some(Listed::At(_)) | None => None,
     };
@@ -470,15 +526,16 @@ fn access_lists(config: &config::Route, listed: &BTreeMap<String, Listed>) -> Ve
 /// tomorrow.
 pub(super) async fn listed_access(
     routes: &[config::Route],
+    options: &Options,
     name: &str,
     directory: Option<&dyn Directory>,
 ) -> Result<BTreeMap<String, Listed>, Unavailable> {
     let mut listed = BTreeMap::new();
     let Some(directory) = directory else { return Ok(listed) };
     for route in routes.iter().filter(|route| route.from.in_directory) {
-        let queue = route.from.queue.clone();
-        let identity = queue.to_string().to_lowercase();
-        let path = PathName { machine: name.to_owned(), queue };
+        let identity = options.foreign.queue_name(route).to_lowercase();
+        let machine = options.foreign.machine_of(&route.name, name).to_owned();
+        let path = PathName { machine, queue: route.from.queue.clone() };
         if directory.is_kept_elsewhere() {
             // Private queues are in none of those.
             if !path.is_private() {

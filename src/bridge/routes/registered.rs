@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
+use super::foreign::Computers;
 use crate::bridge::{Live, RouteEntry, RouteTable};
 use crate::directory::{Answer, Directory, PathName, Queue, Standing, Unavailable};
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Stop};
 
 pub(in crate::bridge) use records::Records;
-use records::Shown;
+pub(super) use records::Shown;
 
 /// The object of a route's public queue in a directory that is kept elsewhere.
 #[derive(Debug)]
@@ -152,6 +153,7 @@ struct Inner {
     asked: OnceLock<(Arc<dyn Directory>, String)>,
     /// Whose queues they are.
     routes: Mutex<Vec<Arc<RouteEntry>>>,
+    computers: Mutex<Computers>,
     is_to_ask: Notify,
 }
 
@@ -166,6 +168,7 @@ impl Source {
             object.ask_anew();
         }
         *self.0.routes.lock().unwrap_or_else(PoisonError::into_inner) = routes.entries().to_vec();
+        *self.0.computers.lock().unwrap_or_else(PoisonError::into_inner) = routes.foreign().clone();
         self.0.is_to_ask.notify_one();
     }
 
@@ -181,13 +184,15 @@ pub(crate) fn take_over(
     name: &str,
     is_fixed: impl Fn(&RouteEntry) -> bool,
 ) {
+    routes.foreign().learn_guids(directory).now_or_never();
     for route in routes.entries().iter().filter(|route| route.config.from.in_directory) {
         let from = &route.config.from;
-        let path = PathName { machine: name.to_owned(), queue: from.queue.clone() };
+        let path = PathName { machine: route.machine(name).to_owned(), queue: from.queue.clone() };
         let Some(Ok(Some(queue))) = directory.queue_by_path(&path).now_or_never() else { continue };
         let private_id = queue.private_id.filter(|_| !is_fixed(route));
         // It stays with whom a route or the store gives it: senders may use it.
-        let other = private_id.and_then(|id| routes.numbered(id)).filter(|other| !Arc::ptr_eq(other, route));
+        let other =
+            private_id.and_then(|id| routes.numbered(route.prefix(), id)).filter(|other| !Arc::ptr_eq(other, route));
         if let (Some(id), Some(other)) = (private_id, other) {
             let reason =
                 format!("{id} is the number of route {} here: give one of them another private_id", other.config.name);
@@ -195,7 +200,7 @@ pub(crate) fn take_over(
                 event = "number_taken", route = %route.config.name, queue = %path, reason = %reason,
                 "the directory has a private queue under the number of another one"
             );
-            route.records.release(id);
+            route.records.release(route.prefix(), id);
         }
         let shown = Shown {
             shown_as: &format!("{} in {}", path.identity(), directory.name()),
@@ -271,11 +276,14 @@ impl OwnObjects {
             }
             *before = standing;
         }
+        let computers = self.source.0.computers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let knows_computers = computers.learn_guids(self.directory.as_ref()).await;
         let routes = self.source.routes();
         for route in &routes {
             // What is wrong with it is said where it is noted.
             let _ = route.ask(self.directory.as_ref(), false).await;
         }
-        !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.silence().is_some())
+        knows_computers
+            && !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.silence().is_some())
     }
 }

@@ -3,7 +3,7 @@ use std::collections::HashMap;
 use connector_api::Address;
 
 use crate::bridge::translate::LeadsTo;
-use crate::config::{Destination, ReturnRoute, Route};
+use crate::config::{Destination, ForeignComputers, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// Where replies to a message go on the other side: the foreign address that leads to its response queue.
@@ -53,11 +53,19 @@ pub struct OwnQueues(HashMap<(String, String), FormatName>);
 impl OwnQueues {
     /// Of these routes, as queues of the machine `name`.
     pub fn new(name: &str, routes: &[Route]) -> Self {
+        Self::with_foreign(name, routes, &ForeignComputers::default())
+    }
+
+    /// The same where some routes have queues of foreign computers.
+    pub(crate) fn with_foreign(name: &str, routes: &[Route], foreign: &ForeignComputers) -> Self {
         let mut queues = HashMap::new();
         for route in routes {
             let Some(key) = route.to.reply_key() else { continue };
-            let direct =
-                DirectName { protocol: Protocol::Os, address: name.to_owned(), queue: route.from.queue.clone() };
+            let direct = DirectName {
+                protocol: Protocol::Os,
+                address: foreign.machine_of(&route.name, name).to_owned(),
+                queue: route.from.queue.clone(),
+            };
             queues.entry((route.to.exchange.clone(), key)).or_insert(FormatName::Direct(direct));
         }
         Self(queues)

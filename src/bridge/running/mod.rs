@@ -164,7 +164,7 @@ impl Bridge {
         let Parts { config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } = parts;
         let manager = &config.queue_manager;
         look_for_connectors(&config, &connectors)?;
-        let listed = listed_access(&config.routes, &manager.name, directory.as_deref()).await?;
+        let listed = listed_access(&config.routes, options, &manager.name, directory.as_deref()).await?;
         let opener = opener(&config, keyring, clock);
         let (counters, switches) = (Arc::<Counters>::default(), Switches::new());
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::clone(&counters));
@@ -172,7 +172,7 @@ impl Bridge {
         let locator = Locator::new(directory.clone(), return_addresses.clone()).with_addresses(options);
         let sealer = sealer(&config, guid, credentials, &locator, &opener, clock)?;
         let foundation = foundation(&config, guid, &store, (&opener, &sealer), &locator).await;
-        let own_queues = Live::new(OwnQueues::new(&manager.name, &config.routes));
+        let own_queues = Live::new(OwnQueues::with_foreign(&manager.name, &config.routes, &options.foreign));
         let routes =
             RouteTable::build_with(config.routes, options, &foundation, &listed, &RouteTable::default(), |_| false);
         let routes = Live::new(routes.map_err(StartError::first)?);

@@ -109,7 +109,7 @@ impl Refit {
         let before = operations.roster();
         let fault = |route: &str, key: Option<&str>, text: String| of_route(config, route, key, text);
         let mut faults = Vec::new();
-        let listed = match listed_access(&config.routes, name, directory).await {
+        let listed = match listed_access(&config.routes, options, name, directory).await {
             Ok(listed) => listed,
             Err(unavailable) => return Err(vec![fault("", Some("directory"), unavailable.to_string())]),
         };
@@ -172,7 +172,7 @@ impl Refit {
             routes: of_all_routes(&before, &table, &return_routes),
             connectors: of_connectors(&before.connectors, &connectors),
         };
-        let own_queues = OwnQueues::new(name, &config.routes);
+        let own_queues = OwnQueues::with_foreign(name, &config.routes, &options.foreign);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
         let addresses = options.addresses.clone();
         Ok(Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
@@ -192,14 +192,15 @@ impl Refit {
         locator.set_addresses(addresses);
         foundation.replies.replace(replies);
         operations.own_queues().replace(own_queues);
+        let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
         operations.run(Roster::new(table, return_routes, connectors))?;
         // The routes first: what was left with its sender comes again at once.
-        if let Some(sessions) = admission.rename(names) {
+        if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(
                 event = "own_names_changed",
                 sessions,
-                "queue_manager.accept_as is another one and in force; senders of messages that were for other machines begin anew"
+                "accept_as or the foreign computers have changed; senders of messages for other machines reconnect"
             );
         }
         changes.routes.log();

@@ -255,7 +255,7 @@ impl View {
             let (config, path) = (&route.config, route.path());
             let status = roster.outlet(&config.to.connector);
             RouteFigures {
-                queue: config.from.queue.to_string(),
+                queue: route.queue_name.clone(),
                 format_names: route.format_names(self.guid).iter().map(ToString::to_string).collect(),
                 is_required: config.required,
                 latency: Some(route.counters.latency.read()),

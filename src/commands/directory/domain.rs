@@ -8,12 +8,12 @@ use serde_json::json;
 
 use super::shown::{Shown, ShownMachine, ShownQueue, render};
 use crate::commands::configuration::show;
-use crate::commands::references::route_warning;
+use crate::commands::references::{of_foreign_computer, route_warning};
 use crate::commands::said::{Said, counted};
 use crate::commands::surroundings::{Exit, Surroundings, complain};
 use crate::config::admissibility::unverifiable;
 use crate::config::problem::{Quoted, Visible};
-use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Severity};
+use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
 use crate::directory::ldap::{Account, LdapDirectory, Survey};
 use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, Standing, Unavailable};
 use crate::identity::Identity;
@@ -94,6 +94,15 @@ pub async fn check_domain_online(
     ldap: &LdapConfig,
     surroundings: &mut Surroundings<'_>,
 ) -> (Exit, Problems) {
+    check_domain_with(&config.clone().into(), ldap, surroundings).await
+}
+
+/// [`check_domain_online`], including the foreign computers.
+pub(crate) async fn check_domain_with(
+    config: &Settings,
+    ldap: &LdapConfig,
+    surroundings: &mut Surroundings<'_>,
+) -> (Exit, Problems) {
     let directory = open(ldap);
     let mut found = Vec::new();
     let warning = |key: &str, text| {
@@ -128,7 +137,7 @@ pub async fn check_domain_online(
 }
 
 /// What the domain has otherwise than we go by it, and the names in `senders` that are no group's.
-async fn warnings(config: &Config, directory: &LdapDirectory) -> Result<Vec<Problem>, Unavailable> {
+async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Problem>, Unavailable> {
     let manager = &config.queue_manager;
     // Without an identity it is not known yet by which identifiers we go.
     let identity = Identity::open(&manager.state_dir, config.keys.private_key_file.as_deref());
@@ -141,8 +150,19 @@ async fn warnings(config: &Config, directory: &LdapDirectory) -> Result<Vec<Prob
         let key = Some("queue_manager".to_owned());
         found.extend(complaint.map(|text| Problem { severity: Severity::Warning, file, line: None, key, text }));
     }
+    let foreign = &config.options.foreign;
+    for computer in foreign.iter() {
+        found.extend(of_foreign_computer(
+            config,
+            computer,
+            directory.machine_by_name(&computer.name).await?.as_deref(),
+        ));
+    }
     for route in &config.routes {
-        let path = PathName { machine: manager.name.clone(), queue: route.from.queue.clone() };
+        let path = PathName {
+            machine: foreign.machine_of(&route.name, &manager.name).to_owned(),
+            queue: route.from.queue.clone(),
+        };
         if !path.is_private() && route.from.in_directory {
             let queue = directory.queue_by_path(&path).await?;
             let there = queue.as_ref().and_then(|queue| queue.guid).unwrap_or(Guid::NULL);

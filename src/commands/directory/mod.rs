@@ -2,6 +2,7 @@
 
 pub(crate) mod domain;
 pub(crate) mod file;
+mod foreign;
 pub(crate) mod register;
 pub(crate) mod registration;
 mod shown;
@@ -75,7 +76,9 @@ pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut Su
             };
             said_as_json(Map::new(), surroundings, check).await
         }
-        (Some(DirectoryConfig::Ldap(ldap)), true, json) => run_show(&config, ldap, json, surroundings).await,
+        (Some(DirectoryConfig::Ldap(ldap)), true, json) => {
+            run_show(&config.own_machine(), ldap, json, surroundings).await
+        }
         _ => directory(command, surroundings),
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use serde_json::Map;
 
+use super::foreign::Placement;
 use super::registration::{
     Failure, LoginArgs, ObjectArgs, Prepared, choices, computer_dn, default_computer_dn, head, open, permit, prepare,
     unread, warn,
@@ -14,7 +15,7 @@ use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::init::adopt;
 use crate::commands::said::said_as_json;
 use crate::commands::surroundings::{Exit, Surroundings, complain};
-use crate::config::{Config, DirectoryConfig};
+use crate::config::{Config, DirectoryConfig, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
 use crate::directory::registration::{Change, Finding, Found, Object, as_foreign, changes, render, report};
@@ -60,7 +61,7 @@ pub struct RegisterArgs {
 
 /// `directory register --ldif` without a look at the directory: the sites are the GUIDs in `--site`.
 pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
-    print_ldif_for(config, args, site_guids(args), surroundings)
+    print_ldif_for(&config.clone().into(), args, site_guids(args), surroundings)
 }
 
 /// The sites of `--site`, if each is a GUID and there is one.
@@ -86,12 +87,12 @@ async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid
 }
 
 fn print_ldif_for(
-    config: &Config,
+    settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, String>,
     surroundings: &mut Surroundings<'_>,
 ) -> Exit {
-    match ldif(config, args, sites) {
+    match ldif(settings, args, sites) {
         Ok((text, notes)) => {
             warn(&notes, surroundings);
             // A reader that is gone has seen enough.
@@ -103,10 +104,11 @@ fn print_ldif_for(
 }
 
 fn ldif(
-    config: &Config,
+    settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, String>,
 ) -> Result<(String, Vec<String>), String> {
+    let config = &settings.own_machine();
     permit(config, &args.object)?;
     let computer_dn = match &args.object.computer_dn {
         Some(dn) => dn.clone(),
@@ -121,7 +123,8 @@ fn ldif(
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
     let Prepared { registration, own, mut notes, .. } = prepare(config, &args.object, &choices)?;
     let there = if args.create_computer { Found::default() } else { Found::computer_alone(&choices.computer_dn) };
-    let changes = changes(&registration, &there).map_err(|error| error.to_string())?;
+    let mut changes = changes(&registration, &there).map_err(|error| error.to_string())?;
+    changes.extend(placement(args, own, &choices.sites).initial_changes(settings)?);
     let mut text = format!(
         "{}# For a directory that has none of it yet. Later \"--ldif --missing\" prints only what is missing.\n",
         head(&registration, own)
@@ -164,7 +167,16 @@ pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Ex
     }
 }
 
-async fn register(config: &Config, args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Result<Exit, Failure> {
+const fn placement<'a>(args: &'a RegisterArgs, own: Guid, sites: &'a [Guid]) -> Placement<'a> {
+    Placement { object: &args.object, own, create_computer: args.create_computer, sites }
+}
+
+async fn register(
+    settings: &Settings,
+    args: &RegisterArgs,
+    surroundings: &mut Surroundings<'_>,
+) -> Result<Exit, Failure> {
+    let config = &settings.own_machine();
     permit(config, &args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
@@ -187,7 +199,10 @@ async fn register(config: &Config, args: &RegisterArgs, surroundings: &mut Surro
     if !args.take_over && found.manager.as_ref().is_some_and(|manager| is_of_another(manager, own, &own_keys)) {
         return Err(as_another(&choices.computer_dn).into());
     }
-    let changes = changes(&registration, &found).map_err(|error| error.to_string())?;
+    let mut changes = changes(&registration, &found).map_err(|error| error.to_string())?;
+    let sites = if choices.sites.is_empty() { registered_sites(&found) } else { choices.sites.clone() };
+    let overwrites = (args.take_over, !args.sites.is_empty());
+    changes.extend(placement(args, own, &sites).missing_changes(settings, &registrar, overwrites).await?);
     if args.ldif {
         let text = head(&registration, own) + &render(&changes);
         // A reader that is gone has seen enough.
@@ -211,7 +226,8 @@ async fn register(config: &Config, args: &RegisterArgs, surroundings: &mut Surro
     let Prepared { registration, .. } = prepare(config, &args.object, &choices)?;
     let (unread, notes) = unread(config, &published).await;
     warn(&notes, surroundings);
-    let findings = report(&registration, &after, own, &unread);
+    let mut findings = report(&registration, &after, own, &unread);
+    findings.extend(placement(args, own, &[]).findings(settings, &registrar).await?);
     let mut left: Vec<&str> = findings.iter().filter_map(|finding| finding.next.as_deref()).collect();
     // One file may have the keys of all providers.
     left.dedup();
@@ -224,6 +240,11 @@ async fn register(config: &Config, args: &RegisterArgs, surroundings: &mut Surro
     let others: Vec<String> = findings.iter().filter(others).map(|finding| finding.text.clone()).collect();
     warn(&others, surroundings);
     Ok(if adopted { Exit::Done } else { Exit::Failed })
+}
+
+fn registered_sites(found: &Found) -> Vec<Guid> {
+    let values = found.manager.iter().flat_map(|manager| manager.values("mSMQSites"));
+    values.filter_map(|value| value[..].try_into().ok().map(Guid::from_wire)).collect()
 }
 
 /// Takes the GUID that the directory has chosen. `false` when that can't be done now.

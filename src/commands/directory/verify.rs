@@ -3,13 +3,14 @@
 use clap::Args;
 use serde_json::json;
 
+use super::foreign::Placement;
 use super::registration::{
     Failure, LoginArgs, ObjectArgs, Prepared, choices, computer_dn, needs_reader, open, prepare, unread, warn,
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::said::print_json;
 use crate::commands::surroundings::{Exit, Surroundings};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::directory::registration::{Finding, report, signing};
 
 /// Arguments of `directory verify`.
@@ -39,7 +40,8 @@ pub async fn run(args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Exit
     outcome.unwrap_or_else(|failure| failure.tell(surroundings))
 }
 
-async fn verify(config: &Config, args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Result<Exit, Failure> {
+async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Result<Exit, Failure> {
+    let config = &settings.own_machine();
     needs_reader(&args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
@@ -59,6 +61,8 @@ async fn verify(config: &Config, args: &VerifyArgs, surroundings: &mut Surroundi
     warn(&notes, surroundings);
     let mut findings = vec![signing(&registration, signers)];
     findings.extend(report(&registration, &found, own, &unread));
+    let foreign = Placement { object: &args.object, own, create_computer: false, sites: &[] };
+    findings.extend(foreign.findings(settings, &registrar).await?);
     let is_good = findings.iter().all(|finding| finding.is_good);
     let exit = if is_good { Exit::Done } else { Exit::Failed };
     if args.json {

@@ -6,12 +6,11 @@ use crate::directory::file::{Snapshot, groups};
 use crate::mqqb::wire::SenderId;
 use crate::security::{AccessList, Groups, Trustee};
 
-/// The key and the text of a warning, if the route admits nothing. `machine` has the route's queue.
-pub(super) fn warning(route: &Route, machine: &str, snapshot: &Snapshot) -> Option<(&'static str, String)> {
+/// The key and the text of a warning, if the route admits nothing. `path` is the route's queue.
+pub(super) fn warning(route: &Route, path: &PathName, snapshot: &Snapshot) -> Option<(&'static str, String)> {
     let from = &route.from;
-    let path = PathName { machine: machine.to_owned(), queue: from.queue.clone() };
     let of_directory =
-        snapshot.queue_by_path(&path).filter(|_| from.in_directory).and_then(|queue| queue.access.clone());
+        snapshot.queue_by_path(path).filter(|_| from.in_directory).and_then(|queue| queue.access.clone());
     let lists: Vec<_> = from.senders.access_list().into_iter().chain(of_directory).collect();
     let admits = |sender: &SenderId, name: Option<&str>, groups: Groups<'_>| {
         lists.iter().all(|list| list.permit_user(sender, name, groups).is_ok())

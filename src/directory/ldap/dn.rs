@@ -1,7 +1,7 @@
 //! Distinguished names (RFC 4514), as far as they say where an object is.
 
 /// The name of the object that an object is in.
-pub(super) fn parent(dn: &str) -> Option<&str> {
+pub(crate) fn parent(dn: &str) -> Option<&str> {
     first_comma(dn).and_then(|at| dn.get(at + 1..)).map(str::trim_start).filter(|parent| !parent.is_empty())
 }
 

@@ -42,6 +42,7 @@ use names::Names;
 use servers::Servers;
 
 pub use accounts::Account;
+pub(crate) use dn::parent as parent_dn;
 pub use registering::Registrar;
 pub use survey::Survey;
 

@@ -26,6 +26,7 @@ pub use changes::{Attribute, Change, Found, Object, UnreadableCertificates, chan
 pub use ldif::render;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
+pub(crate) use report::{has_other_keys, report_of_foreign};
 
 /// What a queue manager should have in the directory.
 #[derive(Clone, Debug)]

@@ -30,8 +30,31 @@ const ABSENT: &str = "is not registered, or may not be read by this account";
 /// Everything that a sender comes across, in that order. `own` is the identifier of the bridge, `unread` those of its keys
 /// that the running bridge does not open bodies with.
 pub fn report(wanted: &Registration, found: &Found, own: Guid, unread: &[UnreadKey]) -> Vec<Finding> {
+    report_on(wanted, found, Subject::Bridge(own), unread)
+}
+
+/// [`report`] for a foreign computer that the bridge stands in for. `guid_conflict` says what is wrong with its GUID.
+pub(crate) fn report_of_foreign(wanted: &Registration, found: &Found, guid_conflict: Option<String>) -> Vec<Finding> {
+    let named = |finding: Finding| Finding { text: format!("{}: {}", wanted.name, finding.text), ..finding };
+    report_on(wanted, found, Subject::Foreign { guid_conflict }, &[]).into_iter().map(named).collect()
+}
+
+/// Whether a queue manager has published keys, and none of them is among `keys`.
+pub(crate) fn has_other_keys(manager: &Object, keys: &PublicKeys) -> bool {
+    let Some(value) = manager.values("mSMQEncryptKey").first().filter(|value| !value.is_empty()) else { return false };
+    let registered = read_public_keys(value).map(|published| published.keys).unwrap_or_default();
+    !registered.named().any(|(_, key)| keys.named().any(|(_, known)| known == key))
+}
+
+enum Subject {
+    Bridge(Guid),
+    Foreign { guid_conflict: Option<String> },
+}
+
+fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[UnreadKey]) -> Vec<Finding> {
+    let is_foreign = matches!(subject, Subject::Foreign { .. });
     let register = format!("run: mqbridge directory register --apply{}", wanted.options);
-    let mut report = Report { findings: Vec::new(), register, unread };
+    let mut report = Report { findings: Vec::new(), register, unread, is_foreign };
     if has_too_long_a_name(&wanted.name) {
         report.bad(too_long_a_name(&wanted.name));
     }
@@ -51,14 +74,21 @@ pub fn report(wanted: &Registration, found: &Found, own: Guid, unread: &[UnreadK
         ));
         return report.findings;
     };
-    report.identity(manager, own);
+    match (subject, manager.guid()) {
+        (Subject::Bridge(own), _) => report.identity(manager, own),
+        (Subject::Foreign { guid_conflict: Some(conflict) }, _) => report.bad(conflict),
+        (Subject::Foreign { .. }, Some(guid)) => report.good(format!("know it by its GUID {guid}")),
+        (Subject::Foreign { .. }, None) => report.identity(manager, Guid::NULL),
+    }
     if manager.is_foreign() && !wanted.manager.is_foreign() {
         report.bad(as_foreign(&computer.dn));
     } else {
         report.manager(wanted, manager);
         report.keys(&wanted.keys, manager.values("mSMQEncryptKey"));
     }
-    report.certificate(wanted, computer);
+    if !is_foreign {
+        report.certificate(wanted, computer);
+    }
     for queue in &wanted.queues {
         report.queue(&wanted.name, queue, found.queue(queue));
     }
@@ -122,6 +152,8 @@ struct Report<'a> {
     /// How what is missing is registered.
     register: String,
     unread: &'a [UnreadKey],
+    /// The report is on a foreign computer, whose private key the bridge does not have.
+    is_foreign: bool,
 }
 
 impl Report<'_> {
@@ -163,6 +195,12 @@ impl Report<'_> {
                     "find the bridge's address: by the name {name} (dNSHostName of {}), and the bridge refuses what is addressed to \
                      that; write {name} into queue_manager.accept_as and run mqbridge reload, or correct dNSHostName",
                     computer.dn
+                ));
+            }
+            name if self.is_foreign => {
+                self.good(format!(
+                    "find its address: by the name {}, which their DNS must resolve to the bridge",
+                    text(name)
                 ));
             }
             name => {
@@ -244,6 +282,12 @@ impl Report<'_> {
             (Some(ours), Some(theirs)) if ours == theirs => {
                 self.good(format!("encrypt with {what}: yes, RSA key of {} bits", ours.bits()));
             }
+            (Some(ours), Some(theirs)) if self.is_foreign => self.bad(format!(
+                "encrypt with {what}: with another key. The directory has {}, public_key_file {}; {} --take-over",
+                shown(theirs),
+                shown(ours),
+                self.register
+            )),
             (Some(ours), Some(theirs)) => {
                 let first = unread.map(|unread| format!("; first, {}", sighup(unread))).unwrap_or_default();
                 self.unregistered(&format!(

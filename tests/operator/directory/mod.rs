@@ -5,6 +5,7 @@ mod admissibility;
 mod answers;
 mod commands;
 mod faults;
+mod foreign;
 mod material;
 
 use std::fs;

@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use serde::{Deserialize, Serialize};
 
+use crate::bridge::routes::foreign::prefix_of;
 use crate::mqqb::wire::Guid;
 use crate::store::{Note, Store, StoreError, Subject};
 
@@ -27,7 +28,8 @@ struct Inner {
 struct Known {
     of: HashMap<String, Record>,
     by_guid: HashMap<Guid, String>,
-    by_private_id: HashMap<u32, String>,
+    /// By the prefix of the computer and the number.
+    by_private_id: HashMap<(String, u32), String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,11 +44,11 @@ struct Record {
 
 /// What a directory has of a queue.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shown<'a> {
+pub(in crate::bridge::routes) struct Shown<'a> {
     /// Its name, and that of the directory.
-    pub(super) shown_as: &'a str,
-    pub(super) guid: Option<Guid>,
-    pub(super) private_id: Option<u32>,
+    pub(in crate::bridge::routes) shown_as: &'a str,
+    pub(in crate::bridge::routes) guid: Option<Guid>,
+    pub(in crate::bridge::routes) private_id: Option<u32>,
 }
 
 /// A record on disk.
@@ -70,7 +72,9 @@ impl Records {
         for (queue, value) in store.notes(Subject::Queue)? {
             let (Ok(queue), Some(record)) = (String::from_utf8(queue), Record::read(&value)) else { continue };
             known.by_guid.extend(record.guids.iter().map(|guid| (*guid, queue.clone())));
-            known.by_private_id.extend(record.private_ids.iter().map(|id| (*id, queue.clone())));
+            known
+                .by_private_id
+                .extend(record.private_ids.iter().map(|id| ((prefix_of(&queue).to_owned(), *id), queue.clone())));
             known.of.insert(queue, record);
         }
         let (known, is_news) = (RwLock::new(known), AtomicBool::new(false));
@@ -87,9 +91,9 @@ impl Records {
         self.known().by_guid.get(&guid).cloned()
     }
 
-    /// The queue that a directory has or had as `PRIVATE=own\id`.
-    pub(in crate::bridge) fn queue_of_private_id(&self, id: u32) -> Option<String> {
-        self.known().by_private_id.get(&id).cloned()
+    /// The queue that a directory has or had under this number, on the computer with this prefix.
+    pub(in crate::bridge) fn queue_of_private_id(&self, prefix: &str, id: u32) -> Option<String> {
+        self.known().by_private_id.get(&(prefix.to_owned(), id)).cloned()
     }
 
     /// The last identifier that a directory had for a queue.
@@ -108,7 +112,7 @@ impl Records {
     }
 
     /// Takes what a directory has of a queue now. A number is one queue's: what was another one's is that no more.
-    pub(super) fn learn(&self, queue: &str, shown: Shown<'_>) {
+    pub(in crate::bridge::routes) fn learn(&self, queue: &str, shown: Shown<'_>) {
         let mut known = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
         let Known { of, by_guid, by_private_id } = &mut *known;
         let is_news = of.get(queue).is_none_or(|record| {
@@ -120,10 +124,17 @@ impl Records {
             return;
         }
         if let Some(guid) = shown.guid {
-            take(of, by_guid, queue, guid, |record| &mut record.guids);
+            take(of, by_guid, queue, guid, |guid| guid, |record| &mut record.guids);
         }
         if let Some(id) = shown.private_id {
-            take(of, by_private_id, queue, id, |record| &mut record.private_ids);
+            take(
+                of,
+                by_private_id,
+                queue,
+                id,
+                |id| (prefix_of(queue).to_owned(), id),
+                |record| &mut record.private_ids,
+            );
         }
         let record = of.entry(queue.to_owned()).or_default();
         record.shown_as = Some(shown.shown_as.to_owned());
@@ -132,9 +143,9 @@ impl Records {
     }
 
     /// Takes a number from the queue that had it: a route has given it to another one.
-    pub(super) fn release(&self, id: u32) {
+    pub(super) fn release(&self, prefix: &str, id: u32) {
         let mut known = self.known_mut();
-        let Some(queue) = known.by_private_id.remove(&id) else { return };
+        let Some(queue) = known.by_private_id.remove(&(prefix.to_owned(), id)) else { return };
         if let Some(record) = known.of.get_mut(&queue) {
             record.private_ids.retain(|known| *known != id);
             record.is_saved = false;
@@ -143,7 +154,7 @@ impl Records {
     }
 
     /// Writes what is not on disk yet, at once; resolves when it is there. What can't be written is tried again the next time.
-    pub(super) fn save(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(in crate::bridge::routes) fn save(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut unsaved = Vec::new();
         if self.0.is_news.swap(false, Ordering::AcqRel) {
             let known = self.known();
@@ -180,14 +191,15 @@ impl Records {
 }
 
 /// Makes a number the newest one of a queue, and takes it from another one that had it.
-fn take<N: Copy + Eq + Hash>(
+fn take<N: Copy + Eq, K: Eq + Hash>(
     of: &mut HashMap<String, Record>,
-    by_number: &mut HashMap<N, String>,
+    by_number: &mut HashMap<K, String>,
     queue: &str,
     number: N,
+    key: impl Fn(N) -> K,
     numbers: impl Fn(&mut Record) -> &mut Vec<N>,
 ) {
-    if let Some(before) = by_number.insert(number, queue.to_owned())
+    if let Some(before) = by_number.insert(key(number), queue.to_owned())
         && let Some(record) = of.get_mut(&before)
     {
         numbers(record).retain(|known| *known != number);
@@ -196,7 +208,7 @@ fn take<N: Copy + Eq + Hash>(
     let its_own = numbers(of.entry(queue.to_owned()).or_default());
     its_own.insert(0, number);
     for forgotten in its_own.drain(MOST.min(its_own.len())..) {
-        by_number.remove(&forgotten);
+        by_number.remove(&key(forgotten));
     }
 }
 
@@ -234,7 +246,7 @@ mod tests {
         for guid in [first, second] {
             assert_eq!(records.queue_of_guid(guid).as_deref(), Some("orders"));
         }
-        assert_eq!(records.queue_of_private_id(10).as_deref(), Some("orders"));
+        assert_eq!(records.queue_of_private_id("", 10).as_deref(), Some("orders"));
         records.learn("others", shown("b", Some(second), Some(10)));
         assert_eq!(records.queue_of_guid(second).as_deref(), Some("others"));
         assert_eq!((records.guid_of("orders"), records.private_id_of("orders")), (Some(first), Some(11)));
@@ -242,8 +254,8 @@ mod tests {
         for id in 100..200 {
             records.learn("orders", shown("a", None, Some(id)));
         }
-        assert_eq!(records.queue_of_private_id(199).as_deref(), Some("orders"));
-        assert_eq!(records.queue_of_private_id(100), None);
+        assert_eq!(records.queue_of_private_id("", 199).as_deref(), Some("orders"));
+        assert_eq!(records.queue_of_private_id("", 100), None);
         assert_eq!(records.known().by_private_id.len(), MOST + 1);
     }
 

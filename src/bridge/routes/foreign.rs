@@ -1,0 +1,117 @@
+//! The foreign computers that the bridge stands in for, by name and by GUID.
+//!
+//! In the store, the queues of such a computer begin with its name: `warehouse\private$\orders`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::registered::{Records, Shown};
+use crate::config::{ForeignComputer, ForeignComputers};
+use crate::directory::Directory;
+use crate::mqqb::wire::{DirectName, Guid, Protocol};
+
+#[derive(Debug)]
+pub(crate) struct Computer {
+    pub(crate) config: ForeignComputer,
+    /// Its name and a backslash. Also the key of its record, which no queue can have.
+    pub(crate) prefix: String,
+    /// Configured or derived. Senders may also use the directory's.
+    pub(crate) guid: Guid,
+    /// The directory's GUID that was last reported as wrong.
+    reported: Mutex<Option<Guid>>,
+}
+
+/// Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Computers {
+    by_name: Arc<BTreeMap<String, Arc<Computer>>>,
+    by_guid: Arc<HashMap<Guid, Arc<Computer>>>,
+    records: Records,
+}
+
+/// The [`Computer::prefix`] of a queue in the store; empty for the bridge's own queues.
+pub(in crate::bridge) fn prefix_of(queue: &str) -> &str {
+    queue.split_inclusive('\\').next().filter(|first| first.ends_with('\\') && *first != "private$\\").unwrap_or("")
+}
+
+impl Computer {
+    /// The GUID that senders find.
+    pub(super) fn current_guid(&self, records: &Records) -> Guid {
+        self.config.guid.or_else(|| records.guid_of(&self.prefix)).unwrap_or(self.guid)
+    }
+}
+
+impl Computers {
+    pub(super) fn new(configured: &ForeignComputers, own: Guid, records: Records) -> Self {
+        let computer = |config: &ForeignComputer| {
+            let (prefix, guid) = (format!("{}\\", config.name), config.guid_at(own));
+            Arc::new(Computer { config: config.clone(), prefix, guid, reported: Mutex::default() })
+        };
+        let all: Vec<_> = configured.iter().map(computer).collect();
+        Self {
+            by_guid: Arc::new(all.iter().map(|computer| (computer.guid, Arc::clone(computer))).collect()),
+            by_name: Arc::new(all.into_iter().map(|computer| (computer.config.name.clone(), computer)).collect()),
+            records,
+        }
+    }
+
+    pub(super) fn named(&self, name: &str) -> Option<&Arc<Computer>> {
+        self.by_name.get(name)
+    }
+
+    /// The computer that a direct name means, with any domain or none.
+    pub(crate) fn of_direct(&self, name: &DirectName) -> Option<&Arc<Computer>> {
+        if self.by_name.is_empty() || !matches!(name.protocol, Protocol::Os | Protocol::Tcp) {
+            return None;
+        }
+        self.named(&name.address.split('.').next()?.to_lowercase())
+    }
+
+    pub(crate) fn by_guid(&self, guid: Guid) -> Option<&Arc<Computer>> {
+        self.by_guid.get(&guid).or_else(|| self.named(self.records.queue_of_guid(guid)?.strip_suffix('\\')?))
+    }
+
+    pub(in crate::bridge) fn is_same(&self, other: &Self) -> bool {
+        self.by_name.values().map(|it| &it.config).eq(other.by_name.values().map(|it| &it.config))
+    }
+
+    /// Adopts the GUIDs that the directory has, and keeps them in the store for when it is unreachable. Returns whether the
+    /// directory answered for every computer.
+    pub(in crate::bridge) async fn learn_guids(&self, directory: &dyn Directory) -> bool {
+        let mut is_complete = true;
+        for computer in self.by_name.values() {
+            match directory.machine_by_name(&computer.config.name).await {
+                Ok(Some(machine)) => self.learn(computer, machine.guid),
+                Ok(None) => {}
+                // The directory logs its own failures.
+                Err(_) => is_complete = false,
+            }
+        }
+        // The write starts at once, and a failed one is repeated with the next.
+        drop(self.records.save());
+        is_complete
+    }
+
+    fn learn(&self, computer: &Computer, guid: Guid) {
+        let Some(reason) = computer.config.guid_conflict(guid) else {
+            let guid = Some(guid).filter(|_| computer.config.guid.is_none());
+            return self
+                .records
+                .learn(&computer.prefix, Shown { shown_as: &computer.config.name, guid, private_id: None });
+        };
+        if computer.reported.lock().unwrap_or_else(PoisonError::into_inner).replace(guid) != Some(guid) {
+            tracing::warn!(event = "guid_differs", reason = %reason, "the directory has another GUID for a foreign computer");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_queues_of_foreign_computers_have_a_prefix() {
+        let queues = ["orders", r"private$\orders", r"warehouse\orders", r"warehouse\private$\orders"];
+        assert_eq!(queues.map(prefix_of), ["", "", r"warehouse\", r"warehouse\"]);
+    }
+}

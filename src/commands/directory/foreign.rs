@@ -1,0 +1,113 @@
+//! `register` and `verify` for the foreign computers that the bridge stands in for.
+//!
+//! Each is an ordinary queue manager in the bridge's site, so that senders connect to it directly (MS-MQBR 3.1.5.1).
+//! `mSMQForeign` stays false: with it they would look for a connector server.
+
+use super::registration::{ObjectArgs, default_computer_dn};
+use crate::commands::files;
+use crate::config::{Config, ForeignComputer, Settings};
+use crate::directory::PublicKeys;
+use crate::directory::ldap::Registrar;
+use crate::directory::registration::{
+    Change, Choices, Finding, Found, Object, Registration, changes, child, has_other_keys, report_of_foreign,
+};
+use crate::mqqb::wire::Guid;
+
+/// What the command line chooses for all foreign computers.
+pub(super) struct Placement<'a> {
+    pub(super) object: &'a ObjectArgs,
+    /// The bridge's GUID.
+    pub(super) own: Guid,
+    pub(super) create_computer: bool,
+    pub(super) sites: &'a [Guid],
+}
+
+impl Placement<'_> {
+    /// Beside the bridge's computer if `--computer-dn` names that, so that one delegation covers all.
+    fn default_dn(&self, config: &Config) -> Result<String, String> {
+        match self.object.computer_dn.as_deref().and_then(crate::directory::ldap::parent_dn) {
+            Some(container) => Ok(child(&config.queue_manager.name, container)),
+            None => default_computer_dn(config, self.object.base_dn.as_deref()),
+        }
+    }
+
+    async fn find(&self, registrar: &Registrar, config: &Config) -> Result<(String, Found), String> {
+        let named = registrar.computer_named(&config.queue_manager.name).await?;
+        let dn = named.map_or_else(|| self.default_dn(config), Ok)?;
+        let found = registrar.find(&dn).await?;
+        Ok((dn, found))
+    }
+
+    fn registration(
+        &self,
+        computer: &ForeignComputer,
+        config: &Config,
+        computer_dn: String,
+    ) -> Result<Registration, String> {
+        let name = &computer.name;
+        let file = computer.public_key_file.as_deref().ok_or_else(|| {
+            format!(
+                "foreign computer {name} has no key to register: write public_key_file into [foreign_computers.{name}]"
+            )
+        })?;
+        let key = Some(files::public_key(file)?);
+        let keys = PublicKeys { base: key.clone(), enhanced: key.clone(), aes: key };
+        let choices = Choices {
+            computer_dn,
+            create_computer: self.create_computer,
+            sites: self.sites.to_vec(),
+            ..Choices::default()
+        };
+        Ok(Registration::new(config, computer.guid_at(self.own), keys, None, &choices))
+    }
+
+    /// The changes for a directory that has none of the computers' queue managers.
+    pub(super) fn initial_changes(&self, settings: &Settings) -> Result<Vec<Change>, String> {
+        let mut all = Vec::new();
+        for (computer, config) in settings.foreign_machines() {
+            let dn = self.default_dn(&config)?;
+            let found = if self.create_computer { Found::default() } else { Found::computer_alone(&dn) };
+            all.extend(changes(&self.registration(computer, &config, dn)?, &found).map_err(|error| error.to_string())?);
+        }
+        Ok(all)
+    }
+
+    /// The changes that the directory lacks. A computer that has a site keeps it unless `replace_sites` is set.
+    pub(super) async fn missing_changes(
+        &self,
+        settings: &Settings,
+        registrar: &Registrar,
+        (take_over, replace_sites): (bool, bool),
+    ) -> Result<Vec<Change>, String> {
+        let mut all = Vec::new();
+        for (computer, config) in settings.foreign_machines() {
+            let (dn, found) = self.find(registrar, &config).await?;
+            if found.computer.is_none() && !self.create_computer {
+                return Err(format!("there is no computer {dn}: create it, or add --create-computer"));
+            }
+            let has_site = found.manager.as_ref().is_some_and(|manager| !manager.values("mSMQSites").is_empty());
+            let sites = if has_site && !replace_sites { &[] } else { self.sites };
+            let registration = Placement { sites, ..*self }.registration(computer, &config, dn.clone())?;
+            // It may be a Windows machine of that name, which must keep its key.
+            if !take_over && found.manager.as_ref().is_some_and(|manager| has_other_keys(manager, &registration.keys)) {
+                return Err(format!(
+                    "{dn} has a queue manager with another key than public_key_file of foreign computer {}. If it is not \
+                     a machine in use, add --take-over to replace its key",
+                    computer.name
+                ));
+            }
+            all.extend(changes(&registration, &found).map_err(|error| error.to_string())?);
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn findings(&self, settings: &Settings, registrar: &Registrar) -> Result<Vec<Finding>, String> {
+        let mut all = Vec::new();
+        for (computer, config) in settings.foreign_machines() {
+            let (dn, found) = self.find(registrar, &config).await?;
+            let conflict = found.manager.as_ref().and_then(Object::guid).and_then(|guid| computer.guid_conflict(guid));
+            all.extend(report_of_foreign(&self.registration(computer, &config, dn)?, &found, conflict));
+        }
+        Ok(all)
+    }
+}

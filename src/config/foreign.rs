@@ -1,0 +1,166 @@
+//! `[foreign_computers.NAME]`: computers that the bridge stands in for. Each has its own name, GUID, queues and public key,
+//! and its private key stays with the consumer.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::files::FileUse;
+use super::problem::Quoted;
+use super::process::QueueManagerConfig;
+use super::queue_name::is_with_domain;
+use super::raw::Section;
+use super::route::{Privacy, Route, SecurityMode};
+use super::{Config, Settings};
+use crate::mqqb::wire::Guid;
+
+/// The limit of a computer account's name.
+const MAX_NAME: usize = 15;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ForeignComputer {
+    /// In lower case.
+    pub(crate) name: String,
+    /// Without one, the directory's GUID counts, and [`Self::guid_at`].
+    pub(crate) guid: Option<Guid>,
+    /// The key that `directory register` publishes.
+    pub(crate) public_key_file: Option<PathBuf>,
+}
+
+/// The foreign computers, and which routes have their queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ForeignComputers {
+    by_name: BTreeMap<String, ForeignComputer>,
+    /// Route name to computer name.
+    of_routes: BTreeMap<String, String>,
+}
+
+impl ForeignComputer {
+    /// The configured GUID, or else one derived from the name and the bridge's GUID `own`.
+    pub(crate) fn guid_at(&self, own: Guid) -> Guid {
+        self.guid.unwrap_or_else(|| Guid::derived(own, &format!("computer {}", self.name)))
+    }
+
+    /// What is wrong if the directory has the computer under the GUID `registered`.
+    pub(crate) fn guid_conflict(&self, registered: Guid) -> Option<String> {
+        let (name, configured) = (&self.name, self.guid.filter(|guid| *guid != registered)?);
+        Some(format!(
+            "the directory has {name} as {registered} and [foreign_computers.{name}] as {configured}, so the bridge refuses \
+             its senders; remove guid there and reload"
+        ))
+    }
+
+    /// The queue manager that senders see. Its DNS name is in the bridge's domain.
+    pub(super) fn as_queue_manager(&self, bridge: &QueueManagerConfig) -> QueueManagerConfig {
+        let short = bridge.name.split('.').next().unwrap_or_default();
+        let mut names = bridge.accept_as.iter().chain([&bridge.name]);
+        let domain = names.find(|name| is_with_domain(name, short)).and_then(|name| name.get(short.len()..));
+        let accept_as = domain.map(|domain| format!("{}{domain}", self.name)).into_iter().collect();
+        QueueManagerConfig { name: self.name.clone(), accept_as, ..bridge.clone() }
+    }
+}
+
+impl ForeignComputers {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &ForeignComputer> {
+        self.by_name.values()
+    }
+
+    /// The computer of a host name, with or without a domain.
+    pub(super) fn named(&self, host: &str) -> Option<&ForeignComputer> {
+        self.by_name.get(&host.split('.').next()?.to_lowercase())
+    }
+
+    /// `None` if the route's queue is the bridge's own.
+    pub(crate) fn of_route(&self, route: &str) -> Option<&ForeignComputer> {
+        self.by_name.get(self.of_routes.get(route)?)
+    }
+
+    /// The name of the machine that has a route's queue; `own` is the bridge's.
+    pub(crate) fn machine_of<'a>(&'a self, route: &str, own: &'a str) -> &'a str {
+        self.of_routes.get(route).map_or(own, String::as_str)
+    }
+
+    /// A route's queue as operators name it: `private$\orders`, or `warehouse\private$\orders`.
+    pub(crate) fn queue_name(&self, route: &Route) -> String {
+        match self.of_routes.get(&route.name) {
+            Some(computer) => format!("{computer}\\{}", route.from.queue),
+            None => route.from.queue.to_string(),
+        }
+    }
+
+    pub(super) fn assign(&mut self, route: String, computer: String) {
+        self.of_routes.insert(route, computer);
+    }
+}
+
+impl Settings {
+    /// The configuration without the routes of foreign computers, for comparison with the directory.
+    pub(crate) fn own_machine(&self) -> Config {
+        let mut config = self.config.clone();
+        config.routes.retain(|route| self.options.foreign.of_route(&route.name).is_none());
+        config
+    }
+
+    /// Each foreign computer, with the configuration that it would have as a machine of its own.
+    pub(crate) fn foreign_machines(&self) -> impl Iterator<Item = (&ForeignComputer, Config)> {
+        let foreign = &self.options.foreign;
+        foreign.iter().map(move |computer| {
+            let mut config = self.config.clone();
+            config.queue_manager = computer.as_queue_manager(&config.queue_manager);
+            config.routes.retain(|route| foreign.of_route(&route.name) == Some(computer));
+            config.return_routes.clear();
+            (computer, config)
+        })
+    }
+}
+
+pub(super) fn read(section: &Section<'_>, bridge: &QueueManagerConfig) -> ForeignComputers {
+    let mut computers = ForeignComputers::default();
+    for (name, entry) in section.entries() {
+        let guid = entry.text("guid").and_then(|text| entry.parsed("guid", &text, |text| read_guid(text, &computers)));
+        let public_key_file = entry.path("public_key_file", FileUse::Public).map(|path| path.value);
+        entry.finish();
+        if let Some(fault) = fault_of_name(name, bridge, &computers) {
+            entry.fault_here(format!("{} {fault}", Quoted(name)));
+            continue;
+        }
+        let computer =
+            ForeignComputer { name: name.to_lowercase(), guid: guid.map(|guid| guid.value), public_key_file };
+        computers.by_name.insert(computer.name.clone(), computer);
+    }
+    computers
+}
+
+fn read_guid(text: &str, others: &ForeignComputers) -> Result<Guid, String> {
+    let guid = text.parse::<Guid>().map_err(|error| error.to_string())?;
+    match others.iter().find(|other| other.guid == Some(guid)) {
+        Some(other) => Err(format!("{guid} is also the GUID of foreign computer {}", other.name)),
+        None if guid.is_null() => Err("the null GUID identifies nothing".to_owned()),
+        None => Ok(guid),
+    }
+}
+
+fn fault_of_name(name: &str, bridge: &QueueManagerConfig, others: &ForeignComputers) -> Option<&'static str> {
+    let is_valid = name.len() <= MAX_NAME
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+        && !name.bytes().all(|byte| byte.is_ascii_digit());
+    let mut own_names = bridge.accept_as.iter().map(String::as_str).chain([bridge.name.as_str(), "localhost"]);
+    if !is_valid {
+        Some("is not a computer name: use 1 to 15 letters, digits, \"-\" and \"_\", not digits alone, and no domain")
+    } else if own_names.any(|own| own.eq_ignore_ascii_case(name) || is_with_domain(own, name)) {
+        Some("is a name of the bridge itself (queue_manager.name or accept_as); a foreign computer needs another")
+    } else if others.named(name).is_some() {
+        Some("differs only in case from another foreign computer")
+    } else {
+        None
+    }
+}
+
+/// Why a route can't serve a queue of a foreign computer.
+pub(super) fn fault_of_route(route: &Route, computer: &str) -> Option<String> {
+    (route.mode == SecurityMode::NonTransparent && route.from.privacy != Privacy::None).then(|| {
+        format!(
+            "the bridge has no private key for foreign computer {computer}, so it can't decrypt for this queue; write \
+             security.mode = \"transparent\", or from.privacy = \"none\""
+        )
+    })
+}
