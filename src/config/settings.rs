@@ -71,7 +71,9 @@ impl Settings {
         let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let of_routes = from_msmq.chain(to_msmq).map(|(route, keys)| (config.route_file(route), keys));
         let main_file = config.source_files.first().cloned().unwrap_or_default();
-        let of_process = (main_file, selected(&[("addresses", !options.addresses.is_empty())]));
+        let has_foreign = options.foreign.iter().next().is_some();
+        let of_process =
+            (main_file, selected(&[("addresses", !options.addresses.is_empty()), ("foreign_computers", has_foreign)]));
         let mut lost = Vec::new();
         for (file, keys) in of_routes.chain([of_process]) {
             lost.extend(keys.into_iter().map(|key| Problem {
@@ -82,16 +84,6 @@ impl Settings {
                 text:
                     "this program can't apply the value; it must read its files with config::Settings::load".to_owned(),
             }));
-        }
-        if options.foreign.iter().next().is_some() {
-            lost.push(Problem {
-                severity: Severity::Error,
-                file: config.source_files.first().cloned().unwrap_or_default(),
-                line: None,
-                key: Some("foreign_computers".to_owned()),
-                text: "this program can't apply the section; it must read its files with config::Settings::load"
-                    .to_owned(),
-            });
         }
         if lost.is_empty() {
             return Ok(config);

@@ -36,7 +36,7 @@ fn manager_dn(name: &str, letter: &str) -> String {
 fn assert_registered(domain: &Domain, machine: &Machine, name: &str) {
     for (letter, private) in KEYS {
         let manager = manager_dn(name, letter);
-        let keys = read_public_keys(&value(domain, &manager, "mSMQEncryptKey")[0].clone().into()).unwrap().keys;
+        let keys = read_public_keys(&value(domain, &manager, "mSMQEncryptKey")[0]).unwrap().keys;
         assert_eq!(keys.aes.as_ref(), Some(key(private).public()));
         assert_eq!(value(domain, &manager, "mSMQForeign"), [b"FALSE"]);
         assert_eq!(value(domain, &manager, "mSMQSites"), value(domain, &machine.manager_dn(), "mSMQSites"));

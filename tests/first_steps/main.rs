@@ -24,3 +24,8 @@ mod walkthrough;
 fn getting_started_works_word_for_word() {
     walkthrough::run("getting-started.md");
 }
+
+#[test]
+fn security_modes_work_word_for_word() {
+    walkthrough::run("security-modes.md");
+}
