@@ -38,7 +38,7 @@ pub(super) fn read(section: &Section<'_>, own: &QueueManagerConfig) -> Addresses
             match text.value.parse() {
                 Ok(address) => addresses.push(address),
                 Err(error) => {
-                    section.error(machine, text.line, format!("{} is no address: {error}", Quoted(&text.value)))
+                    section.error(machine, text.line, format!("{} is no address: {error}", Quoted(&text.value)));
                 }
             }
         }

@@ -27,7 +27,7 @@ pub(super) fn warnings(route: &Route, has_directory: bool) -> impl Iterator<Item
 }
 
 /// What a safe configuration refuses of senders with default settings, and how to allow it.
-pub(super) fn notes(config: &Config) -> Vec<String> {
+pub(crate) fn notes(config: &Config) -> Vec<String> {
     const OF_DOTNET: [CipherChoice; 2] = [CipherChoice::Rc2, CipherChoice::Rc4];
     let mut by_line: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for Route { name, from, mode, .. } in &config.routes {

@@ -66,7 +66,7 @@ impl Settings {
 
     /// For entry points that return a bare [`Config`]. Fails if a key of the files would lose its effect.
     pub(crate) fn into_config(self) -> Result<Config, Problems> {
-        let Self { config, options } = self;
+        let Self { mut config, options } = self;
         let from_msmq = options.routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let of_routes = from_msmq.chain(to_msmq).map(|(route, keys)| (config.route_file(route), keys));
@@ -86,6 +86,7 @@ impl Settings {
             }));
         }
         if lost.is_empty() {
+            config.warnings.extend(options.undeclared(&config));
             return Ok(config);
         }
         Err(Problems::sorted(lost, &config.source_files))
@@ -107,6 +108,22 @@ impl Deref for Settings {
 }
 
 impl Options {
+    /// `route import` writes `declare`, and its files have always loaded. Without the key's effect a route waits for its
+    /// exchange or queue, and loses nothing.
+    fn undeclared(&self, config: &Config) -> Vec<Problem> {
+        let from_msmq = self.routes.iter().filter(|(_, options)| options.declare).map(|(route, _)| route);
+        let to_msmq = self.return_routes.iter().filter(|(_, options)| options.declare).map(|(route, _)| route);
+        let warning = |route: &String| Problem {
+            severity: Severity::Warning,
+            file: config.route_file(route),
+            line: None,
+            key: Some("declare".to_owned()),
+            text: "this program creates nothing in the broker; it must read its files with config::Settings::load"
+                .to_owned(),
+        };
+        from_msmq.chain(to_msmq).map(warning).collect()
+    }
+
     pub(crate) fn route(&self, name: &str) -> RouteOptions {
         self.routes.get(name).copied().unwrap_or_default()
     }
@@ -125,12 +142,8 @@ impl Default for RouteOptions {
 impl RouteOptions {
     /// The keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare } = self;
-        selected(&[
-            ("on_failure.unroutable", drop_unroutable),
-            ("to.transactional_order", !transactional_order),
-            ("declare", declare),
-        ])
+        let Self { drop_unroutable, transactional_order, declare: _ } = self;
+        selected(&[("on_failure.unroutable", drop_unroutable), ("to.transactional_order", !transactional_order)])
     }
 }
 
@@ -144,13 +157,9 @@ impl ReturnOptions {
     /// The keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
-        let Self { acknowledge, keep_message_id, keep_expired: _, declare } = self;
+        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _ } = self;
         let is_safe = acknowledge == Acknowledge::Safe;
-        selected(&[
-            ("from.acknowledge", !is_safe),
-            ("to.message_id", is_safe && !keep_message_id),
-            ("declare", declare),
-        ])
+        selected(&[("from.acknowledge", !is_safe), ("to.message_id", is_safe && !keep_message_id)])
     }
 }
 

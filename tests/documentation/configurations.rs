@@ -18,6 +18,7 @@ kind = "file"
 [connectors.bus]
 type = "amqp10"
 uris = ["amqp://127.0.0.1"]
+[foreign_computers.warehouse]
 [connectors.rabbit]
 type = "amqp091"
 uris = ["amqp://guest:guest@127.0.0.1:5672/%2f"]
@@ -70,8 +71,9 @@ enum Kind {
 
 impl Kind {
     fn of(block: &Table) -> Result<Self, String> {
-        const PROCESS: [&str; 11] = [
+        const PROCESS: [&str; 12] = [
             "routes_dir",
+            "foreign_computers",
             "addresses",
             "queue_manager",
             "store",

@@ -74,7 +74,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
     let [to_warehouse, to_billing, warehouse, billing] =
         ["to-warehouse", "to-billing", "warehouse", "billing"].map(unique);
     let routes = [
-        ("warehouse", &*transparent(r"warehouse\orders", &warehouse, "privacy = \"required\"")),
+        ("warehouse", &*transparent(r"warehouse\orders", &warehouse, "privacy = \"required\"\ntransactional = true")),
         (
             "billing",
             &*transparent(r"billing\private$\orders", &billing, "privacy = \"required\"\ntransactional = true"),
@@ -84,10 +84,11 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
     write_directory(&site, "127.0.0.1");
     let bridge = site.start();
 
+    // Both are transactional: the sender believes an acknowledgment only from the computer that it addressed.
     let encrypt = "[security]\nencrypt = \"aes256\"";
     let transactional = format!("delivery = \"transactional\"\n{encrypt}");
     let routes = [
-        ("warehouse", &*return_route(&to_warehouse, &format!("PUBLIC={ORDERS}"), "", encrypt)),
+        ("warehouse", &*return_route(&to_warehouse, &format!("PUBLIC={ORDERS}"), "", &transactional)),
         ("billing", &*return_route(&to_billing, &format!(r"PRIVATE={BILLING}\1"), "", &transactional)),
     ];
     let windows = Site::called("win01", "127.0.0.1:0", &uri, RETURNING, &routes);
@@ -110,6 +111,10 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
     until("the sender has its acknowledgments, the order acknowledgments too", || {
         let outgoing = status(&windows)["outgoing"].as_array().unwrap().clone();
         outgoing.len() == 2 && outgoing.iter().all(|queue| queue["sent_messages"] == 2 && queue["queue_messages"] == 0)
+    });
+    until("and the final acknowledgments", || {
+        let report = status(&windows);
+        report["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
     });
     assert_eq!(consume(&uri, &warehouse, billing_key), None);
     assert_eq!(consume(&uri, &billing, warehouse_key), None);

@@ -194,6 +194,6 @@ fn check_refuses_what_can_not_be_declared() {
         assert!(code == 78 && said.contains("declare: ") && said.contains(expected), "{text}: {said}");
     }
     let site = Site::new(NO_BROKER, "", &[("it", &declaring(&plain))]);
-    let problems = mqbridge::config::load(&site.config(), |_| None).unwrap_err().to_string();
-    assert!(problems.contains("declare: this program can't apply"), "{problems}");
+    let warnings = mqbridge::config::load(&site.config(), |_| None).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.text.contains("this program creates nothing")), "{warnings:?}");
 }

@@ -29,10 +29,11 @@ impl Folder {
     }
 
     fn routes(&self) -> Vec<Route> {
-        let settings =
-            config::Settings::load(&self.0.path().join("mqbridge.toml"), |_| Some("secret".to_owned())).unwrap();
-        assert_eq!(settings.summary().to_string().matches("\n  creates if missing: ").count(), settings.routes.len());
-        settings.split().0.routes
+        let config = config::load(&self.0.path().join("mqbridge.toml"), |_| Some("secret".to_owned())).unwrap();
+        // A program that reads a bare `Config` is told that it declares nothing.
+        let declaring = config.warnings.iter().filter(|warning| warning.key.as_deref() == Some("declare"));
+        assert_eq!(declaring.count(), config.routes.len());
+        config.routes
     }
 }
 

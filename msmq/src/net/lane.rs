@@ -6,12 +6,15 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::Peer;
+use crate::wire::Guid;
 
 /// The sending end of an open session, whoever opened it. Cheap to clone; all clones share the session's window.
 #[derive(Clone)]
 pub struct Lane {
     to: mpsc::Sender<Consignment>,
     peer: Peer,
+    /// The queue manager that this side is in the session.
+    local: Guid,
     end: LaneEnd,
 }
 
@@ -55,12 +58,16 @@ impl Lane {
     /// A lane and the end that the link keeps.
     pub(super) fn new(peer: Peer, end: LaneEnd) -> (Self, mpsc::Receiver<Consignment>) {
         let (to, from) = mpsc::channel(WAITING);
-        (Self { to, peer, end }, from)
+        (Self { to, peer, local: Guid::NULL, end }, from)
     }
 
-    /// The same lane, once the other side has said who it is.
-    pub(super) fn with_peer(&self, peer: Peer) -> Self {
-        Self { peer, ..self.clone() }
+    /// The same lane, once both sides have said who they are.
+    pub(super) fn between(&self, local: Guid, peer: Peer) -> Self {
+        Self { peer, local, ..self.clone() }
+    }
+
+    pub(super) const fn local(&self) -> Guid {
+        self.local
     }
 
     /// The machine at the other end.

@@ -12,6 +12,7 @@ use super::link::{Link, Role};
 use super::ping::ask;
 use super::{Clock, Lane, LinkSettings, Peer, Reception, Sessions, Stop};
 use crate::Moment;
+use crate::session::SessionSettings;
 use crate::wire::Guid;
 
 /// Sessions to other machines: one for each, opened when something is to be sent and shared by everybody who sends
@@ -123,7 +124,7 @@ impl Lanes {
             // Nobody knows where it is: then it is whoever called us and says so.
             Err(reason) => self.sessions_with(known).into_iter().next().map(Way::Open).ok_or(reason),
         };
-        self.go(&mut line, known, find).await
+        self.go(&mut line, self.local(), known, find).await
     }
 
     /// A session with the queue manager `known`, which `find` chooses from those that are open, or says where to call. Asked
@@ -135,23 +136,50 @@ impl Lanes {
     where
         F: Future<Output = Result<Way, String>>,
     {
-        let line = self.line(key);
-        let mut line = line.lock().await;
-        self.go(&mut line, known, find).await
+        self.open_as(self.local(), key, known, find).await
     }
 
-    async fn go<F>(&self, line: &mut Line, known: Guid, find: impl FnOnce() -> F) -> Result<Lane, Unreachable>
+    /// [`Lanes::open_by`] for a program that [stands in](Reception::stands_in_for) for the queue manager `local`.
+    ///
+    /// # Errors
+    /// As [`Lanes::open`].
+    pub async fn open_as<F>(
+        &self,
+        local: Guid,
+        key: &str,
+        known: Guid,
+        find: impl FnOnce() -> F,
+    ) -> Result<Lane, Unreachable>
+    where
+        F: Future<Output = Result<Way, String>>,
+    {
+        let line = self.line(key);
+        let mut line = line.lock().await;
+        self.go(&mut line, local, known, find).await
+    }
+
+    const fn local(&self) -> Guid {
+        self.parts.settings.session.local
+    }
+
+    async fn go<F>(
+        &self,
+        line: &mut Line,
+        local: Guid,
+        known: Guid,
+        find: impl FnOnce() -> F,
+    ) -> Result<Lane, Unreachable>
     where
         F: Future<Output = Result<Way, String>>,
     {
         let failure = line.failure.clone().filter(|failure| self.parts.clock.now() < failure.again_at);
-        if let Some(failure) = failure.as_ref().filter(|_| self.sessions_with(known).is_empty()) {
+        if let Some(failure) = failure.as_ref().filter(|_| self.sessions_between(local, known).is_empty()) {
             return Err(failure.clone());
         }
         let outcome = match (find().await, failure) {
             (Ok(Way::Open(lane)), _) => return Ok(lane),
             (Ok(Way::Call(_)), Some(failure)) => return Err(failure),
-            (Ok(Way::Call(located)), None) => self.call(&located).await,
+            (Ok(Way::Call(located)), None) => self.call(local, &located).await,
             (Err(reason), _) => Err(reason),
         };
         match outcome {
@@ -165,7 +193,14 @@ impl Lanes {
 
     /// The open sessions with a queue manager, whoever opened them and wherever they come from; none for null.
     pub fn sessions_with(&self, machine: Guid) -> Vec<Lane> {
-        if machine.is_null() { Vec::new() } else { self.parts.sessions.lanes_to(machine) }
+        self.sessions_between(self.local(), machine)
+    }
+
+    /// The same for sessions in which this side is the queue manager `local`.
+    pub fn sessions_between(&self, local: Guid, machine: Guid) -> Vec<Lane> {
+        let mut lanes = if machine.is_null() { Vec::new() } else { self.parts.sessions.lanes_to(machine) };
+        lanes.retain(|lane| lane.local() == local);
+        lanes
     }
 
     /// Resolves when the queue manager `known` opens a session after this call, so that it need not be called; never for
@@ -229,7 +264,7 @@ impl Lanes {
         failure
     }
 
-    async fn call(&self, located: &Located) -> Result<Lane, String> {
+    async fn call(&self, local: Guid, located: &Located) -> Result<Lane, String> {
         {
             let mut links = self.links();
             while links.try_join_next().is_some() {}
@@ -239,7 +274,7 @@ impl Lanes {
         }
         let mut failure = "the destination has no address".to_owned();
         for address in &located.addresses {
-            match self.call_at(*address, located.server).await {
+            match self.call_at(local, *address, located.server).await {
                 Ok(lane) => return Ok(lane),
                 // There may be another machine by now, and this one at its next address.
                 Err(reason) => failure = reason,
@@ -250,8 +285,9 @@ impl Lanes {
 
     /// Calls a machine at one of its addresses; where pings are wanted, when it says by ping that it would accept a session
     /// (MS-MQQB 3.1.5.2.2).
-    async fn call_at(&self, address: SocketAddr, server: Guid) -> Result<Lane, String> {
+    async fn call_at(&self, own: Guid, address: SocketAddr, server: Guid) -> Result<Lane, String> {
         let LanesParts { clock, settings, reception, sessions, schedule, ping_port, stop, .. } = &self.parts;
+        let settings = LinkSettings { session: SessionSettings { local: own, ..settings.session }, ..*settings };
         if let Some(port) = ping_port {
             let asked = ask(SocketAddr::new(address.ip(), *port), settings.session.local, &self.cookies).await;
             asked.map_err(|error| format!("{address} is not called: {error}"))?;
@@ -261,7 +297,7 @@ impl Lanes {
         let peer = Peer { address, local, queue_manager: Guid::NULL };
         let (caller, opened) = oneshot::channel();
         let role = Role::Initiator { server, pinged: ping_port.is_some(), caller };
-        let link = Link::new(*clock, *settings, Arc::clone(reception), peer, sessions, role);
+        let link = Link::new(*clock, settings, Arc::clone(reception), peer, sessions, role);
         self.links().spawn(link.run(stream, stop.clone()));
         opened.await.unwrap_or_else(|_| Err("this side stops".to_owned())).map_err(|why| format!("{address}: {why}"))
     }

@@ -320,7 +320,7 @@ impl Link {
         self.progress = Progress::Open;
         self.cutter = FrameCutter::new(self.settings.max_packet);
         self.peer.queue_manager = remote;
-        self.lane = self.lane.with_peer(self.peer);
+        self.lane = self.lane.between(self.settings.session.local, self.peer);
         let role = if self.called { SessionRole::Initiator } else { SessionRole::Acceptor };
         let twin = self.seat.open(self.peer, self.clock.now(), role, self.lane.clone());
         tracing::info!(

@@ -91,13 +91,22 @@ impl Acknowledger {
             Some(_) => (Purpose::Refusals, QUOTA),
             None => (Purpose::OrderAcknowledgments, ORDER_QUOTA),
         };
-        self.to_order_queue(machine, purpose, quota, |id, now| ordered::final_ack(id, now, to, message, class))
+        let computer = self.admission.addressed_computer(message);
+        self.to_order_queue(machine, computer, purpose, quota, |id, now| {
+            ordered::final_ack(id, now, to, message, class)
+        })
     }
 
     /// An order acknowledgment: the sequence of `machine`, whose last message came `from` there, has come so far.
-    pub(super) fn order_ack(&self, machine: Guid, last: IncomingSequence, from: ReturnAddress) -> Option<NewMessage> {
+    pub(super) fn order_ack(
+        &self,
+        machine: Guid,
+        computer: Option<Guid>,
+        last: IncomingSequence,
+        from: ReturnAddress,
+    ) -> Option<NewMessage> {
         let build = |id, now| Some(ordered::order_ack(id, now, machine, from, last));
-        self.to_order_queue(machine, Purpose::OrderAcknowledgments, ORDER_QUOTA, build)
+        self.to_order_queue(machine, computer, Purpose::OrderAcknowledgments, ORDER_QUOTA, build)
     }
 
     /// The report that a traced message has come; `None` when nobody traces it, or nothing can be sent to whoever does.
@@ -120,6 +129,7 @@ impl Acknowledger {
     fn to_order_queue(
         &self,
         machine: Guid,
+        computer: Option<Guid>,
         purpose: Purpose,
         quota: u64,
         build: impl FnOnce(MessageId, u64) -> Option<UserMessage>,
@@ -134,7 +144,7 @@ impl Acknowledger {
             not_sent("the store does not write".to_owned());
             return None;
         };
-        let queue = match self.outgoing.queue(&order_queue(machine), purpose) {
+        let queue = match self.outgoing.queue(&order_queue(machine, computer), purpose) {
             Ok(queue) => queue,
             Err(reason) => {
                 not_sent(reason.to_string());
@@ -142,7 +152,7 @@ impl Acknowledger {
             }
         };
         let now = self.clock.unix_now();
-        let message = build(id, now)?;
+        let message = build(MessageId { source: computer.unwrap_or(id.source), ..id }, now)?;
         let mut packet = BytesMut::new();
         if let Err(malformed) = message.encode(&mut packet) {
             not_sent(malformed.to_string());

@@ -13,7 +13,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::sequence::{IncomingSequence, OrderAckSchedule, Place};
 use crate::mqqb::wire::{
     DeliveryMode, DirectField, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
-    UserMessage, WideText,
+    QueueSuffix, UserMessage, WideText,
 };
 use crate::net::{Clock, Peer, Stop};
 use crate::store::{InSequence, ReturnAddress, SequenceKey, Store, StoreError};
@@ -87,8 +87,20 @@ pub(crate) const fn is_direct(message: &UserMessage) -> bool {
 }
 
 /// The queue for order and final acknowledgments of a machine.
-pub(crate) const fn order_queue(machine: Guid) -> FormatName {
-    FormatName::Private { machine, id: UserMessage::ORDER_QUEUE_ID, suffix: None }
+///
+/// A sender expects them from the queue manager that it addressed (MS-MQQB 3.1.5.6). So those of a foreign `computer` have
+/// an outgoing queue of their own, with the computer's GUID in place of a sub-queue.
+pub(crate) fn order_queue(machine: Guid, computer: Option<Guid>) -> FormatName {
+    let suffix = computer.map(|computer| QueueSuffix::SubQueue(computer.to_string().replace('-', "")));
+    FormatName::Private { machine, id: UserMessage::ORDER_QUEUE_ID, suffix }
+}
+
+/// The foreign computer in a name from [`order_queue`].
+pub(crate) fn acknowledging_computer(name: &FormatName) -> Option<Guid> {
+    let FormatName::Private { suffix: Some(QueueSuffix::SubQueue(digits)), .. } = name else { return None };
+    let groups: Option<Vec<_>> =
+        [0..8, 8..12, 12..16, 16..20, 20..32].into_iter().map(|group| digits.get(group)).collect();
+    groups?.join("-").parse().ok()
 }
 
 /// Order acknowledgments that are to be sent. Cheap to clone. They are not kept over a crash: a sender's session ends
@@ -110,6 +122,8 @@ struct Due {
     schedule: OrderAckSchedule,
     last: IncomingSequence,
     from: ReturnAddress,
+    /// The foreign computer that the sequence is addressed to.
+    computer: Option<Guid>,
 }
 
 impl OrderAcks {
@@ -118,7 +132,7 @@ impl OrderAcks {
     }
 
     /// A message of this sequence came, which has come so far now.
-    pub(crate) fn note(&self, sequence: &InSequence, last: IncomingSequence) {
+    pub(crate) fn note(&self, sequence: &InSequence, computer: Option<Guid>, last: IncomingSequence) {
         let key = sequence.key;
         if last.number == 0 {
             return;
@@ -127,12 +141,13 @@ impl OrderAcks {
         let mut due = self.locked();
         let is_first = due.is_empty();
         let from = sequence.from;
-        let entry = due.entry(key).or_insert_with(|| Due { schedule: OrderAckSchedule::new(now), last, from });
+        let entry =
+            due.entry(key).or_insert_with(|| Due { schedule: OrderAckSchedule::new(now), last, from, computer });
         // Messages become safe on several threads, whose notes may overtake each other.
         if entry.last.id != last.id || entry.last.number < last.number {
             entry.last = last;
         }
-        entry.from = from;
+        (entry.from, entry.computer) = (from, computer);
         entry.schedule.on_message(now);
         drop(due);
         // A deadline that is there already is no later.
@@ -163,12 +178,12 @@ impl OrderAcks {
         self.locked().retain(|key, due| {
             let is_ready = now.is_none_or(|now| due.schedule.due().is_none_or(|at| at <= now));
             if is_ready {
-                ready.push((*key, due.last, due.from));
+                ready.push((*key, *due));
             }
             !is_ready
         });
-        for (key, last, from) in ready {
-            let Some(message) = acknowledger.order_ack(key.source, last, from) else { continue };
+        for (key, Due { last, from, computer, .. }) in ready {
+            let Some(message) = acknowledger.order_ack(key.source, computer, last, from) else { continue };
             let shared = Arc::clone(&self.0);
             store.submit_with_reserve(message, move |outcome: Result<(), StoreError>| match outcome {
                 Ok(()) => shared.counters.outward.order_ack(),

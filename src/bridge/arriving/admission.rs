@@ -57,6 +57,12 @@ impl Admission {
         self.routes().foreign().by_guid(machine).is_some()
     }
 
+    /// The GUID of the foreign computer that a message is addressed to. Direct names carry none.
+    pub(crate) fn addressed_computer(&self, message: &UserMessage) -> Option<Guid> {
+        let machine = message.user.queue_manager_address;
+        (!machine.is_null() && machine != self.own && self.stands_in_for(machine)).then_some(machine)
+    }
+
     /// The largest packet that is taken.
     pub(crate) const fn max_message(&self) -> u32 {
         self.max_message

@@ -206,7 +206,8 @@ impl Desk {
             self.answers_first.begin(&self.delivery_wait, &verdict);
         }
         let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { Hold::default() };
-        Reply { verdict, sequence, order_acks: self.ground.order_acks.clone(), hold, is_confirmed }
+        let computer = sequence.and_then(|_| self.admission.addressed_computer(message));
+        Reply { verdict, sequence, computer, order_acks: self.ground.order_acks.clone(), hold, is_confirmed }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::bridge::acknowledging::ordered::OrderAcks;
 use crate::bridge::bodies::decrypted::HeldBody;
 use crate::bridge::{Rejection, RouteEntry};
 use crate::mqqb::sequence::{IncomingSequence, Turn};
-use crate::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
+use crate::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use crate::net::{Clock, Peer, Verdict};
 use crate::security::ClearBody;
 use crate::store::{Enqueued, InSequence, Position, StoreError, Stream, Waiter};
@@ -44,6 +44,8 @@ pub(super) struct Particulars {
 pub(super) struct Reply {
     pub(super) verdict: Verdict,
     pub(super) sequence: Option<InSequence>,
+    /// The foreign computer in whose name the sequence is acknowledged.
+    pub(super) computer: Option<Guid>,
     pub(super) order_acks: OrderAcks,
     pub(super) hold: Hold,
     /// Its route has `acknowledge = "confirmed"`.
@@ -59,14 +61,14 @@ impl Reply {
 
     /// The same for a sequence that has come as far as `last`.
     pub(super) fn up_to(self, mut last: IncomingSequence, say: fn(Verdict)) {
-        let Self { verdict, sequence, order_acks, hold, is_confirmed } = self;
+        let Self { verdict, sequence, computer, order_acks, hold, is_confirmed } = self;
         // A repeat acknowledges no later message: the answers to that one may still be here.
         if let Some(own) = sequence.filter(|own| is_confirmed && own.place.id == last.id) {
             last.number = last.number.min(own.place.number);
         }
         hold.then(move || {
             if let Some(sequence) = &sequence {
-                order_acks.note(sequence, last);
+                order_acks.note(sequence, computer, last);
             }
             say(verdict);
         });

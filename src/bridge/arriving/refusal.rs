@@ -108,7 +108,8 @@ impl Desk {
         let (sequence, traces) = (*sequence, Traces::of(&message, peer));
         let diagnosis = Diagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
         let refused = |acknowledger: &Acknowledger| {
-            acknowledger.outgoing.note_asker(&order_queue(sequence.key.source), peer.address.ip());
+            let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));
+            acknowledger.outgoing.note_asker(&queue, peer.address.ip());
             acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from)
         };
         // A sender that can't be told has its message still, and no place is taken for it.

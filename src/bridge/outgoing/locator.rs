@@ -16,8 +16,8 @@ const PORT: u16 = 1801;
 fn machine_key(name: &FormatName) -> String {
     match name {
         FormatName::Direct(DirectName { protocol, address, .. }) => format!("{protocol}:{address}").to_lowercase(),
-        FormatName::Private { machine, .. } => machine.to_string(),
-        // Of which machine it is, only the directory knows.
+        FormatName::Private { machine, suffix: None, .. } => machine.to_string(),
+        // Only the directory knows the machine of a public queue. A foreign computer needs sessions of its own.
         other => other.to_string().to_lowercase(),
     }
 }

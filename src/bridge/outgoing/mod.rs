@@ -239,7 +239,10 @@ impl Outgoing {
             queue.note_use(self.0.clock.now());
             return Ok(queue.id);
         }
-        check_sendable(name).map_err(NoQueue::Never)?;
+        // The order queue of a foreign computer has a suffix, which no other destination may have.
+        if !matches!(purpose, Purpose::OrderAcknowledgments | Purpose::Refusals) {
+            check_sendable(name).map_err(NoQueue::Never)?;
+        }
         // A session with ourselves would carry messages round in a circle.
         if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
             let why = format!("{name} is a queue of this machine; messages are sent to queues of others");

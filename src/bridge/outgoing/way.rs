@@ -2,6 +2,7 @@ use std::net::IpAddr;
 
 use super::locator::{known_machine, unknown};
 use super::{OutgoingQueue, Shared, is_order_queue};
+use crate::bridge::acknowledging::ordered::acknowledging_computer;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::{Lane, Located, Unreachable, Way};
 
@@ -17,7 +18,7 @@ impl Shared {
     pub(super) async fn open(&self, key: &str, name: &FormatName) -> Result<Lane, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
-                self.lanes.open_by(key, *machine, || self.way(*machine, is_order_queue(name))).await
+                self.lanes.open_as(self.local(name), key, *machine, || self.way(name)).await
             }
             name => self.lanes.open(key, Guid::NULL, || self.locator.locate(name.clone())).await,
         }
@@ -36,7 +37,7 @@ impl Shared {
         if !queue.lane().is_in_doubt(last) {
             return false;
         }
-        let way = self.way(known_machine(&queue.name), is_order_queue(&queue.name)).await;
+        let way = self.way(&queue.name).await;
         let has_better = matches!(way, Ok(Way::Open(other)) if other.peer() != lane.peer());
         if !has_better {
             queue.lane().set(lane.clone(), last);
@@ -44,8 +45,14 @@ impl Shared {
         has_better
     }
 
-    async fn way(&self, machine: Guid, is_answer: bool) -> Result<Way, String> {
-        let sessions = self.lanes.sessions_with(machine);
+    /// The queue manager as which the bridge sends this queue.
+    fn local(&self, name: &FormatName) -> Guid {
+        acknowledging_computer(name).unwrap_or_else(|| self.admission.own_guid())
+    }
+
+    async fn way(&self, name: &FormatName) -> Result<Way, String> {
+        let (machine, is_answer) = (known_machine(name), is_order_queue(name));
+        let sessions = self.lanes.sessions_between(self.local(name), machine);
         // A directory that does not answer does not keep its sender waiting.
         if is_answer
             && let [first, others @ ..] = &sessions[..]

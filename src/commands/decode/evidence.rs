@@ -27,7 +27,7 @@ impl Looking {
     /// Adds what was found out, and takes out what is not to be seen.
     pub(super) fn look_into(&self, message: &UserMessage, shown: &mut Value) {
         let mut body = self.open(message);
-        let signature = check_signature(message, body.as_mut());
+        let signature = check_signature(message, &mut body);
         let Some(fields) = shown.as_object_mut() else { return };
         if let Some(signature) = signature {
             fields.insert("signature_check".to_owned(), signature);
@@ -69,7 +69,7 @@ impl Looking {
 /// `None` when the message is not signed. Where two plaintexts are possible, `body` becomes the signed one.
 pub(in crate::commands) fn check_signature(
     message: &UserMessage,
-    body: Option<&mut Result<ClearBody, String>>,
+    body: &mut Option<Result<ClearBody, String>>,
 ) -> Option<Value> {
     if !message.is_signed() {
         return None;

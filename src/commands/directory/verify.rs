@@ -10,7 +10,7 @@ use super::registration::{
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::said::print_json;
 use crate::commands::surroundings::{Exit, Surroundings};
-use crate::config::Settings;
+use crate::config::{Settings, admissibility};
 use crate::directory::registration::{Finding, report, signing};
 
 /// Arguments of `directory verify`.
@@ -77,6 +77,10 @@ async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surro
     for finding in &findings {
         let mark = if finding.is_good { "ok " } else { "NO " };
         let _ = writeln!(surroundings.out, "{mark} {}", finding.text);
+    }
+    // A registered key does not mean that the routes accept its ciphers.
+    for note in admissibility::notes(settings) {
+        let _ = writeln!(surroundings.out, "note: {note}");
     }
     Ok(exit)
 }

@@ -48,7 +48,7 @@ impl Printed {
     pub(super) fn new(Arrival { message, peer, .. }: &Arrival, looking: &Looking) -> Self {
         let properties = &message.properties;
         let mut opened = looking.open(message);
-        let signature_check = check_signature(message, opened.as_mut());
+        let signature_check = check_signature(message, &mut opened);
         let (body, why) = match opened {
             Some(Ok(clear)) => (PrintedBody::clear(clear.plaintext(), properties.body_type), None),
             Some(Err(why)) => (PrintedBody::ciphertext(&properties.body), Some(why)),

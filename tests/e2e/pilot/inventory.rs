@@ -34,7 +34,7 @@ fn the_inventory_becomes_routes_with_the_settings_of_the_queues() {
     for expected in [r"win02\private$\audit", r"private$\secret", "0xC00E0025", "17 messages"] {
         assert!(said.contains(expected), "{expected}: {said}");
     }
-    let routes = config::Settings::load(&site.config(), |_| None).unwrap().routes.clone();
+    let routes = config::load(&site.config(), |_| None).unwrap().routes;
     let (orders, prices) = (&routes[0].from, &routes[1].from);
     assert_eq!(orders.queue, r"private$\aufträge".parse().unwrap());
     assert_eq!(orders.accepts, Accepts::Transactional);

@@ -78,7 +78,9 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
         let lines = text.lines().map(|line| {
             let key = line.strip_prefix('#').filter(|key| !key.is_empty() && !key.starts_with(' ')).unwrap_or("");
             // The sections that this version has no use for are examples as a whole.
-            skipping = ["[addresses]", "[directory]", "[http]"].iter().any(|section| key.starts_with(section))
+            skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[http]"]
+                .iter()
+                .any(|section| key.starts_with(section))
                 || (skipping && !key.is_empty());
             let is_example = skipping || EXAMPLES.iter().any(|example| key.starts_with(example));
             if key.is_empty() || is_example { line } else { key }

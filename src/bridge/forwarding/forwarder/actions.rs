@@ -62,7 +62,7 @@ impl<'a> Driver<'a> {
             Action::ReportRetry(ticket, error) => {
                 self.route.counters.retried();
                 tracing::debug!(
-                    event = "message_retried", route = %config.name, queue = %config.from.queue,
+                    event = "message_retried", route = %config.name, queue = %self.route.queue_name,
                     source_machine = %ticket.id.source, message_id = %ticket.id,
                     elapsed_ms = millis(ground.clock.now() - ticket.handed_over), reason = %error,
                     "the broker has not taken a message; it is handed over again"
@@ -103,7 +103,7 @@ impl<'a> Driver<'a> {
             match prepared {
                 Ok((message, ticket)) => {
                     tracing::debug!(
-                        event = "message_published", route = %route.config.name, queue = %route.config.from.queue,
+                        event = "message_published", route = %route.config.name, queue = %route.queue_name,
                         source_machine = %ticket.id.source, message_id = %ticket.id, redelivered = is_repeat,
                         "a message is handed to the broker"
                     );
@@ -190,7 +190,7 @@ impl<'a> Driver<'a> {
         let mut answers = Vec::new();
         for ticket in tickets {
             tracing::debug!(
-                event = "message_confirmed", route = %route.config.name, queue = %route.config.from.queue,
+                event = "message_confirmed", route = %route.config.name, queue = %route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id,
                 elapsed_ms = millis(now - ticket.handed_over), age_s = age(ticket),
                 "the broker has confirmed a message"
@@ -225,7 +225,7 @@ impl<'a> Driver<'a> {
         for ticket in tickets {
             self.route.counters.dropped();
             tracing::debug!(
-                event = "unroutable_dropped", route = %self.route.config.name, queue = %self.route.config.from.queue,
+                event = "unroutable_dropped", route = %self.route.config.name, queue = %self.route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id, "an unroutable message was dropped"
             );
             answers.extend(self.siding.answers(ticket.asks.as_deref(), MessageClass::NACK_BAD_DST_Q));
