@@ -7,12 +7,14 @@ use std::path::Path;
 use clap::{Args, CommandFactory, FromArgMatches};
 
 use super::config_file::{self, DefaultFile};
+use super::key_pair::KeyPairArgs;
 use super::new::NewArgs;
 use super::receive::ReceiveArgs;
 use super::store::StoreArgs;
 use super::tap::TapArgs;
 use super::{Cli, Command, Exit};
 
+const KEY: &str = "key";
 const NEW: &str = "new";
 const RECEIVE: &str = "receive";
 const STORE: &str = "store";
@@ -27,6 +29,7 @@ pub struct Invocation {
 #[derive(Debug)]
 pub(super) enum Action {
     Released(Command),
+    KeyPair(KeyPairArgs),
     New(NewArgs),
     Receive(ReceiveArgs),
     Store(StoreArgs),
@@ -36,7 +39,8 @@ pub(super) enum Action {
 impl Invocation {
     /// All commands and flags. The parser, the manual pages and the completions are built from it.
     pub fn definition() -> clap::Command {
-        let released = Cli::command();
+        let released = Cli::command()
+            .mut_subcommands(|command| if command.get_name() == KEY { KeyPairArgs::augment(command) } else { command });
         let beside = |name| released.find_subcommand(name).map_or(0, clap::Command::get_display_order);
         let added = [
             NewArgs::augment_args(clap::Command::new(NEW)).display_order(beside("run")),
@@ -58,6 +62,7 @@ impl Invocation {
             let _ = writeln!(io::stderr(), "mqbridge: {hint}");
         }
         let action = match matches.subcommand() {
+            Some((KEY, matches)) if let Some(args) = KeyPairArgs::of(matches) => Ok(Action::KeyPair(args)),
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
             Some((TAP, matches)) => TapArgs::from_arg_matches(matches).map(Action::Tap),

@@ -1,8 +1,6 @@
 //! `mqbridge key`.
 
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -19,7 +17,6 @@ use crate::identity::{
     Alone, Former, FormerKeyCard, Identity, IdentityError, PrivateKeys, PublicKeyCard, PublishedKey, RotationError,
     new_key_file,
 };
-use crate::security::PublicKey;
 
 /// Arguments of `key`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -35,12 +32,11 @@ pub enum KeyCommand {
     /// Show the public keys, the former keys and the certificate
     #[command(after_help = "Example:\n  mqbridge key show --json | jq -r .key.pem")]
     Show(JsonArgs),
-    /// Create a private key that only its owner can read, and a file with its public key
+    /// Create a private key in a new file that only its owner can read
     ///
-    /// The public key (PEM) gets the extension .pub: NAME.pem gives NAME.pub. Use the pair for a consumer, for "mqbridge receive
-    /// --key", or as the bridge's key outside the state directory. For the last, name the private key in the section keys of the
-    /// configuration, run "mqbridge key new-cert" if a route signs, and then "mqbridge reload".
-    #[command(after_help = "Examples:\n  mqbridge key new billing.pem\n  mqbridge key new /etc/mqbridge/qm-2.pem")]
+    /// For keys outside the state directory. Name the file in the section keys of the configuration. If a route signs, run "mqbridge key new-cert".
+    /// Then run "mqbridge reload". For the key pair of a consumer, add --public.
+    #[command(after_help = "Example:\n  mqbridge key new /etc/mqbridge/qm-2.pem")]
     New(NewKeyArgs),
     /// Create a new key and certificate, and keep the former key to open bodies
     ///
@@ -62,7 +58,7 @@ pub enum KeyCommand {
 /// Arguments of `key new`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct NewKeyArgs {
-    /// The file for the private key. Existing files are never replaced
+    /// The file to create. An existing file is never replaced
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Print one JSON object
@@ -128,16 +124,12 @@ fn open(config: &Config) -> Result<Identity, IdentityError> {
 
 fn new(args: &NewKeyArgs) -> Result<Said, IdentityError> {
     let key = new_key_file(&args.file, &mut rand::rng())?;
-    // Without its public key the new file is removed, so that the command can be repeated.
-    let public_file = write_public(&args.file, &key).inspect_err(|_| drop(fs::remove_file(&args.file)))?;
-    let public_file = std::path::absolute(&public_file).unwrap_or(public_file);
     // The configuration takes relative paths to be beside itself.
     let file = std::path::absolute(&args.file).unwrap_or_else(|_| args.file.clone());
     let fingerprint = key.fingerprint().unwrap_or_default();
-    let json = json!({ "file": file, "public_file": public_file, "bits": key.bits(), "fingerprint": fingerprint });
+    let json = json!({ "file": file, "bits": key.bits(), "fingerprint": fingerprint });
     let text = format!(
-        "made key {file}, RSA with {} bits, fingerprint {}\nmade public key {public_file}\n\n\
-         If this is to be the key of the bridge:\n\
+        "made key {file}, RSA with {} bits, fingerprint {}\n\nNext:\n\
          - Write into [keys]: private_key_file = \"{file}\", and add the current key to former_key_files.\n\
          - If a route signs: create a certificate with \"mqbridge key new-cert\", and register it at the receivers beside the \
          current one.\n\
@@ -145,27 +137,8 @@ fn new(args: &NewKeyArgs) -> Result<Said, IdentityError> {
         key.bits(),
         fingerprint,
         file = file.display(),
-        public_file = public_file.display(),
     );
     Ok(Said::new(text, json))
-}
-
-/// Writes `NAME.pub` beside the private key `NAME.pem`.
-fn write_public(private_file: &Path, key: &PublicKey) -> Result<PathBuf, IdentityError> {
-    let path = match private_file.with_extension("pub") {
-        same if same == private_file => private_file.with_added_extension("pub"),
-        path => path,
-    };
-    let pem = key.to_pem().map_err(|why| IdentityError::Key { path: path.clone(), why })?;
-    let mut file = File::create_new(&path).map_err(|why| match why.kind() {
-        std::io::ErrorKind::AlreadyExists => IdentityError::Exists(path.clone()),
-        _ => IdentityError::Write { path: path.clone(), why },
-    })?;
-    if let Err(why) = file.write_all(pem.as_bytes()).and_then(|()| file.sync_all()) {
-        let _ = fs::remove_file(&path);
-        return Err(IdentityError::Write { path, why });
-    }
-    Ok(path)
 }
 
 fn rotate(config: &Config, now: Timestamp) -> Result<Said, RotationError> {

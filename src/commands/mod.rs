@@ -11,6 +11,7 @@ pub(crate) mod id;
 pub(crate) mod init;
 mod invocation;
 pub(crate) mod key;
+mod key_pair;
 pub(crate) mod man;
 mod new;
 mod printed_body;
@@ -220,6 +221,7 @@ impl Invocation {
         let command = match self.action {
             Action::Released(command) => command,
             Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
+            Action::KeyPair(args) => return key_pair::run(&args, surroundings),
             Action::New(args) => return new::run(&args, surroundings),
             Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, surroundings),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),

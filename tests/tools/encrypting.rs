@@ -50,19 +50,22 @@ fn the_output_of_id_gives_the_key_of_the_ciphers_provider() {
 }
 
 #[test]
-fn a_new_key_comes_with_its_public_key() {
+fn a_new_key_comes_with_its_public_key_on_request() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    assert!(done(&["key", "new", &path("billing.pem")]).contains(&path("billing.pub")));
+    assert!(
+        done(&["key", "new", &path("billing.pem"), "--public", &path("billing.pub")]).contains(&path("billing.pub"))
+    );
     let public = fs::read_to_string(path("billing.pub")).unwrap();
     assert!(public.starts_with("-----BEGIN PUBLIC KEY-----\n"));
     let receiver = Follower::receive(&["--count", "1", "--json", "--key", &path("billing.pem")]);
     send(receiver.address(), ORDERS, &["--body", "secret", "--encrypt", &format!("aes256,{}", path("billing.pub"))]);
     assert_eq!(receiver.wait().objects()[0]["body"], "secret");
 
-    let clash = run(&["key", "new", &path("billing.key")], b"");
+    let clash = run(&["key", "new", &path("billing.key"), "--public", &path("billing.pub")], b"");
     assert!(clash.code == Some(1) && clash.err.contains("billing.pub exists already"), "{clash:?}");
     assert!(!fs::exists(path("billing.key")).unwrap());
+    done(&["key", "new", &path("billing.key")]);
     assert_eq!(fs::read_to_string(path("billing.pub")).unwrap(), public);
 }
 

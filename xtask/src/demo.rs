@@ -83,7 +83,7 @@ fn non_transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failur
 
 fn transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
     headline("transparent mode: a message encrypted for the consumer, which the bridge passes on unread");
-    user.run(&["key", "new", "consumer.pem"])?;
+    user.run(&["key", "new", "consumer.pem", "--public", "consumer.pub"])?;
     user.send("sealed", &["--body", SECRET, "--encrypt", "aes256,consumer.pub"])?;
     let arrived = consume(broker, 1)?;
     let value = |name| arrived.lines().find_map(|line| line.trim_start().strip_prefix(name)).map(str::trim);
