@@ -64,6 +64,7 @@ impl NamedFile {
     pub(super) fn inspect_with(&self, state_dir: Option<&Path>) -> Option<Problem> {
         let fault = match self.used_as {
             FileUse::OurOwn => return None,
+            FileUse::Public if self.key.ends_with(".public_key_file") => fault_of_public_key(&self.path),
             FileUse::Public => about(&self.path, Opened::file(&self.path)),
             FileUse::Secret => about(&self.path, Opened::secret(&self.path, None)),
             FileUse::Authorities => add_authorities(&mut Trust::default(), &self.path).err(),
@@ -131,6 +132,19 @@ pub(super) fn fingerprint(path: &Path) -> Option<Fingerprint> {
 /// What kept a file from being opened, as a sentence.
 fn about(path: &Path, opened: Result<Opened, String>) -> Option<String> {
     opened.err().map(|why| format!("{} {why}", path.display()))
+}
+
+/// A consumer's private key must not stay on this machine, or get into its backups.
+fn fault_of_public_key(path: &Path) -> Option<String> {
+    let why = match read_bytes(path, MAX_FILE_SIZE) {
+        Ok(bytes) if String::from_utf8_lossy(&bytes).contains("PRIVATE KEY-----") => {
+            "holds a private key, which only the consumer may have; name the public key (openssl pkey -pubout)"
+                .to_owned()
+        }
+        Ok(_) => return None,
+        Err(why) => why,
+    };
+    Some(format!("{} {why}", path.display()))
 }
 
 fn add_authorities(trust: &mut Trust, path: &Path) -> Result<(), String> {

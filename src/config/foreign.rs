@@ -11,7 +11,7 @@ use super::queue_name::is_with_domain;
 use super::raw::Section;
 use super::route::{Privacy, Route, SecurityMode};
 use super::{Config, Settings};
-use crate::mqqb::wire::Guid;
+use crate::mqqb::wire::{FormatName, Guid};
 
 /// The limit of a computer account's name.
 const MAX_NAME: usize = 15;
@@ -67,6 +67,15 @@ impl ForeignComputers {
     /// The computer of a host name, with or without a domain.
     pub(super) fn named(&self, host: &str) -> Option<&ForeignComputer> {
         self.by_name.get(&host.split('.').next()?.to_lowercase())
+    }
+
+    /// The computer that a destination certainly means. With a domain, its name may be another machine's.
+    pub(super) fn of_queue(&self, name: &FormatName) -> Option<&ForeignComputer> {
+        match name {
+            FormatName::Direct(direct) => self.by_name.get(&direct.address.to_lowercase()),
+            FormatName::Private { machine, .. } => self.iter().find(|computer| computer.guid == Some(*machine)),
+            _ => None,
+        }
     }
 
     /// `None` if the route's queue is the bridge's own.

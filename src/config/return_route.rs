@@ -158,6 +158,16 @@ pub(super) fn read(
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let target = read_to_msmq(&to, surroundings.machine, mode);
+    if let Some((Destination::Fixed(name), foreign)) =
+        target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)
+        && let Some(computer) = foreign.of_queue(name)
+    {
+        let text = format!(
+            "{name} is a queue of foreign computer {}, which is this bridge; a route leads to queues of others",
+            computer.name
+        );
+        to.fault("queue", text);
+    }
     let is_transactional = target.as_ref().is_some_and(|target| target.delivery == Some(Delivery::Transactional));
     if let Some(keep) = keep.filter(|keep| keep.value && is_transactional) {
         to.warning("message_id", keep.line, "has no effect: transactional messages always get a new id".to_owned());

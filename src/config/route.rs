@@ -9,7 +9,7 @@ use super::connector::{AnyConnector, Connectors, is_name};
 use super::files::FileUse;
 use super::foreign::{self, ForeignComputers};
 use super::framework::Unpack;
-use super::problem::{Quoted, Severity, suggestion};
+use super::problem::{Quoted, Severity, Visible, suggestion};
 use super::process::QueueManagerConfig;
 use super::queue_name;
 use super::raw::{At, Context, Document, Section};
@@ -356,7 +356,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), options));
     } else {
         (draft.queue, draft.computer) =
-            read_queue(&from, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
+            read_queue(&from, mode, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let from = read_from_msmq(&from, &draft, surroundings);
@@ -397,7 +397,11 @@ fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Op
 }
 
 /// Also returns the foreign computer that has the queue.
-fn read_queue(from: &Section<'_>, surroundings: Surroundings<'_>) -> Option<(At<QueuePath>, Option<String>)> {
+fn read_queue(
+    from: &Section<'_>,
+    mode: SecurityMode,
+    surroundings: Surroundings<'_>,
+) -> Option<(At<QueuePath>, Option<String>)> {
     let Some(text) = from.text("queue") else {
         if !from.has("queue") {
             from.missing("queue", "write the MSMQ queue of this machine, such as queue = 'private$\\orders'");
@@ -407,7 +411,18 @@ fn read_queue(from: &Section<'_>, surroundings: Surroundings<'_>) -> Option<(At<
     let computer = queue_name::machine_of(&text.value).and_then(|host| surroundings.foreign?.named(&host));
     let foreign = computer.zip(surroundings.machine).map(|(computer, bridge)| computer.as_queue_manager(bridge));
     let machine = foreign.as_ref().or(surroundings.machine);
-    let queue = from.parsed("queue", &text, |text| queue_name::parse_local(text, machine))?;
+    let queue = from.parsed("queue", &text, |text| {
+        queue_name::parse_local(text, machine).map_err(|why| match queue_name::machine_of(text) {
+            // Such a route is more likely meant for a consumer's computer than for an alias of the bridge.
+            Some(host) if mode == SecurityMode::Transparent && queue_name::parse_local(text, None).is_ok() => {
+                format!(
+                    "{why}, or [foreign_computers.{}] to the main file if the bridge stands in for it",
+                    Visible(&host)
+                )
+            }
+            _ => why,
+        })
+    })?;
     if let Some(hint) = queue_name::doubt(&text.value, machine) {
         from.warning("queue", text.line, hint);
     }

@@ -72,7 +72,8 @@ impl Summary<'_> {
             write!(f, "foreign computer {}: GUID ", computer.name)?;
             match computer.guid {
                 Some(guid) => write!(f, "{guid}")?,
-                None => write!(f, "from the directory")?,
+                None if directory.is_some() => write!(f, "from the directory")?,
+                None => write!(f, "chosen by the bridge (mqbridge route explain shows it)")?,
             }
             match &computer.public_key_file {
                 Some(file) => writeln!(f, ", public key in {}", file.display())?,

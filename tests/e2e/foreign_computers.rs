@@ -226,10 +226,13 @@ fn messages_of_a_foreign_computer_can_be_moved_and_outlast_its_removal() {
     assert!(run(&site, &["queue", "peek", queue]).contains("message 1"));
     deliver(bridge.address, &[message_to(r"OS:billing\private$\orders", 2)]);
     assert_eq!(bridge.wait_for_event("message_refused")["outcome"], "other-host");
+    // As after a rename.
+    run(&site, &["queue", "move", queue, r"warehouse\orders"]);
+    assert_eq!((depth(&site, queue), depth(&site, r"warehouse\orders")), (0, 1));
 
     std::fs::write(site.config(), main).unwrap();
     std::fs::write(&route, text).unwrap();
     run(&site, &["reload"]);
     deliver(bridge.address, &[addressed(BILLING, QueueField::PrivateOnDestination(1), 3)]);
-    assert_eq!(depth(&site, queue), 2);
+    assert_eq!(depth(&site, queue), 1);
 }

@@ -160,7 +160,7 @@ pub(crate) fn describe(error: &lapin::Error) -> String {
             let said = format!("{} {}", refusal.get_id(), without_user(refusal.get_message().as_str()));
             let what = ["exchange", "queue"].into_iter().find(|what| said.contains(&format!("NOT_FOUND - no {what} ")));
             match what {
-                Some(what) => format!("{said}; the bridge makes no {what}s: create it in RabbitMQ"),
+                Some(what) => format!("{said}; create the {what} in RabbitMQ, or write declare = true into the route"),
                 None => said,
             }
         }

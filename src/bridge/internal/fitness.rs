@@ -70,7 +70,9 @@ impl InternalQueues {
                 _ => Ok(()),
             },
             Kind::Route | Kind::SubQueue => {
-                if !self.is_for_us(message) {
+                // Its name may be one that the bridge, or a foreign computer, had when the message came.
+                let was_admitted = from.is_some_and(|from| from.kind != Kind::DeadLetter);
+                if !was_admitted && !self.is_for_us(message) {
                     return Err("it is for a queue of another machine".to_owned());
                 }
                 if from.is_none()

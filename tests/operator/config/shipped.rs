@@ -52,7 +52,7 @@ fn the_files_of_the_first_version_are_right() {
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
     /// Shown as examples, because there is no default.
-    const EXAMPLES: [&str; 17] = [
+    const EXAMPLES: [&str; 18] = [
         "private_key_file",
         "former_key_files",
         "[keys.base]",
@@ -70,6 +70,7 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
         "unpack",
         "reseal_for",
         "reseal_as",
+        "public_key_file",
     ];
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
     let with_defaults = |name: &str| {

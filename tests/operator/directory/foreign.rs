@@ -11,6 +11,7 @@ fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
     let main = std::fs::read_to_string(site.dir.path().join("mqbridge.toml")).unwrap();
     site.write("mqbridge.toml", format!("{main}{sections}\n"));
     let other = std::fs::read_to_string("tests/fixtures/vectors/keys/partner-2048.pem").unwrap();
+    site.write("other.pem", &other);
     site.write("other.pub", mqbridge::security::PrivateKey::from_pem(&other).unwrap().public().to_pem().unwrap());
     site.write(
         "routes/foreign.toml",
@@ -35,7 +36,13 @@ fn faults_are_named() {
     const GUID: &str = "guid = \"11111111-aaaa-4aaa-8aaa-111111111111\"";
     for (sections, more, code, expected) in [
         ("[foreign_computers.win01]".to_owned(), "", 78, "the bridge has no private key for foreign computer win01"),
-        (String::new(), TRANSPARENT, 78, "is a queue of \"win01\", not of this machine"),
+        (String::new(), TRANSPARENT, 78, "or [foreign_computers.win01] to the main file"),
+        (
+            "[foreign_computers.win01]\npublic_key_file = \"other.pem\"".to_owned(),
+            TRANSPARENT,
+            78,
+            "holds a private key",
+        ),
         (
             "[foreign_computers.win01]\n[foreign_computers.Bridge01]".to_owned(),
             TRANSPARENT,
@@ -74,4 +81,17 @@ fn faults_are_named() {
         let (exit, _, err) = check(&sections, r"win01\orders", more);
         assert!(exit == code && err.contains(expected), "{sections}: {exit} {err}");
     }
+}
+
+#[test]
+fn no_route_leads_back_to_a_foreign_computer() {
+    let site = configured(WIN01);
+    let main = std::fs::read_to_string(site.dir.path().join("mqbridge.toml")).unwrap();
+    site.write("mqbridge.toml", format!("{main}[foreign_computers.win01]\n"));
+    site.write(
+        "routes/back.toml",
+        "[from]\nconnector = \"rabbit\"\nqueue = \"q\"\n[to]\nqueue = 'DIRECT=OS:WIN01\\orders'\n",
+    );
+    let (code, _, err) = run(&site, &["check"]);
+    assert!(code == 78 && err.contains("is a queue of foreign computer win01, which is this bridge"), "{err}");
 }

@@ -59,7 +59,10 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
         for outcome in deliver(&mut *outlet, burst).await {
             let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
             assert!(reason.contains("404") && reason.contains(&missing.exchange), "{reason}");
-            assert!(reason.ends_with("; the bridge makes no exchanges: create it in RabbitMQ"), "{reason}");
+            assert!(
+                reason.ends_with("; create the exchange in RabbitMQ, or write declare = true into the route"),
+                "{reason}"
+            );
         }
         let after = deliver_one(&mut *outlet, numbered(&queue, 0)).await;
         assert!(matches!(after, Err(DeliveryError::Retry { .. })), "the channel is gone: {after:?}");
