@@ -42,11 +42,15 @@ pub(super) async fn windows(queue: &Queue<'_>, table: &mut Table) {
     }
 }
 
-/// AES-256 with known keys, beside the same messages in clear.
+/// AES-256 with known keys, beside the same messages in clear. Each goes first once, because the order affects the broker.
 pub(super) async fn sealed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let clear = Trial::of(messages).run(queue).await;
-    table.add("clear", clear.beside(clear));
-    table.add("AES-256", Trial { is_sealed: true, ..Trial::of(messages) }.run(queue).await.beside(clear));
+    let run = async |is_sealed| Trial { is_sealed, ..Trial::of(messages) }.run(queue).await;
+    let (clear, sealed) = (run(false).await, run(true).await);
+    let (sealed_first, clear_second) = (run(true).await, run(false).await);
+    for (clear, sealed) in [(clear, sealed), (clear_second, sealed_first)] {
+        table.add("clear", clear.beside(clear));
+        table.add("AES-256", sealed.beside(clear));
+    }
 }
 
 pub(super) async fn sizes(queue: &Queue<'_>, table: &mut Table) {
