@@ -22,10 +22,10 @@ use crate::store::recovery::{self, Compatibility};
 /// Arguments of `check`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct CheckArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Also log in to the brokers and the directory, and look for the exchanges and queues of the routes
+    /// Also log in to the brokers and the directory, and check that the routes' exchanges and queues exist
     #[arg(long)]
     pub online: bool,
     /// Print one JSON object
@@ -33,9 +33,9 @@ pub struct CheckArgs {
     pub json: bool,
 }
 
-/// `check`, as far as it goes without a network: shows all problems, or what the configuration comes to.
+/// Runs the offline checks and prints either all problems or a summary of the configuration.
 ///
-/// Gives the configuration when the bridge can run with it, for the checks that need one, and what `--json` says of it.
+/// Returns the configuration if it is usable, and the object that `--json` prints.
 pub(crate) fn check(
     args: &CheckArgs,
     surroundings: &mut Surroundings<'_>,
@@ -51,7 +51,7 @@ pub(crate) fn check(
     if args.json {
         return (Ok(config), found);
     }
-    // Whoever is gone from the other end of the pipe has seen enough.
+    // A closed pipe is not an error: the reader wants no more output.
     let _ = write!(surroundings.out, "{}", config.summary());
     if let Some(snapshot) = &snapshot {
         let _ = write!(surroundings.out, "{}", references::senders(&config, snapshot));
@@ -59,7 +59,7 @@ pub(crate) fn check(
     (Ok(config), found)
 }
 
-/// Announces a conversion of the store, or a format that this version can't read.
+/// Reports a pending conversion of the store, or a store format that this version can't read.
 fn inspect_store(config: &Config) -> Option<Problem> {
     let store = config.queue_manager.state_dir.join(STORE_FILE);
     let (severity, text) = match recovery::compatibility(&store)? {
@@ -95,7 +95,7 @@ fn as_json(file: &Path, config: Option<&Config>, problems: &Problems) -> Map<Str
     }
 }
 
-/// Adds what was found later to what `--json` says.
+/// Adds problems from a later check to the object that `--json` prints.
 pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
     let mut all = match found.remove("problems") {
         Some(Value::Array(problems)) => problems,
@@ -109,7 +109,7 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
     found.insert("problems".to_owned(), all.into());
 }
 
-/// `check`, with `--online` the part that needs a network: names are resolved, ports tried, brokers logged in to.
+/// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
 pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: &mut Surroundings<'_>) -> Exit {
     let (config, mut found) = check(args, surroundings);
     let look = async |surroundings: &mut Surroundings<'_>, found: &mut Map<String, Value>| match &config {
@@ -129,7 +129,7 @@ pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: 
     if args.json { said_as_json(found, surroundings, look).await } else { look(surroundings, &mut found).await }
 }
 
-/// What only a connector itself knows to be wrong with its settings. None of them connects for that.
+/// Returns the errors that the connectors find in their own settings. Opens no connection.
 fn faults_of_connectors(config: &Config, make_connector: MakeConnector) -> Option<Problems> {
     let file = config.source_files.first().cloned().unwrap_or_default();
     let fault = |(name, definition): (String, _)| {
@@ -141,7 +141,7 @@ fn faults_of_connectors(config: &Config, make_connector: MakeConnector) -> Optio
     (!faults.is_empty()).then(|| Problems::sorted(faults, &[]))
 }
 
-/// Gives what the domain has otherwise, too.
+/// Checks the brokers and Active Directory. Also returns the differences between the domain and the configuration.
 async fn check_online(
     config: &Settings,
     make_connector: MakeConnector,
@@ -173,7 +173,7 @@ async fn check_online(
     (if of_domain == Exit::Done { exit } else { Exit::Failed }, problems)
 }
 
-/// What is not there, and what is there and can't be used.
+/// Returns a description of each broker resource that is missing or unusable.
 async fn troubles(
     connector: &dyn Connector,
     config: &Settings,
@@ -186,20 +186,20 @@ async fn troubles(
     Ok(troubles)
 }
 
-/// The nodes that routes to AMQP 1.0 send to.
+/// Returns the AMQP 1.0 addresses that routes send to.
 fn addresses(config: &Config, connector: &str) -> Vec<String> {
     let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector && to.is_address);
     targets.filter_map(AmqpTarget::fixed_node).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// The queues that routes take from.
+/// Returns the broker queues that routes consume from.
 fn sources(config: &Config, connector: &str) -> Vec<String> {
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     sources.map(|from| from.queue.clone()).collect()
 }
 
-/// What the routes need of a connector's system. The default exchange is always there, and takes the routing key for the
-/// name of a queue. What a route creates itself is left out.
+/// Returns the exchanges and queues that must exist on a connector's broker, except those that routes declare
+/// themselves. The default exchange always exists and treats the routing key as a queue name.
 fn places(config: &Settings, connector: &str) -> Vec<Place> {
     let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector);
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);

@@ -9,14 +9,14 @@ use super::surroundings::{Exit, Surroundings};
 /// Arguments of `completions`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct CompletionsArgs {
-    /// The shell
+    /// The shell to generate completions for
     #[arg(value_name = "SHELL", value_enum)]
     pub shell: Shell,
 }
 
-/// `completions`: what a shell has to know to complete our command line.
+/// Runs `mqbridge completions`, which prints a shell completion script.
 pub fn run(args: &CompletionsArgs, surroundings: &mut Surroundings<'_>) -> Exit {
-    // Into memory first: a reader that is gone must not end in a panic.
+    // Generate into memory first, because `generate` panics if the pipe is closed.
     let mut script = Vec::new();
     generate(args.shell, &mut Invocation::definition(), "mqbridge", &mut script);
     let _ = surroundings.out.write_all(&script);

@@ -1,4 +1,4 @@
-//! Which configuration a command reads when it has no `--config`.
+//! Selects the configuration file when a command has no `--config`.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -10,22 +10,22 @@ use clap::{ArgMatches, Command};
 use crate::config::SYSTEM_FILE;
 
 pub(super) const VARIABLE: &str = "MQBRIDGE_CONFIG";
-/// The main file's name in the current folder, and in the one that `mqbridge new` fills.
+/// Name of the main configuration file in the current folder, and in a folder created by `mqbridge new`.
 pub(super) const FILE_NAME: &str = "mqbridge.toml";
-/// The id of the argument of [`super::configuration::ConfigArgs`].
+/// The clap id of `--config` in [`super::configuration::ConfigArgs`].
 const ARGUMENT: &str = "config";
 
-/// The file that applies without `--config`, and why.
+/// The configuration file that is used without `--config`, by where it was found.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DefaultFile {
     Variable(PathBuf),
-    /// Also when there is none: the error for this file lists all places.
+    /// The system-wide file. Also chosen if no file exists, because its error lists all searched locations.
     System,
     Local,
 }
 
 impl DefaultFile {
-    /// For a command in `folder`. `variable` is the value of [`VARIABLE`].
+    /// Selects the file for a command that runs in `folder`. `variable` is the value of [`VARIABLE`].
     pub(super) fn find(variable: Option<OsString>, folder: &Path) -> Self {
         Self::choose(variable, Path::new(SYSTEM_FILE), &folder.join(FILE_NAME))
     }
@@ -53,7 +53,7 @@ impl DefaultFile {
         map_config_arguments(command, &|argument| argument.default_value(path.as_os_str()))
     }
 
-    /// A hint for a command line that relies on this file, if the user may have meant another.
+    /// Returns a hint if the command line relies on this default and the user may have meant another file.
     pub(super) fn hint(&self, matches: &ArgMatches) -> Option<String> {
         let leaf = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1));
         let mut with_config = leaf.filter(|matches| matches.try_contains_id(ARGUMENT).is_ok_and(|is_there| is_there));
@@ -74,7 +74,8 @@ impl DefaultFile {
 /// Explains the default in the help of every `--config`.
 pub(super) fn document(command: Command) -> Command {
     let help = format!(
-        "The main configuration file. Default: the file that {VARIABLE} names, else {SYSTEM_FILE} if it exists, else ./{FILE_NAME}"
+        "The main configuration file. Default: the file named by {VARIABLE}, else {SYSTEM_FILE} if it exists, \
+         else ./{FILE_NAME}"
     );
     map_config_arguments(command, &|argument| argument.help(help.clone()).hide_default_value(true))
 }
@@ -85,7 +86,8 @@ fn map_config_arguments(command: Command, change: &impl Fn(clap::Arg) -> clap::A
         .mut_subcommands(|command| map_config_arguments(command, change))
 }
 
-/// Only what is known to be missing is: a folder that may not be read, or a dangling link, must not select another bridge.
+/// Returns `true` only if the path is known not to exist: an unreadable folder or a dangling link must not select
+/// another bridge's configuration.
 fn is_absent(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
@@ -115,7 +117,7 @@ mod tests {
         assert_eq!(choose(Some("missing.toml")), DefaultFile::Variable("missing.toml".into()));
     }
 
-    /// Permissions do not stop root, so a loop of links stands for the folder that can't be searched.
+    /// Permissions do not stop root, so a symlink loop simulates a folder that can't be searched.
     #[test]
     fn a_system_file_that_can_not_be_read_is_not_passed_over() {
         let folder = tempfile::tempdir().unwrap();

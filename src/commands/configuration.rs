@@ -1,4 +1,4 @@
-//! The configuration that a command works with, and what is shown of its faults.
+//! Loads the configuration for a command and prints its problems.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::directory::file::{self, Snapshot};
 use crate::directory::ldap;
 use crate::directory::registration::{has_too_long_a_name, too_long_a_name};
 
-/// Which configuration.
+/// The `--config` option.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ConfigArgs {
     /// The main configuration file
@@ -21,10 +21,10 @@ pub struct ConfigArgs {
     pub config: PathBuf,
 }
 
-/// Arguments of commands that show something.
+/// Arguments of commands that have only `--config` and `--json`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct JsonArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Print one JSON object
@@ -32,15 +32,15 @@ pub struct JsonArgs {
     pub json: bool,
 }
 
-/// Reads a configuration and looks at the files it names; shows what is wrong.
+/// Loads a configuration, checks the files that it refers to, and prints any problems.
 pub(crate) fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     show(&problems, surroundings.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
 }
 
-/// The same without a look at the directory, for commands that ask it nothing: a fault in it must not keep a key from
-/// being replaced.
+/// Loads a configuration without checking the directory, for commands that do not use it: a directory error must not
+/// prevent a key from being replaced.
 pub(crate) fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
     let loaded = Settings::load(path, surroundings.environment).map(|config| (config.inspect(), config));
     let (problems, config) = match loaded {
@@ -51,7 +51,7 @@ pub(crate) fn load_without_directory(path: &Path, surroundings: &mut Surrounding
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
 }
 
-/// The same for `run`, whose log will show the warnings; only what keeps it from running is shown here.
+/// Loads the configuration for `run`. Prints problems only if they prevent the start; warnings go to the log later.
 pub(crate) fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     config.filter(|_| problems.is_fine()).ok_or_else(|| {
@@ -60,11 +60,11 @@ pub(crate) fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> R
     })
 }
 
-/// Where the running bridge is controlled. A configuration that it could not be started with does not matter as long as it
-/// says that: the bridge may run with a former one, or have an environment of its own.
+/// Returns the path of the control socket. Other configuration errors are ignored if the socket exists, because the
+/// bridge may be running with an earlier configuration or a different environment.
 ///
 /// # Errors
-/// Nobody can say where; what is wrong has been shown.
+/// The path can't be determined. The problems have already been printed.
 pub fn control_socket(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
     let problems = match Settings::load(path, surroundings.environment) {
         Ok(settings) => return Ok(settings.config.admin.socket),
@@ -77,7 +77,7 @@ pub fn control_socket(path: &Path, surroundings: &mut Surroundings<'_>) -> Resul
     })
 }
 
-/// The configuration and the directory, as far as they could be read, and what is wrong with them.
+/// Returns the configuration and the directory file, if they could be read, and their problems.
 pub(crate) fn read(
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
@@ -103,12 +103,12 @@ pub(crate) fn read(
         }
         Err(problems) => (None, problems),
     };
-    // The log of a running bridge shows them with its own.
+    // A running bridge logs these together with the configuration's warnings.
     config.config.warnings.extend(of_directory.warnings().cloned());
     (Some(config), snapshot, problems.and(of_directory))
 }
 
-/// What is wrong with the files that the login to Active Directory needs, besides what is known.
+/// Checks the files needed to log in to Active Directory. Omits keys that already have a problem in `known`.
 fn of_ldap(config: &Config, ldap: &LdapConfig, known: &Problems) -> Problems {
     let file = config.source_files.first().cloned().unwrap_or_default();
     let problem = |(key, text): (&str, String)| {
@@ -128,7 +128,7 @@ fn of_ldap(config: &Config, ldap: &LdapConfig, known: &Problems) -> Problems {
     Problems::sorted(found.filter(is_new).collect(), &config.source_files)
 }
 
-/// Shows what is wrong, a line each, and how much it is.
+/// Prints one line for each problem, then the number of errors and warnings.
 pub fn show(problems: &Problems, err: &mut dyn Write) {
     let (errors, warnings) = (problems.errors().count(), problems.warnings().count());
     if errors + warnings == 0 {

@@ -1,8 +1,8 @@
-//! Hex text: digits alone, or the dumps of xxd, hexdump and Wireshark.
+//! Parses hex text: plain digits, or dumps from xxd, hexdump and Wireshark.
 
 use super::packets::NotPackets;
 
-/// The bytes that a hex text stands for; `None` when the file is none.
+/// Decodes hex text. Returns `None` if the file is not hex text.
 pub(super) fn hex_text(file: &[u8]) -> Result<Option<Vec<u8>>, NotPackets> {
     let Ok(text) = std::str::from_utf8(file) else { return Ok(None) };
     match dump(text) {
@@ -11,7 +11,7 @@ pub(super) fn hex_text(file: &[u8]) -> Result<Option<Vec<u8>>, NotPackets> {
     }
 }
 
-/// White space is free, and `#` begins a comment.
+/// Decodes plain hex digits. White space is ignored, and `#` begins a comment.
 fn digits(text: &str) -> Result<Option<Vec<u8>>, NotPackets> {
     let mut digits = String::new();
     for line in text.lines() {
@@ -29,7 +29,7 @@ fn digits(text: &str) -> Result<Option<Vec<u8>>, NotPackets> {
     Ok(Some(bytes_of(&digits)))
 }
 
-/// The bytes that pairs of hex digits stand for; a digit that is left over is none.
+/// Decodes pairs of hex digits, ignoring an unpaired last digit.
 pub(super) fn bytes_of(digits: &str) -> Vec<u8> {
     let digits: Vec<u8> = digits.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
     digits.chunks_exact(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect()
@@ -39,16 +39,16 @@ pub(super) fn bytes_of(digits: &str) -> Vec<u8> {
 struct Row<'a> {
     line: usize,
     offset: usize,
-    /// What is behind the offset.
+    /// The text after the offset.
     rest: &'a str,
-    /// Where that begins in the line.
+    /// Column at which `rest` begins.
     column: usize,
-    /// A `*` follows: it stands for all rows up to the next offset.
+    /// Whether a `*` line follows, which repeats this row up to the next offset.
     is_repeated: bool,
 }
 
-/// The bytes of a dump with an offset before each row, and perhaps their characters behind it; `None` when it is not one.
-/// How many bytes a row has is known from the next one's offset, so that characters are never taken for digits.
+/// Decodes a dump whose rows have an offset, hex bytes and an optional character column. Returns `None` for other text.
+/// A row's length comes from the next offset, so that characters are never mistaken for digits.
 fn dump(text: &str) -> Option<Result<Vec<u8>, NotPackets>> {
     let mut bytes: Vec<u8> = Vec::new();
     let mut rows: Vec<Row<'_>> = Vec::new();
@@ -68,7 +68,7 @@ fn dump(text: &str) -> Option<Result<Vec<u8>, NotPackets>> {
     if rows.first()?.offset != 0 || !rows.is_sorted_by_key(|row| row.offset) {
         return None;
     }
-    // What is behind the bytes of the first row stands at the same place in every row.
+    // The character column starts at the same position in every row as in the first.
     let mut characters_at = usize::MAX;
     let mut width = usize::MAX;
     for (index, row) in rows.iter().enumerate() {
@@ -100,10 +100,10 @@ fn dump(text: &str) -> Option<Result<Vec<u8>, NotPackets>> {
     Some(Ok(bytes))
 }
 
-/// How far rows that stand for many may lead: a few characters of text must not fill the memory.
+/// Maximum size after expanding repeated rows, so that a short text can't exhaust memory.
 const LARGEST: usize = 64 << 20;
 
-/// `None` when it does not begin with an offset.
+/// Parses a dump row. Returns `None` if the line does not begin with an offset.
 fn row(line: usize, text: &str) -> Option<Row<'_>> {
     let begin = text.len() - text.trim_start().len();
     let word = text.get(begin..)?.split(' ').next()?;
@@ -116,7 +116,7 @@ fn row(line: usize, text: &str) -> Option<Row<'_>> {
 }
 
 impl Row<'_> {
-    /// At most `wanted` bytes before the column of the characters, and where they end.
+    /// Returns at most `wanted` bytes from before the character column, and the position where they end.
     fn bytes(&self, wanted: usize, characters_at: usize) -> (Vec<u8>, usize) {
         let mut bytes = Vec::new();
         let mut at = 0;
@@ -127,7 +127,7 @@ impl Row<'_> {
             if word.is_empty() {
                 continue;
             }
-            // Two spaces stand between halves, three before characters.
+            // Two spaces separate the halves of a row; three precede the character column.
             if !bytes.is_empty() && begin > end + 2 {
                 break;
             }

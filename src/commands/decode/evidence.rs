@@ -1,5 +1,5 @@
-//! What a message is worth, as far as it can be told from the message alone: whether its signature is that of the
-//! certificate that came along, and what is in its body.
+//! Inspects a message without a directory: verifies its signature against the attached certificate and decodes its
+//! body.
 
 use serde_json::{Value, json};
 
@@ -10,21 +10,21 @@ use crate::security::{
     Authenticity, Cipher, CipherPolicy, ClearBody, HashAlgorithm, Keyring, SignaturePolicy, SignatureVersion,
 };
 
-/// How somebody looks at packets.
+/// Options for displaying decoded packets.
 #[derive(Debug, Default)]
 pub struct Looking {
-    /// Bodies are shown.
+    /// Whether to show message bodies.
     pub bodies: bool,
-    /// What opens encrypted ones.
+    /// Keys for decrypting bodies.
     pub keys: Option<Keyring>,
 }
 
-/// Nothing is refused here for being weak: this is about what was sent, not about what is accepted.
+/// Accepts weak signatures too, because `decode` reports what was sent and applies no admission policy.
 pub(super) const ANY_SIGNATURE: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md5, min_key_bits: 0, min_version: SignatureVersion::V1 };
 
 impl Looking {
-    /// Adds what was found out, and takes out what is not to be seen.
+    /// Adds the signature and decryption results to `shown`, and removes the body unless it was requested.
     pub(super) fn look_into(&self, message: &UserMessage, shown: &mut Value) {
         let mut body = self.open(message);
         let signature = check_signature(message, &mut body);
@@ -55,7 +55,7 @@ impl Looking {
         }
     }
 
-    /// The body, when it is clear or there is a key to open it with.
+    /// Returns the plaintext body, or `None` if it is encrypted and no key was given.
     pub(in crate::commands) fn open(&self, message: &UserMessage) -> Option<Result<ClearBody, String>> {
         if let Some(clear) = ClearBody::of(message) {
             return Some(Ok(clear));
@@ -66,7 +66,8 @@ impl Looking {
     }
 }
 
-/// `None` when the message is not signed. Where two plaintexts are possible, `body` becomes the signed one.
+/// Verifies the signature. Returns `None` for an unsigned message. If two plaintexts are possible, `body` becomes the
+/// signed one.
 pub(in crate::commands) fn check_signature(
     message: &UserMessage,
     body: &mut Option<Result<ClearBody, String>>,
@@ -76,8 +77,8 @@ pub(in crate::commands) fn check_signature(
     }
     let body = match body {
         Some(Ok(body)) => body,
-        Some(Err(_)) => return Some(json!({ "genuine": null, "why": "the key given does not open the body" })),
-        None => return Some(json!({ "genuine": null, "why": "the body is encrypted; --key opens it" })),
+        Some(Err(_)) => return Some(json!({ "genuine": null, "why": "the given key does not decrypt the body" })),
+        None => return Some(json!({ "genuine": null, "why": "the body is encrypted; use --key to decrypt it" })),
     };
     Some(match Authenticity::of(message, body, &ANY_SIGNATURE) {
         Ok(authenticity) => {

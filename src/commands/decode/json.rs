@@ -1,4 +1,4 @@
-//! Packets as JSON, in the field names of the published test vectors.
+//! Converts packets to JSON, with the field names of the published test vectors.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::mqqb::wire::{
     TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
 
-/// Byte strings up to this size are shown whole.
+/// Byte strings up to this size are shown in full.
 const MAX_SHOWN_BYTES: usize = 4096;
 
 pub(super) fn packet(packet: &Packet, frame: &Frame) -> Value {
@@ -204,7 +204,7 @@ fn user(message: &UserMessage) -> Value {
     })
 }
 
-/// A queue's field. The format name is what the packet says, not made canonical.
+/// Describes a queue field. The format name is shown as sent, not in canonical form.
 fn queue(field: &QueueField, format_name: Option<String>) -> Value {
     let mut described = Map::new();
     let mut put = |key: &str, value: Value| described.insert(key.to_owned(), value);
@@ -465,7 +465,7 @@ fn guid(guid: Guid) -> Value {
     json!({ "guid": guid.to_string(), "raw": hex(&guid.to_wire()) })
 }
 
-/// A byte string that can be long.
+/// Describes a byte string as hex, or by its SHA-256 hash if it is long.
 pub(super) fn bytes(bytes: &[u8]) -> Value {
     if bytes.len() <= MAX_SHOWN_BYTES {
         json!({ "length": bytes.len(), "hex": hex(bytes) })

@@ -1,4 +1,4 @@
-//! `mqbridge decode`: the packets of a file in words.
+//! `mqbridge decode`: prints the MSMQ packets of a file in readable form.
 
 pub mod capture;
 mod dump;
@@ -37,10 +37,10 @@ pub struct DecodeArgs {
     /// Also show the bodies, as bytes and as text or JSON
     #[arg(long)]
     pub body: bool,
-    /// Instead of the packets, show how they answer the open points of the specification
+    /// Instead of the packets, report what they show about points that the specification leaves open
     #[arg(long, conflicts_with = "body")]
     pub report: bool,
-    /// The private key (PEM) of the receiver, which opens encrypted bodies
+    /// The receiver's private key (PEM), to decrypt encrypted bodies
     #[arg(long, value_name = "PEM")]
     pub key: Option<PathBuf>,
     /// The TCP port of the queue managers in a capture
@@ -48,12 +48,13 @@ pub struct DecodeArgs {
     pub port: u16,
 }
 
-/// The largest file that is no capture: packets have 4 MiB, and hex text takes three characters for a byte.
+/// Maximum size of a file that is not a capture. A packet has up to 4 MiB, and hex text needs three characters per
+/// byte.
 const LARGEST: u64 = 256 << 20;
-/// What tells captures from other files.
+/// Length of the magic number that identifies a capture.
 const BEGINNING: usize = 4;
 
-/// `decode`.
+/// Runs `mqbridge decode`.
 pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let looked = looking(args).and_then(|looking| Ok((looking, open(&args.file)?)));
     let (looking, mut input) = match looked {
@@ -81,7 +82,7 @@ pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     match input.take(LARGEST + 1).read_to_end(&mut file) {
         Err(error) => return complain(surroundings, &cannot_read(&error)),
         Ok(_) if file.len() as u64 > LARGEST => {
-            let why = format!("{} is no capture and has more than {LARGEST} bytes", args.file.display());
+            let why = format!("{} is not a capture and is larger than {LARGEST} bytes", args.file.display());
             return complain(surroundings, &why);
         }
         Ok(_) => {}
@@ -103,7 +104,7 @@ pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     }
 }
 
-/// Says what was not shown.
+/// Reports the parts of a capture that could not be decoded, and returns the exit code.
 fn after_capture(
     args: &DecodeArgs,
     read: Result<Tally, (Tally, CaptureError)>,
@@ -121,7 +122,8 @@ fn after_capture(
             complain(surroundings, &format!("{file}: frames of link type {link} can't be read; capture on Ethernet"));
     }
     if tally.fragments > 0 {
-        let why = format!("{file}: {} IP fragments were left out; what they carry is missing above", tally.fragments);
+        let why =
+            format!("{file}: {} IP fragments were skipped; their data is missing from the output", tally.fragments);
         exit = complain(surroundings, &why);
     }
     if let Some(error) = error {
@@ -129,7 +131,8 @@ fn after_capture(
     }
     if tally.sightings == 0 {
         let why = format!(
-            "{file} has {} frames, and none is MSMQ at TCP port {} or a ping at UDP port 3527; --port names another port",
+            "{file} has {} frames, and none is MSMQ at TCP port {} or a ping at UDP port 3527; use --port for \
+             another port",
             tally.frames, args.port
         );
         return complain(surroundings, &why);
@@ -137,11 +140,11 @@ fn after_capture(
     exit
 }
 
-/// Prints pieces as they come: a capture may have more of them than memory.
+/// Prints pieces one at a time, because a capture may not fit in memory.
 struct Printer<'a> {
     out: &'a mut dyn Write,
     looking: &'a Looking,
-    /// Takes the pieces instead, and is printed at the end.
+    /// With `--report`, collects the pieces and is printed at the end instead of them.
     report: Option<Report>,
     is_json: bool,
     printed: u64,
@@ -149,7 +152,7 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    /// `origin` has the fields that stand before those of the piece.
+    /// Prints a piece or adds it to the report. `origin` has the fields to print before the piece's own.
     fn take(&mut self, piece: &Piece, from: Option<IpAddr>, origin: Value) {
         self.is_whole &= piece.is_whole();
         match &mut self.report {
@@ -167,11 +170,11 @@ impl Printer<'_> {
             in_words(shown)
         };
         self.printed += 1;
-        // A reader that is gone has seen enough. Whoever looks at a capture that goes on sees all of a packet when it comes.
+        // A closed pipe is not an error. Flush so that each packet of a live capture appears at once.
         let _ = self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush());
     }
 
-    /// Whether all of it was whole.
+    /// Finishes the output. Returns whether every piece was a complete, valid packet.
     fn end(self) -> bool {
         if let Some(report) = self.report {
             report.said().print(self.is_json, self.out);
@@ -198,7 +201,7 @@ fn looking(args: &DecodeArgs) -> Result<Looking, String> {
     Ok(Looking { bodies: args.body, keys: key.as_ref().map(Keyring::new) })
 }
 
-/// A file, or standard input for `-`.
+/// Opens a file, or standard input for `-`.
 fn open(path: &Path) -> Result<Box<dyn Read + Send>, String> {
     if path == Path::new("-") {
         return Ok(Box::new(io::stdin()));

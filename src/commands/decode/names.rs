@@ -1,10 +1,10 @@
-//! Numbers of the protocol in words.
+//! Names of the protocol's numeric constants.
 
 use serde_json::{Value, json};
 
 use crate::mqqb::wire::MessageClass;
 
-/// A number with its name, `other` when it has none.
+/// Returns a number with its name, or with `other` if it has none.
 fn named(table: &[(u32, &str)], number: u32) -> Value {
     let name = table.iter().find(|(known, _)| *known == number).map_or("other", |(_, name)| name);
     json!({ "name": name, "number": number })
@@ -70,7 +70,7 @@ pub(super) fn encryption_algorithm(number: u32) -> Value {
     named(&CIPHERS, number)
 }
 
-/// MS-MQMQ 2.2.12, and the types that applications really send.
+/// Names a body type: those of MS-MQMQ 2.2.12, and those that applications send in practice.
 pub(super) fn body_type(number: u32) -> Value {
     const TYPES: [(u32, &str); 26] = [
         (0, "VT_EMPTY"),

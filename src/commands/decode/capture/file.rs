@@ -1,4 +1,4 @@
-//! Files of captured frames: pcap and pcapng, of both byte orders.
+//! Reads pcap and pcapng files in either byte order.
 
 use std::io::{self, Read};
 
@@ -8,41 +8,41 @@ use pcap_parser::{Block, InterfaceDescriptionBlock, Linktype, PcapBlockOwned, Pc
 
 use super::CaptureError;
 
-/// What is read at once.
+/// Initial size of the read buffer, in bytes.
 const CHUNK: usize = 1 << 16;
-/// The largest block: frames have at most 256 KiB, and what else a capture notes is not much longer.
+/// Maximum block size. Frames have at most 256 KiB, and other blocks are not much larger.
 const LARGEST_BLOCK: usize = 16 << 20;
-/// Network interfaces of one capture.
+/// Maximum number of network interfaces in one capture.
 const MOST_INTERFACES: usize = 1 << 16;
 
-/// A frame as a network interface has seen it.
+/// A link-layer frame from a capture file.
 pub(super) struct CapturedFrame<'a> {
-    /// As Wireshark numbers them: from 1 on.
+    /// Frame number, starting at 1 as in Wireshark.
     pub(super) number: u64,
-    /// When it was seen.
+    /// Capture time.
     pub(super) time: Option<Timestamp>,
     pub(super) link: Linktype,
     pub(super) data: &'a [u8],
 }
 
-/// How a file says when a frame was seen, and what kind of frames.
+/// Link type and timestamp format of a capture interface.
 #[derive(Clone, Copy)]
 struct Interface {
     link: Linktype,
-    /// Units of time in a second.
+    /// Timestamp units per second.
     units: u64,
-    /// Seconds that are added.
+    /// Seconds to add to each timestamp.
     offset: i64,
 }
 
-/// What holds for the frames that follow.
+/// Byte order and interfaces of the current section of the capture.
 #[derive(Default)]
 struct Section {
     big_endian: bool,
     interfaces: Vec<Interface>,
 }
 
-/// Reads all frames of a capture, one after another.
+/// Calls `each` for every frame of a capture, in order.
 pub(super) fn read_frames(
     input: impl Read + Send,
     each: &mut dyn FnMut(&CapturedFrame<'_>),
@@ -64,7 +64,7 @@ pub(super) fn read_frames(
             }
             Err(PcapError::Eof) => return Ok(()),
             Err(PcapError::Incomplete(_)) => refill(reader.as_mut(), at)?,
-            // What a block claims decides, and not how much of it has come: nothing is read before there is room for it.
+            // The block's declared length does not fit. Grow the buffer before reading more of it.
             Err(PcapError::BufferTooSmall) if capacity < LARGEST_BLOCK => {
                 capacity *= 2;
                 if !reader.grow(capacity) {
@@ -76,7 +76,7 @@ pub(super) fn read_frames(
     }
 }
 
-/// A read that neither brings anything nor ends is the end.
+/// Reads more input. A read that makes no progress and does not report end of file counts as truncation.
 fn refill(reader: &mut (dyn PcapReaderIterator + Send), at: usize) -> Result<(), CaptureError> {
     let before = reader.data().len();
     let refilled = reader.refill().map_err(|error| damaged(at, &error));
@@ -87,7 +87,7 @@ fn refill(reader: &mut (dyn PcapReaderIterator + Send), at: usize) -> Result<(),
     Ok(())
 }
 
-/// The frame of a block that has one.
+/// Updates `section` from a header block, or returns the frame of a packet block.
 fn look_at<'a>(block: &'a PcapBlockOwned<'_>, section: &mut Section) -> Option<(Interface, Option<u64>, &'a [u8])> {
     let Section { big_endian, interfaces } = section;
     match block {
@@ -132,7 +132,7 @@ impl Interface {
         let units =
             if described.if_tsresol & BINARY == 0 { 10_u64.checked_pow(exponent) } else { 1_u64.checked_shl(exponent) };
         let offset = described.if_tsoffset;
-        // The library reads this number in one byte order.
+        // The library ignores the section's byte order for this field.
         let offset = if big_endian { offset.swap_bytes() } else { offset };
         Self { link: described.linktype, units: units.unwrap_or(0), offset }
     }
@@ -150,26 +150,26 @@ fn damaged(at: usize, error: &PcapError<&[u8]>) -> CaptureError {
         PcapError::UnexpectedEof | PcapError::Eof | PcapError::Incomplete(_) => {
             "it ends in the middle of a frame".to_owned()
         }
-        PcapError::BufferTooSmall => format!("a block there claims more than {LARGEST_BLOCK} bytes"),
-        PcapError::ReadError => "it can't be read".to_owned(),
-        PcapError::HeaderNotRecognized => "its beginning is neither that of pcap nor that of pcapng".to_owned(),
-        PcapError::NomError(..) | PcapError::OwnedNomError(..) => "what is there is no block of a capture".to_owned(),
+        PcapError::BufferTooSmall => format!("a block declares more than {LARGEST_BLOCK} bytes"),
+        PcapError::ReadError => "read error".to_owned(),
+        PcapError::HeaderNotRecognized => "no pcap or pcapng header".to_owned(),
+        PcapError::NomError(..) | PcapError::OwnedNomError(..) => "invalid block".to_owned(),
     };
     CaptureError::Damaged { at: at as u64, why }
 }
 
-/// What a capture begins with: the header of pcap, or the beginning of pcapng's section header, which says how long that is.
+/// Size of the pcap header. It also covers the length field of a pcapng section header.
 const HEADER: usize = 4 /* magic */ + 2 + 2 /* version */ + 4 /* zone */ + 4 /* accuracy */ + 4 /* snap length */ + 4 /* link */;
 
-/// A file, or a pipe from something that still captures. The first read brings the whole header, because the library takes the
-/// first piece for it; every other one brings what is there, so that a frame is seen when it comes.
+/// Reader for a capture file or a pipe from a running capture. The first read returns the whole header, which the
+/// library requires. Later reads return what is available, so that frames appear as they arrive.
 struct Live<R> {
     input: R,
     has_begun: bool,
 }
 
 impl<R: Read> Live<R> {
-    /// Up to so many bytes, or to the end.
+    /// Reads until `buffer` holds `wanted` bytes or the input ends.
     fn fill(&mut self, buffer: &mut [u8], mut filled: usize, wanted: usize) -> io::Result<usize> {
         let wanted = wanted.min(buffer.len());
         while let Some(rest) = buffer.get_mut(filled..wanted).filter(|rest| !rest.is_empty()) {
@@ -201,7 +201,7 @@ impl<R: Read> Read for Live<R> {
     }
 }
 
-/// How long the section header is that pcapng begins with, in the byte order that it says itself.
+/// Returns the length of the leading pcapng section header, or `None` if the file is not pcapng.
 fn section_header(beginning: &[u8]) -> Option<usize> {
     const SECTION_HEADER: [u8; 4] = [0x0A, 0x0D, 0x0D, 0x0A];
     const LITTLE_ENDIAN: [u8; 4] = [0x4D, 0x3C, 0x2B, 0x1A];

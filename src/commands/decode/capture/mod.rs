@@ -1,7 +1,7 @@
-//! Captures of network traffic: the MSMQ sessions and pings in them.
+//! Extracts MSMQ sessions and pings from network captures.
 //!
-//! A capture is read as a stream, however long it is. What is held of it at a time is bounded: a piece of the file, and of each
-//! connection the packet that is not whole yet and what came out of order.
+//! A capture of any length is streamed in bounded memory: one chunk of the file and, for each connection, the
+//! incomplete packet and the out-of-order segments.
 
 mod file;
 mod segment;
@@ -20,54 +20,54 @@ use self::stream::Stream;
 use super::packets::{Content, Piece};
 use crate::mqqb::wire::Ping;
 
-/// Bytes of all connections together that are held at a time; those that said nothing for longest are given up first.
+/// Maximum number of bytes buffered across all connections. The longest idle connections are dropped first.
 const MOST_HELD: usize = 64 << 20;
-/// Directions of connections that are followed at a time.
+/// Maximum number of TCP streams (one per direction) that are tracked at a time.
 const MOST_STREAMS: usize = 8192;
 
 /// Why a capture was not read to its end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaptureError {
-    /// It is damaged.
-    #[error("the capture is damaged at byte {at}: {why}; what comes before is shown")]
+    /// The capture file is corrupt or truncated.
+    #[error("the capture is damaged at byte {at}: {why}; the packets before it are shown")]
     Damaged {
-        /// Where, in bytes of the file.
+        /// Byte offset in the file.
         at: u64,
-        /// In words.
+        /// Description of the damage.
         why: String,
     },
 }
 
-/// A packet in a capture, or what stands where one should be.
+/// A packet, or a range of undecodable bytes, found in a capture.
 #[derive(Clone, Debug)]
 pub struct Sighting {
-    /// The number of the frame that completed it, as Wireshark counts.
+    /// Number of the frame that completed the packet, as in Wireshark.
     pub frame: u64,
-    /// When that was seen.
+    /// Capture time of that frame.
     pub time: Option<Timestamp>,
-    /// Who sent it.
+    /// Source address.
     pub from: SocketAddr,
-    /// To whom.
+    /// Destination address.
     pub to: SocketAddr,
-    /// What it is; offsets count the bytes of its direction of the connection.
+    /// The decoded content. Offsets are relative to this direction of the connection.
     pub piece: Piece,
 }
 
-/// What was in a capture.
+/// Counts of what a capture contained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Frames.
+    /// Number of frames.
     pub frames: u64,
-    /// What was found in them.
+    /// Number of packets and undecodable ranges found.
     pub sightings: u64,
-    /// Parts of IP packets that were taken apart, which are not put together here.
+    /// Number of IP fragments, which are not reassembled.
     pub fragments: u64,
-    /// Numbers of the kinds of frames that are not known here.
+    /// Unsupported link types that occurred.
     pub unknown_links: BTreeSet<i32>,
 }
 
 impl Sighting {
-    /// When, from where and to where, to stand before what the piece is.
+    /// Returns the frame number, time, addresses and direction, which are printed before the packet's fields.
     pub fn to_json(&self, ports: Ports) -> Value {
         json!({
             "frame": self.frame,
@@ -82,12 +82,12 @@ impl Sighting {
 /// The ports of queue managers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
-    /// Of sessions (MS-MQQB 2.1.1).
+    /// TCP port for sessions (MS-MQQB 2.1.1).
     pub session: u16,
 }
 
 impl Ports {
-    /// 1801.
+    /// The standard MSMQ port, 1801.
     pub const STANDARD: Self = Self { session: 1801 };
 
     const fn is(self, port: u16) -> bool {
@@ -95,7 +95,7 @@ impl Ports {
     }
 }
 
-/// Whether a file begins as captures do.
+/// Returns whether a file starts with a pcap or pcapng magic number.
 pub fn is_capture(beginning: &[u8]) -> bool {
     const MAGICS: [[u8; 4]; 6] = [
         0xA1B2_C3D4_u32.to_be_bytes(),
@@ -109,10 +109,10 @@ pub fn is_capture(beginning: &[u8]) -> bool {
     beginning.first_chunk().is_some_and(|magic| MAGICS.contains(magic))
 }
 
-/// Reads a capture, and shows each packet as soon as it is whole.
+/// Reads a capture and passes each packet to `show` as soon as it is complete.
 ///
 /// # Errors
-/// When the file is damaged; what is whole was shown.
+/// The file is damaged. All complete packets before the damage have been passed on.
 pub fn read_capture(
     input: impl Read + Send,
     ports: Ports,
@@ -129,12 +129,12 @@ pub fn read_capture(
 
 type Direction = (SocketAddr, SocketAddr);
 
-/// All connections that are followed.
+/// The TCP streams of a capture that are being reassembled.
 struct Streams<'a> {
     ports: Ports,
     show: &'a mut dyn FnMut(Sighting),
     streams: HashMap<Direction, (u64, Stream)>,
-    /// By the frame that they last had something in; a frame has one direction.
+    /// Streams by the number of their latest frame, which is unique because a frame belongs to one stream.
     by_age: BTreeMap<u64, Direction>,
     held: usize,
     last: (u64, Option<Timestamp>),
@@ -217,5 +217,5 @@ impl<'a> Streams<'a> {
     }
 }
 
-/// Kinds of frames that are listed.
+/// Maximum number of unsupported link types that are reported.
 const MOST_LINKS: usize = 16;

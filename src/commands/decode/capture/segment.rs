@@ -1,22 +1,22 @@
-//! From the frame of a network interface to what TCP and UDP carry in it.
+//! Extracts TCP and UDP payloads from link-layer frames.
 
 use std::net::{IpAddr, SocketAddr};
 
 use etherparse::{EtherType, LaxNetSlice, LaxSlicedPacket, TransportSlice};
 use pcap_parser::Linktype;
 
-/// What a frame carries.
+/// The transport-layer content of a frame.
 #[derive(Debug)]
 pub(super) enum Carried<'a> {
-    /// A piece of a TCP connection, in the direction from the one to the other.
+    /// A TCP segment.
     Tcp { from: SocketAddr, to: SocketAddr, segment: Segment<'a> },
-    /// A datagram.
+    /// A UDP datagram.
     Udp { from: SocketAddr, to: SocketAddr, payload: &'a [u8] },
-    /// A part of an IP packet that was taken apart on its way.
+    /// A fragment of an IP packet.
     Fragment,
-    /// Something else.
+    /// Any other protocol.
     Other,
-    /// Frames of this kind can't be read.
+    /// The link type is not supported.
     UnknownLink,
 }
 
@@ -24,14 +24,14 @@ pub(super) enum Carried<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment<'a> {
     pub(super) sequence: u32,
-    /// It opens the connection.
+    /// SYN is set.
     pub(super) syn: bool,
-    /// Nothing comes behind it.
+    /// FIN or RST is set.
     pub(super) last: bool,
     pub(super) payload: &'a [u8],
 }
 
-/// Bytes before the IP packet: of the cooked headers of Linux, and of the family that loopback interfaces put there.
+/// Header sizes before the IP packet: Linux cooked capture v1 and v2, and the loopback address family.
 const SLL: usize = 16;
 const SLL2: usize = 20;
 const FAMILY: usize = 4;
@@ -39,7 +39,7 @@ const FAMILY: usize = 4;
 const RAW_OF_BSD: Linktype = Linktype(12);
 const RAW_OF_OPENBSD: Linktype = Linktype(14);
 
-/// Looks into a frame. Frames that were cut off by the capture give what is left of them.
+/// Parses a frame. A frame that the capture truncated yields its remaining payload.
 pub(super) fn look_into(link: Linktype, frame: &[u8]) -> Carried<'_> {
     let behind = |header: usize| frame.get(header..).unwrap_or_default();
     let protocol = |at: usize| match frame.get(at..at + 2) {

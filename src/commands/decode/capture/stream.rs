@@ -1,4 +1,4 @@
-//! One direction of a TCP connection, put together again from the segments of a capture.
+//! Reassembles one direction of a TCP connection from captured segments.
 
 use std::collections::BTreeMap;
 
@@ -8,34 +8,34 @@ use super::segment::Segment;
 use crate::commands::decode::packets::{Content, Piece};
 use crate::mqqb::wire::{BaseHeader, FrameCutter, MAX_PACKET_SIZE, Packet};
 
-/// Bytes that may wait for those before them. More than that is not on its way in any connection: what is missing is not
-/// in the capture.
+/// Maximum number of out-of-order bytes to buffer. No connection has more in flight, so a gap that is still open at
+/// this point is missing from the capture.
 const MOST_WAITING: usize = 4 << 20;
-/// What a segment that waits costs beside its bytes: its place in the tree, its header and the allocation.
+/// Memory overhead of a buffered segment: its tree node, header and allocation.
 const SEGMENT_COST: usize = 96;
-/// Where the signature stands in a packet, and how far a packet can be recognised.
+/// Offset of the signature in a packet, and the number of bytes needed to recognise a packet.
 const SIGNATURE_AT: usize = 4;
 const RECOGNISED: usize = SIGNATURE_AT + BaseHeader::SIGNATURE.len();
 
-/// What comes out.
+/// Callback that receives each decoded piece.
 pub(super) type Found<'a> = &'a mut dyn FnMut(Piece);
 
-/// One direction of a connection. Positions count its bytes from the first one that the capture has.
+/// One direction of a TCP connection. Positions count bytes from the first captured one.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     next: Option<Next>,
-    /// By position; what came before something that is before it.
+    /// Out-of-order segments, by position.
     waiting: BTreeMap<u64, Bytes>,
     waiting_bytes: usize,
-    /// The bytes before `next` of which no packet has been made.
+    /// Reassembled bytes before `next` that do not form a complete packet yet.
     buffer: BytesMut,
-    /// Where the next packet begins has to be found out.
+    /// Whether the next packet boundary is unknown and must be searched for.
     is_lost: bool,
-    /// Bytes that were passed over meanwhile.
+    /// Bytes skipped during that search.
     passed: usize,
 }
 
-/// The next byte that is wanted.
+/// The next expected byte of a stream.
 #[derive(Clone, Copy, Debug)]
 struct Next {
     sequence: u32,
@@ -43,7 +43,7 @@ struct Next {
 }
 
 impl Stream {
-    /// Bytes of memory that it holds.
+    /// Returns the buffered size in bytes.
     pub(super) fn held(&self) -> usize {
         self.waiting_cost() + self.buffer.len()
     }
@@ -52,12 +52,12 @@ impl Stream {
         self.waiting_bytes + self.waiting.len() * SEGMENT_COST
     }
 
-    /// Takes a segment.
+    /// Adds a segment and reports the packets that it completes.
     pub(super) fn take(&mut self, segment: Segment<'_>, found: Found<'_>) {
         let first = if segment.syn { segment.sequence.wrapping_add(1) } else { segment.sequence };
         let comes_again = self.next.is_some_and(|next| next.position == 0 && next.sequence == first);
         if segment.syn && !comes_again {
-            // Another connection between the same ports.
+            // A new connection between the same ports.
             self.finish(found);
             *self = Self { next: Some(Next { sequence: first, position: 0 }), ..Self::default() };
         }
@@ -77,7 +77,7 @@ impl Stream {
         }
     }
 
-    /// There is no more: what waits is given up.
+    /// Ends the stream and reports all remaining buffered data.
     pub(super) fn finish(&mut self, found: Found<'_>) {
         while !self.waiting.is_empty() {
             self.leap(found);
@@ -86,7 +86,7 @@ impl Stream {
     }
 
     fn put(&mut self, next: Next, sequence: u32, payload: &[u8]) {
-        // A distance either way: sequence numbers begin again after 4 GiB.
+        // Use a signed distance, because sequence numbers wrap after 4 GiB.
         let ahead = i64::from(sequence.wrapping_sub(next.sequence).cast_signed());
         let known = usize::try_from(ahead.saturating_neg()).unwrap_or(0);
         let Some(news) = payload.get(known..).filter(|news| !news.is_empty()) else { return };
@@ -98,7 +98,7 @@ impl Stream {
         }
     }
 
-    /// Takes over what is not in doubt any more, and makes packets of it.
+    /// Moves the segments that are now contiguous into the buffer and decodes packets from it.
     fn go_on(&mut self, found: Found<'_>) {
         while let (Some(next), Some(entry)) = (&mut self.next, self.waiting.first_entry()) {
             let Ok(known) = usize::try_from(next.position.saturating_sub(*entry.key())) else { break };
@@ -116,7 +116,7 @@ impl Stream {
         self.cut(found);
     }
 
-    /// Goes on behind what is missing in the capture.
+    /// Skips a gap in the capture and continues after it.
     fn leap(&mut self, found: Found<'_>) {
         let (Some(next), Some((&position, _))) = (self.next, self.waiting.first_key_value()) else { return };
         let missing = position.saturating_sub(next.position);
@@ -128,7 +128,7 @@ impl Stream {
         self.go_on(found);
     }
 
-    /// Gives up the beginning of a packet.
+    /// Reports and discards an incomplete packet.
     fn give_up(&mut self, found: Found<'_>) {
         let left = self.buffer.len();
         if self.is_lost {
@@ -167,7 +167,7 @@ impl Stream {
         }
     }
 
-    /// Looks for the signature of a packet.
+    /// Skips to the next packet signature. Returns whether one was found.
     fn find(&mut self, found: Found<'_>) -> bool {
         let begins = |bytes: &[u8]| {
             bytes.first() == Some(&BaseHeader::VERSION) && bytes.get(SIGNATURE_AT..) == Some(&BaseHeader::SIGNATURE)
@@ -178,7 +178,7 @@ impl Stream {
             self.is_lost = false;
             true
         } else {
-            // The end may be a beginning.
+            // Keep the last bytes, which may be the start of a packet.
             self.pass((self.buffer.len() + 1).saturating_sub(RECOGNISED));
             false
         }
@@ -196,7 +196,7 @@ impl Stream {
         }
     }
 
-    /// The position of the first byte in the buffer.
+    /// Returns the position of the first byte in the buffer.
     fn offset(&self) -> usize {
         let next = self.next.map_or(0, |next| next.position);
         place(next).saturating_sub(self.buffer.len())
