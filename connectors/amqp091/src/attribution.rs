@@ -1,54 +1,54 @@
-//! Which message was returned.
+//! Matches returned messages to their publisher confirms.
 //!
-//! The broker sends a message back before it confirms it, but `basic.return` carries no delivery tag, and confirms of
-//! other messages may come in between. lapin hands a returned message to whichever confirm it handles next. Taken at
-//! its word, the routable neighbour would go to the dead letters and the unroutable message would be forgotten. So
-//! returned messages are told by their message-id, and a confirm counts as success only when no return can still
-//! belong to it.
+//! The broker returns a message before it confirms it, but `basic.return` carries no delivery tag, and confirms of
+//! other messages may arrive in between. lapin attaches a returned message to whichever confirm it handles next.
+//! Trusting that would dead-letter a routable message and lose the unroutable one. So returns are matched by
+//! message-id, and a confirm counts as success only when no return can still belong to it.
 //!
-//! What that takes is a fact about lapin: its thread handles frames one after the other, and a confirm takes the
-//! oldest return that waits, whether it is its own or not. Hence
+//! This relies on lapin's internals: its thread handles frames in order, and each confirm takes the oldest pending
+//! return, whether or not it is its own. Therefore:
 //!
-//! * a confirm that came with no return found none waiting. When its message was returned, that return has been taken
-//!   by an earlier confirm: it is enough to have seen all earlier ones;
-//! * a confirm that came with another message's return says nothing of returns that waited behind it. They have been
-//!   taken when a later confirm finds none waiting, or when no message is outstanding.
+//! * A confirm without a return found none pending. If its message was returned, an earlier confirm took that return,
+//!   so it is enough to have seen all earlier confirms.
+//! * A confirm with another message's return says nothing about returns queued behind that one. Those have all been
+//!   taken once a later confirm finds none pending, or when no message is outstanding.
 //!
-//! Confirms are seen in *rounds* (see [`Flight::round`](crate::flight::Flight::round)): what lapin resolved before
-//! something that is seen in one round is itself seen at the end of the next.
+//! Confirms are polled in *rounds* (see [`Flight::round`](crate::flight::Flight::round)). If a confirm is seen in one
+//! round, every confirm that lapin resolved before it is seen by the end of the next round.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Finds the broker's verdict on each message. `T` is what it takes to settle one, and tells its message-id.
+/// Determines the outcome of each published message. `T` is the handle that settles a message and provides its
+/// message-id.
 #[derive(Debug)]
 pub(crate) struct Attribution<T> {
     round: u64,
-    /// Positive confirms that are not decided yet, in the order in which they were seen.
+    /// Positive confirms that are still undecided, in the order they were seen.
     held: VecDeque<Held<T>>,
-    /// Returned messages whose own confirm has not been decided yet. An id occurs several times only when its sender
-    /// repeats ids.
+    /// Return reasons by message-id, for messages whose own confirm is still undecided. An id has several reasons only
+    /// if the sender reuses ids.
     returned: HashMap<String, Vec<String>>,
-    /// The latest rounds in which a confirm without a return was seen: the one that counts, and one that is too young.
+    /// The last two rounds in which a confirm without a return was seen. The newer one may be too recent to count.
     found_none: [Option<u64>; 2],
 }
 
 #[derive(Debug)]
 struct Held<T> {
     round: u64,
-    /// It took a return that is not its own.
+    /// Whether the confirm carried another message's return.
     took_another: bool,
     subject: T,
 }
 
-/// The answer for one published message, as lapin gives it.
+/// The publisher confirm of one message, as lapin reports it.
 #[derive(Debug)]
 pub(crate) struct Confirm {
     pub(crate) positive: bool,
-    /// The returned message that came with it: anybody's.
+    /// The return that lapin attached to this confirm. It may belong to another message.
     pub(crate) returned: Option<Returned>,
 }
 
-/// A message that the broker sent back.
+/// A message that the broker returned with `basic.return`.
 #[derive(Debug)]
 pub(crate) struct Returned {
     pub(crate) message_id: String,
@@ -56,14 +56,14 @@ pub(crate) struct Returned {
     pub(crate) reason: String,
 }
 
-/// What the foreign system has done with a message.
+/// The outcome of publishing one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It has taken responsibility.
+    /// The broker confirmed the message and is now responsible for it.
     Taken,
-    /// It has no place for it.
+    /// The broker returned the message because no queue matched.
     Unroutable(String),
-    /// It has not taken it this time.
+    /// The broker sent a negative confirm; a retry may succeed.
     NotTaken,
 }
 
@@ -72,7 +72,7 @@ impl<T: AsRef<str>> Attribution<T> {
         Self { round: 0, held: VecDeque::new(), returned: HashMap::new(), found_none: [None; 2] }
     }
 
-    /// Notes a confirm that is seen in the present round. A negative one is decided at once.
+    /// Records a confirm seen in the current round. A negative confirm is decided immediately.
     pub(crate) fn observe(&mut self, subject: T, confirm: Confirm, decide: &mut impl FnMut(T, Verdict)) {
         let mut took_another = false;
         match confirm.returned {
@@ -93,7 +93,8 @@ impl<T: AsRef<str>> Attribution<T> {
         }
     }
 
-    /// Ends the present round and decides what can be decided. `outstanding` messages have not been answered yet.
+    /// Ends the current round and decides every confirm that it can. `outstanding` is the number of unconfirmed
+    /// messages.
     pub(crate) fn close_round(&mut self, outstanding: usize, decide: &mut impl FnMut(T, Verdict)) {
         let closed = self.round;
         self.round += 1;
@@ -117,7 +118,7 @@ impl<T: AsRef<str>> Attribution<T> {
         }
     }
 
-    /// Gives up everything that is not decided.
+    /// Removes and returns all undecided messages.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = T> {
         self.returned.clear();
         self.held.drain(..).map(|held| held.subject)
@@ -129,10 +130,11 @@ impl<T: AsRef<str>> Attribution<T> {
         }
     }
 
-    /// Whether a confirm that lapin resolved after one seen in round `since` found no return waiting, and all that were
-    /// resolved before that have been seen too.
+    /// Returns whether a confirm resolved after those of round `since` found no pending return, and all confirms before
+    /// it have been seen.
     ///
-    /// Resolved after: seen at least two rounds later. All seen: its own round is over and the next one too.
+    /// A confirm is known to be later if it was seen at least two rounds later. All confirms before it have been seen
+    /// once its round and the next one are over.
     fn found_none_since(&self, since: u64, closed: u64) -> bool {
         self.found_none.into_iter().flatten().any(|round| round >= since + 2 && round < closed)
     }
@@ -228,25 +230,26 @@ mod tests {
         }
     }
 
-    /// The returned message, if any, that a confirm took.
+    /// The return that lapin attached to a confirm, if any.
     #[derive(Clone, Copy)]
     struct Carried(Option<usize>);
 
-    /// A broker, lapin's thread, and the task that polls, stepping in random order.
+    /// Models the broker, lapin's thread and the polling task, which step in random order.
     struct Model {
         random: u64,
         unroutable: Vec<bool>,
-        // The broker: what it has yet to send.
+        // The broker: frames not sent yet.
         to_return: Vec<usize>,
         to_confirm: Vec<usize>,
-        // lapin: returns that wait, confirms with what they carry, and the one whose waker is yet to be called.
+        // lapin: pending returns, resolved confirms with their returns, and the confirm whose waker has not been called
+        // yet.
         waiting: VecDeque<usize>,
         confirmed: Vec<Option<Carried>>,
         to_wake: Option<usize>,
         // The list of woken slots.
         queued: Vec<bool>,
         woken: Vec<usize>,
-        // The task.
+        // The polling task.
         batch: VecDeque<usize>,
         seen: Vec<bool>,
         attribution: Attribution<String>,

@@ -1,6 +1,7 @@
-//! Limits the bytes that a connection has read and its inlets have not handed out.
+//! Limits the bytes that a connection has read but its inlets have not yet handed out.
 //!
-//! RabbitMQ implements neither `prefetch-size` nor `channel.flow`, and lapin queues all it reads. So reading pauses.
+//! RabbitMQ implements neither `prefetch-size` nor `channel.flow`, and lapin buffers everything it reads, so the limit
+//! is enforced by pausing socket reads.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,14 +11,14 @@ use std::time::Duration;
 const LIMIT: u64 = 16 << 20;
 /// The period of [`Backlog::tick`]; well below the shortest heartbeat.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
-/// Bytes read for each tick of a pause, so that lapin does not report missing heartbeats.
+/// Bytes read per tick while paused, so that lapin does not report missed heartbeats.
 const TRICKLE: usize = 64;
-/// After so many ticks without progress, a pending request overrides the limit.
+/// Number of ticks without progress after which a pending request overrides the limit.
 const STALL_TICKS: u32 = 4;
 /// RabbitMQ drops a connection after a write has blocked for 30 s. So after a pause of 20 s another [`LIMIT`] is read.
 const MAX_PAUSE_TICKS: u32 = 80;
 
-/// Shared by a connection's stream and its inlets.
+/// Byte count of a connection's buffered deliveries, shared by its stream and its inlets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backlog(Arc<Mutex<State>>);
 
@@ -39,7 +40,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Channel numbers are reused.
+    /// Distinguishes channels that reuse a channel number.
     serial: u64,
     sizes: VecDeque<u32>,
     delivered: u64,
@@ -119,7 +120,8 @@ impl Backlog {
         }
     }
 
-    /// Hold the guard while waiting for a reply, which may be behind the deliveries of a stalled inlet.
+    /// Marks a request as pending until the guard is dropped. Its reply may be queued behind the deliveries of a
+    /// stalled inlet.
     pub(crate) fn request(&self) -> RequestGuard {
         self.state().requests += 1;
         RequestGuard(self.clone())
@@ -155,7 +157,7 @@ impl Account {
         }
     }
 
-    /// The number of deliveries read on this channel.
+    /// Returns the number of deliveries read on this channel.
     pub(crate) fn delivered(&self) -> u64 {
         self.backlog.state().entry(self).map_or(0, |entry| entry.delivered)
     }

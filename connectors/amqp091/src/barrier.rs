@@ -21,7 +21,8 @@ const POLL: Duration = Duration::from_millis(25);
 /// Sorts after the inlet's tag: RabbitMQ 3 requeues the messages of a channel's consumers in that order.
 const PROBE_TAG: &str = "mqbridge-closing";
 
-/// The result must be kept until the channel is closed, because lapin cancels a consumer that is dropped.
+/// Waits until the queue has applied the channel's settlements. Keep the returned consumer until the channel is closed,
+/// because lapin cancels a consumer that is dropped.
 pub(crate) async fn wait(deliveries: &Deliveries) -> Option<Consumer> {
     let mut probe = None;
     // An inner error means that the channel is closed already; the broker redelivers.

@@ -1,52 +1,52 @@
-//! How many channels a connection has, and may have.
+//! Counts the channels of a connection and enforces the broker's channel limit.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::lanes::NotOpened;
 
-/// The channels of one connection.
+/// The channel count and limit of one connection.
 ///
-/// A broker can limit the channels of a user and those of a node. It closes the whole connection that asks for one too many, and
-/// all routes on it have to begin again. So a connection that has met such a limit is made anew with the channels that it had,
-/// and whoever finds no place there asks on another one, where nobody is disturbed.
+/// A broker can limit channels per user and per node. It closes a connection that exceeds the limit, which restarts all
+/// routes on it. After that, the connection is reopened with the number of channels it had, and further channels are
+/// requested on a separate connection, where a refusal affects no running route.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     limit: Option<ChannelLimit>,
     count: Arc<Mutex<Count>>,
 }
 
-/// A limit of the broker, as far as a connection knows it.
+/// A channel limit of the broker, learned when it closed a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ChannelLimit {
-    /// So many channels were allowed on the connection before it. With none, whoever asks disturbs nobody.
+    /// The number of channels that the previous connection was allowed. If zero, a refusal affects no other route.
     pub(crate) most: usize,
-    /// The broker's words.
+    /// The broker's reply text.
     pub(crate) said: String,
 }
 
 #[derive(Debug, Default)]
 struct Count {
-    /// Places in use, also by those who wait for the broker's answer.
+    /// Reserved slots, including channels that are still being opened.
     taken: usize,
-    /// Channels that are open.
+    /// Open channels.
     open: usize,
-    /// As many as were open at once.
+    /// The highest number of channels open at once.
     peak: usize,
 }
 
 impl ChannelLimit {
-    /// When the broker has closed a connection with so many channels over one more.
+    /// Returns a limit of `most` channels if `reason` shows that the broker closed the connection over a channel limit.
     pub(crate) fn of(reason: &str, most: usize) -> Option<Self> {
-        // The code has other reasons, too: only the words tell them apart.
+        // The reply code has other causes too, so match on the text.
         reason.contains("number of channels opened").then(|| Self { most, said: reason.to_owned() })
     }
 
-    /// As the reason why a route waits.
+    /// Returns the reason to report for a route that waits for a channel.
     pub(crate) fn sentence(&self) -> String {
         let said = &self.said;
         format!(
-            "the broker allows no further channel ({said}); raise the limit of the user (rabbitmqctl set_user_limits) or of the \
-             node (channel_max_per_node), or close channels of others there"
+            "the broker's channel limit is reached ({said}); raise the limit of the user (rabbitmqctl \
+             set_user_limits) or of the node (channel_max_per_node), or close channels of other clients"
         )
     }
 }
@@ -60,12 +60,12 @@ impl Channels {
         self.limit.is_some()
     }
 
-    /// As many as were open at once.
+    /// Returns the highest number of channels that were open at once.
     pub(crate) fn peak(&self) -> usize {
         lock(&self.count).peak
     }
 
-    /// A place for a channel that is to be opened.
+    /// Reserves a slot for a channel that is about to be opened.
     pub(crate) fn place(&self) -> Result<Place, NotOpened> {
         let mut count = lock(&self.count);
         match &self.limit {
@@ -80,7 +80,7 @@ impl Channels {
     }
 }
 
-/// The place of a channel, which is free again when this is dropped.
+/// A reserved channel slot; released when dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
     count: Arc<Mutex<Count>>,
@@ -88,7 +88,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// The broker has opened the channel.
+    /// Records that the broker has opened the channel.
     pub(crate) fn opened(mut self) -> Self {
         self.is_open = true;
         let mut count = lock(&self.count);

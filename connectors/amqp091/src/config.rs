@@ -1,4 +1,4 @@
-//! The connector's settings in one struct, as version 0.1.0 had them. [`BrokerConfig`] explains them.
+//! The connector's settings as one struct, kept for compatibility with version 0.1.0. See [`BrokerConfig`] for details.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use connector_api::{BrokerConfig, BrokerUri, ClientCertificate};
 use crate::ConfigError;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 
-/// One configured RabbitMQ, or several nodes of one cluster.
+/// The settings for one RabbitMQ broker, or for several nodes of one cluster.
 #[derive(Clone, Debug)]
 pub struct Amqp091Config {
     /// The connector's name in the configuration.
@@ -21,7 +21,7 @@ pub struct Amqp091Config {
     pub heartbeat: Duration,
     /// See [`BrokerConfig::connection_name`].
     pub connection_name: String,
-    /// How long one attempt to connect and log in may take, unless the URI says so.
+    /// Timeout for one attempt to connect and log in, unless the URI sets its own.
     pub connect_timeout: Duration,
     /// See [`BrokerConfig::confirm_timeout`].
     pub confirm_timeout: Duration,
@@ -30,7 +30,7 @@ pub struct Amqp091Config {
 /// Certificates of a TLS connection, in PEM files.
 #[derive(Clone, Debug, Default)]
 pub struct TlsFiles {
-    /// The authorities that may have signed the broker's certificate; the system's own when absent.
+    /// The CA certificates that verify the broker's certificate. Defaults to the system's trust store.
     pub ca_file: Option<PathBuf>,
     /// The client certificate, with its chain.
     pub cert_file: Option<PathBuf>,
@@ -39,7 +39,7 @@ pub struct TlsFiles {
 }
 
 impl Amqp091Config {
-    /// With the usual values for all but name and addresses.
+    /// Creates a configuration with defaults for everything except the name and the URIs.
     pub fn new(name: impl Into<String>, uris: Vec<BrokerUri>) -> Self {
         let name = name.into();
         Self {

@@ -1,7 +1,8 @@
-//! Makes one write to the socket of a burst of messages.
+//! Coalesces a burst of messages into one socket write.
 //!
-//! lapin wakes its I/O thread for each message, and that thread is quick enough to write each one alone. It flushes the stream
-//! before it looks for frames, and holds no lock then. So it can be kept in that flush until a whole burst is handed over.
+//! lapin wakes its I/O thread for each message, and that thread is fast enough to write each one separately. It flushes
+//! the stream before it looks for frames and holds no lock at that point, so the flush can be blocked until the whole
+//! burst is queued.
 
 use std::io;
 use std::pin::Pin;
@@ -10,13 +11,13 @@ use std::task::{Context, Poll};
 
 use futures_util::{AsyncRead, AsyncWrite};
 
-/// Shared by a connection's stream and its outlets.
+/// Holds back socket writes during a burst. Shared by a connection's stream and its outlets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cork(Arc<RwLock<()>>);
 
 impl Cork {
-    /// Holds writes back while `hand_over` runs, which must not wait. It runs at once in any case: if the I/O thread waits for
-    /// another burst already, that wait is not made longer.
+    /// Holds back writes while `hand_over` runs; it must not block. It always runs immediately: if the I/O thread is
+    /// already waiting for another burst, that wait is not extended.
     pub(crate) fn around<T>(&self, hand_over: impl FnOnce() -> T) -> T {
         let _held = self.0.try_read();
         hand_over()
@@ -27,7 +28,7 @@ impl Cork {
     }
 }
 
-/// A stream whose flush blocks during a burst. Only for lapin's own thread.
+/// A stream whose flush blocks during a burst. Must be polled only by lapin's I/O thread.
 #[derive(Debug)]
 pub(crate) struct Corked<S> {
     stream: S,
@@ -54,7 +55,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // With `Pending`, each further message would wake the thread for nothing.
+        // Blocks instead of returning `Pending`, which would wake the thread needlessly for each further message.
         drop(self.cork.0.write());
         Pin::new(&mut self.stream).poll_flush(context)
     }

@@ -1,4 +1,4 @@
-//! When a route's topology is declared: before each of its outlets and inlets, and again after an unroutable message.
+//! Declares a route's topology before each of its outlets and inlets is opened, and again after an unroutable message.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -19,14 +19,15 @@ use crate::settings::{CONNECT_TIMEOUT, Settings};
 use crate::topology::{DeclareError, Declarer};
 use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT};
 
-/// Routes that declare at once. Each needs a connection.
+/// Maximum number of routes that declare concurrently. Each needs its own connection.
 const CONCURRENCY: usize = 4;
-/// For all declarations of one route. A new quorum queue has to elect a leader.
+/// Timeout for all declarations of one route. A new quorum queue has to elect a leader first.
 const DECLARE_TIMEOUT: Duration = Duration::from_secs(30);
-/// For this long after a repair, unroutable messages are reported as such: the route's own binding does not match them.
+/// For this long after a repair, unroutable messages are reported instead of retried: the route's binding exists but
+/// does not match them.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The routes of a connector that declare their topology.
+/// The topologies of a connector's routes that have `declare = true`.
 pub(crate) struct Declarations {
     settings: Arc<Settings>,
     routes: Mutex<HashMap<String, Arc<Topology>>>,
@@ -37,7 +38,7 @@ pub(crate) struct Declarations {
 struct Topology {
     queues: Vec<QueueDeclaration>,
     problem: Mutex<Option<Problem>>,
-    /// The next outlet is opened because a message was unroutable.
+    /// Set when a message was unroutable, so that the next outlet counts as a repair.
     needs_repair: AtomicBool,
 }
 
@@ -66,14 +67,14 @@ impl Declarations {
         lock(&self.routes).remove(route);
     }
 
-    /// Why the route waits for its topology.
+    /// Returns the declaration error that blocks the route, if any.
     pub(crate) fn held_up(&self, route: &str) -> Option<String> {
         let topology = self.of(route)?;
         let problem = lock(&topology.problem).clone()?;
         problem.stops_route.then_some(problem.reason)
     }
 
-    /// Creates what the route lacks, at the broker of `link`.
+    /// Creates the route's missing exchanges, queues and bindings on the node that `link` is connected to.
     pub(crate) async fn declare(&self, route: &str, link: &Link) -> Result<(), NotOpened> {
         let Some(topology) = self.of(route) else { return Ok(()) };
         let _turn = self.turns.acquire().await;
@@ -88,13 +89,17 @@ impl Declarations {
         };
         let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
         if let Some(Problem { reason, stops_route }) = problem.filter(|problem| previous.as_ref() != Some(problem)) {
-            let consequence = if stops_route { "the route waits" } else { "the route uses the bindings that exist" };
+            let consequence = if stops_route {
+                "cannot declare the topology; the route waits"
+            } else {
+                "cannot declare a binding; the route uses the bindings that exist"
+            };
             tracing::warn!(event = "declare_failed", route, reason, "{consequence}");
         }
         outcome.map(drop).map_err(|error| NotOpened::Other(error.to_string()))
     }
 
-    /// Uses a connection of its own: a failed declaration can close the connection, and other routes share `link`.
+    /// Declares on a separate connection: a failed declaration can close the connection, and other routes share `link`.
     async fn attempt(
         &self,
         route: &str,
@@ -104,10 +109,10 @@ impl Declarations {
         let uris = &self.settings.broker.uris.current().uris;
         let uri = uris.iter().find(|uri| uri.to_string() == link.peer).or(uris.first());
         let uri = uri.ok_or_else(|| DeclareError::Connection("the connector has no URI".to_owned()))?;
-        let own = Link::open(uri, &self.settings, Purpose::Probing, CONNECT_TIMEOUT)
-            .await
-            .map_err(|error| DeclareError::Connection(format!("no connection for declare = true: {error}")))?;
-        // It outlives the connection: lapin can't close one in order while a dropped channel is closing.
+        let own = Link::open(uri, &self.settings, Purpose::Probing, CONNECT_TIMEOUT).await.map_err(|error| {
+            DeclareError::Connection(format!("cannot connect to declare the topology (declare = true): {error}"))
+        })?;
+        // Must outlive the connection: lapin cannot close a connection cleanly while a dropped channel is closing.
         let mut declarer = Declarer::new(&own.connection, route, &self.creating);
         let all = async {
             let mut first_refusal = None;
@@ -119,13 +124,13 @@ impl Declarations {
         };
         let outcome = timeout(DECLARE_TIMEOUT, all).await.unwrap_or_else(|_| {
             let seconds = DECLARE_TIMEOUT.as_secs();
-            Err(DeclareError::Connection(format!("{} has not answered a declaration in {seconds} s", own.peer)))
+            Err(DeclareError::Connection(format!("{} did not answer a declaration within {seconds} s", own.peer)))
         });
         own.close(PROBE_CLOSE_LIMIT).await;
         outcome
     }
 
-    /// The outlet, wrapped in a [`RepairingOutlet`] if the route declares.
+    /// Wraps the outlet in a [`RepairingOutlet`] if the route declares its topology.
     pub(crate) fn guard(&self, route: &str, outlet: Box<dyn Outlet>) -> Box<dyn Outlet> {
         let Some(topology) = self.of(route) else { return outlet };
         let was_repaired = topology.needs_repair.swap(false, Ordering::Relaxed);
@@ -138,8 +143,9 @@ impl Declarations {
     }
 }
 
-/// A deleted queue closes no channel; its messages come back as unroutable. This outlet asks for a retry instead, so that the
-/// route opens another outlet, and declares, before it drops a message or sets it aside.
+/// An outlet that turns "unroutable" into a retry, so that the route reopens its outlet and declares its topology again
+/// before it drops a message or sets it aside. Needed because deleting a queue closes no channel; messages are just
+/// returned.
 struct RepairingOutlet {
     outlet: Box<dyn Outlet>,
     topology: Arc<Topology>,

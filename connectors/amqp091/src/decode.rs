@@ -1,4 +1,4 @@
-//! From AMQP's form of a message to the bridge's.
+//! Converts an AMQP 0-9-1 delivery to the connector API's message type.
 
 use bytes::Bytes;
 use connector_api::{Address, Headers, Incoming, Value};
@@ -9,7 +9,8 @@ use crate::large;
 
 const PERSISTENT: u8 = 2;
 
-/// Tables are read by recursion: [`Screened`](crate::screen::Screened) has bounded their depth and their values.
+/// Converts a delivery. Recursion into tables is safe: [`Screened`](crate::screen::Screened) has limited their depth
+/// and number of values.
 pub(crate) fn incoming(delivery: Delivery) -> Incoming {
     let Delivery { exchange, routing_key, redelivered, properties, data, .. } = delivery;
     let (properties, body) = large::unpack(properties, Bytes::from(data));
@@ -57,7 +58,7 @@ fn value(value: &AMQPValue) -> Value {
         AMQPValue::DecimalValue(value) => Value::Decimal { scale: value.scale, unscaled: value.value },
         AMQPValue::Timestamp(seconds) => Value::Timestamp(*seconds),
         AMQPValue::ShortString(value) => Value::Text(value.to_string()),
-        // The protocol does not say what is in it; most senders put text there.
+        // A long string can hold any bytes, but most senders put text in it.
         AMQPValue::LongString(value) => match std::str::from_utf8(value.as_bytes()) {
             Ok(text) => Value::Text(text.to_owned()),
             Err(_) => Value::Bytes(Bytes::copy_from_slice(value.as_bytes())),
@@ -79,7 +80,7 @@ mod tests {
         incoming(Delivery { properties, ..delivery })
     }
 
-    /// RabbitMQ checks it, other brokers may not.
+    /// RabbitMQ validates the expiration; other brokers may not.
     #[test]
     fn an_expiration_that_is_no_number_is_none() {
         for (text, expected) in [("1500", Some(1500)), ("", None), ("soon", None), ("-1", None), ("1.5", None)] {

@@ -1,4 +1,4 @@
-//! What becomes of the deliveries of one channel.
+//! Tracks and settles the deliveries of one channel.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -24,18 +24,19 @@ pub(crate) struct Source {
     pub(crate) may_inspect: bool,
 }
 
-/// Settles the deliveries of a channel. What is put back goes back when the inlet takes the next one, or all at once when the
-/// channel is closed: a quorum queue without a delivery limit puts what comes back singly behind everything else, and what
-/// comes back with its channel where it was.
+/// Settles the deliveries of a channel.
+///
+/// Requeued deliveries are returned when the inlet receives the next one, or all together when the channel closes.
+/// Closing keeps their order: a quorum queue without a delivery limit moves individually requeued messages to the back.
 #[derive(Debug)]
 pub(crate) struct Deliveries {
     pub(crate) channel: Channel,
     pub(crate) source: Source,
     pub(crate) account: Account,
-    /// Free again with the channel.
+    /// Released together with the channel.
     _place: Place,
     state: Mutex<State>,
-    /// Something was put back, or nothing is open any more.
+    /// Notified when a delivery is requeued or the last open one is settled.
     moved: Notify,
     /// Wakes the task that sends acknowledgments.
     accepted: Arc<Notify>,
@@ -44,19 +45,19 @@ pub(crate) struct Deliveries {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Receipts that have not said what becomes of their deliveries.
+    /// The number of receipts that have no disposition yet.
     open: usize,
-    /// To go back.
+    /// Tags waiting to be requeued.
     put_back: Vec<u64>,
-    /// Nobody collects them any more: they go back one by one.
+    /// Set when the consumer is cancelled; from then on each delivery is requeued immediately.
     is_left: bool,
     /// Tags that a `multiple` acknowledgment must not cover.
     held: BTreeSet<u64>,
     last_tag: u64,
-    /// Accepted, and not acknowledged yet.
+    /// Tags that are accepted but not yet acknowledged to the broker.
     accepted: Vec<u64>,
     frames_sent: u64,
-    /// The number of deliveries that these frames have settled.
+    /// The number of deliveries that the sent frames have settled.
     settled: u64,
 }
 
@@ -70,7 +71,7 @@ impl State {
         self.last_tag = tag;
     }
 
-    /// The first poll hands the frame to lapin; the rest would wait until it is written. Does nothing on a closed channel.
+    /// Sends a settlement frame without waiting: the first poll hands it to lapin. Does nothing on a closed channel.
     /// Runs under the lock, because frames must keep their order around a `multiple` acknowledgment.
     fn send(&mut self, deliveries: usize, frame: impl Future<Output = lapin::Result<()>>) {
         drop(frame.now_or_never());
@@ -95,8 +96,8 @@ impl Deliveries {
         this
     }
 
-    /// Delivery tags count from one on every channel, and the broker closes a channel over one that it does not know: so a
-    /// receipt knows its channel, which is never used again for another.
+    /// Creates the receipt for a delivery. It is bound to this channel, because delivery tags are per channel and the
+    /// broker closes a channel that receives an unknown tag.
     pub(crate) fn receipt(self: &Arc<Self>, tag: u64) -> Receipt {
         self.account.release_oldest();
         let mut state = self.state();
@@ -106,7 +107,7 @@ impl Deliveries {
         Receipt::new(move |disposition| this.settle(tag, disposition))
     }
 
-    /// Counts what nobody has received among what goes back.
+    /// Marks a delivery that was never handed out for requeueing.
     pub(crate) fn put_back(&self, tag: u64) {
         self.account.release_oldest();
         let mut state = self.state();
@@ -114,40 +115,41 @@ impl Deliveries {
         state.put_back.push(tag);
     }
 
-    /// Gives back what was put back, in the order in which it came.
+    /// Requeues the marked deliveries, in delivery order.
     pub(crate) fn give_back(&self) {
         let mut state = self.state();
         let mut tags = std::mem::take(&mut state.put_back);
         tags.sort_unstable();
         for tag in tags {
             state.held.remove(&tag);
-            // Not by `basic.reject`: since 4.3 that counts against the delivery limit of a quorum queue, and this does not.
+            // Uses `basic.nack`: since RabbitMQ 4.3, `basic.reject` counts against the delivery limit of a quorum
+            // queue.
             state.send(1, self.channel.basic_nack(tag, BasicNackOptions { multiple: false, requeue: true }));
         }
     }
 
-    /// Gives back what was put back, and from now on each one at once.
+    /// Requeues the marked deliveries, and from now on requeues each further one immediately.
     pub(crate) fn leave(&self) {
         self.state().is_left = true;
         self.give_back();
     }
 
-    /// Ends when there is something to do: more was put back, or the last one was settled.
+    /// Waits until a delivery is marked for requeueing or the last open one is settled.
     pub(crate) async fn moved(&self) {
         self.moved.notified().await;
     }
 
-    /// Whether every receipt has said what becomes of its delivery.
+    /// Returns whether every receipt has a disposition.
     pub(crate) fn are_settled(&self) -> bool {
         self.state().open == 0
     }
 
-    /// Whether the queue has replaced every settled delivery by a new one.
+    /// Returns whether the queue has sent a new delivery for every settled one.
     pub(crate) fn is_refilled(&self) -> bool {
         self.account.delivered() >= self.state().settled + u64::from(self.source.prefetch)
     }
 
-    /// Waits until the settlements made so far survive the end of the channel.
+    /// Waits until closing the channel cannot lose the settlements made so far.
     pub(crate) async fn prepare_close(&self) {
         self.flush();
         if self.state().frames_sent <= barrier::SOFT_LIMIT {
@@ -215,7 +217,7 @@ impl Drop for Deliveries {
     }
 }
 
-/// There is no timer: a batch is what was accepted until this task got to run.
+/// Sends acknowledgments in batches. There is no timer: a batch is whatever was accepted before this task got to run.
 async fn send_acks(deliveries: Weak<Deliveries>, accepted: Arc<Notify>) {
     loop {
         accepted.notified().await;

@@ -1,4 +1,4 @@
-//! Inlets that have ended, and what they still have.
+//! Shuts down closed inlets and returns their prefetched messages to the queue.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,25 +16,28 @@ use tokio::time::timeout;
 use crate::deliveries::Deliveries;
 use crate::link::loss;
 
-/// The broker sends a delivery for each one that is settled, and has done so after this time.
+/// How long to wait for the replacement that the broker sends for each settled delivery.
 const ON_ITS_WAY: Duration = Duration::from_millis(100);
 
-/// Inlets that have ended, by their queue. Each gives back what nobody has received by closing its channel, which keeps
-/// the order of every kind of queue. While one of its deliveries is open the channel has to stay, and what it has stays
-/// with it: until the open ones are settled, the connection ends, or the next inlet of that queue wants it.
+/// Inlets that are shutting down, by queue name.
+///
+/// Each returns its prefetched messages by closing its channel, which keeps the order in every queue type. While a
+/// delivery is unsettled the channel must stay open and keeps those messages, until all deliveries are settled, the
+/// connection ends, or a new inlet for the queue needs them.
 #[derive(Debug, Default)]
 pub(crate) struct Departures(Mutex<HashMap<String, Vec<Departure>>>);
 
 #[derive(Debug)]
 struct Departure {
-    /// Dropped, it tells the task not to wait any longer.
+    /// Dropped to make the task requeue the prefetched messages without further waiting.
     wanted: oneshot::Sender<()>,
     /// Closed when the messages are back in the queue.
     returned: oneshot::Receiver<()>,
 }
 
 impl Departures {
-    /// An inlet ends. What comes back resolves when what it had is in the queue again, or waits for open deliveries.
+    /// Starts shutting down an inlet. The returned receiver resolves when its messages are back in the queue, or as
+    /// soon as the shutdown has to wait for unsettled deliveries.
     pub(crate) fn begin(
         &self,
         runtime: &Handle,
@@ -56,12 +59,12 @@ impl Departures {
         told
     }
 
-    /// Waits until everything is in the queue again that inlets had which have ended.
+    /// Waits until all closed inlets of `queue` have requeued their prefetched messages.
     pub(crate) async fn finish(&self, queue: &str) {
         let departures = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(queue);
         for Departure { wanted, returned } in departures.into_iter().flatten() {
             drop(wanted);
-            // The sender answers by being dropped.
+            // Completion is signaled by dropping the sender.
             let _ = returned.await;
         }
     }
@@ -78,7 +81,7 @@ async fn depart(
     let (mut tell, mut returning) = (Some(tell), Some(returning));
     let giving_back = async {
         while !deliveries.are_settled() {
-            // Whoever waits has the open ones, or knows who has.
+            // Release the caller: it may hold the unsettled receipts itself.
             drop(tell.take());
             tokio::select! {
                 biased;
@@ -91,15 +94,16 @@ async fn depart(
         }
         let _request = deliveries.account.backlog.request();
         discarding(&deliveries, &mut consumer, deliveries.prepare_close()).await;
-        // The consumer is not cancelled first: what is on its way to a cancelled one goes back by itself, and not to its place.
+        // Do not cancel the consumer first: deliveries in flight to a cancelled consumer are requeued individually and
+        // lose their position.
         let _ = discarding(&deliveries, &mut consumer, deliveries.channel.close(200, "OK".into())).await;
     };
     tokio::select! {
         () = giving_back => {}
-        // The broker has it back with the connection.
+        // The broker requeues everything when the connection ends.
         _ = loss(&mut lost) => {}
     }
-    // Frees the channel's place before the next inlet asks for one.
+    // Release the channel slot before the next inlet asks for one.
     drop((consumer, deliveries));
 }
 
@@ -115,20 +119,22 @@ async fn discarding<T>(deliveries: &Deliveries, consumer: &mut Peekable<Consumer
     }
 }
 
-/// The order is kept as well as can be: by all but quorum queues without a delivery limit.
+/// Cancels the consumer and requeues its prefetched messages individually. This keeps their order, except in quorum
+/// queues without a delivery limit.
 async fn give_back_singly(deliveries: &Deliveries, consumer: &mut Peekable<Consumer>) {
     let channel = &deliveries.channel;
     let _request = deliveries.account.backlog.request();
     while let Ok(Some(Ok(delivery))) = timeout(ON_ITS_WAY, consumer.next()).await {
         deliveries.put_back(delivery.delivery_tag);
     }
-    // The broker sends nothing more after its answer; an error means that there is nobody to give back to.
+    // No deliveries follow `cancel-ok`. An error means that the channel is closed and the broker requeues them itself.
     let cancelling = channel.basic_cancel(consumer.get_ref().tag(), BasicCancelOptions::default());
     let _ = discarding(deliveries, consumer, cancelling).await;
     while let Some(Some(Ok(delivery))) = consumer.next().now_or_never() {
         deliveries.put_back(delivery.delivery_tag);
     }
     deliveries.leave();
-    // Settlements have no answers, and a channel does one thing after the other: once it has answered this, it has seen them.
+    // Settlements have no reply, but a channel handles commands in order: the reply to this one shows that they were
+    // processed.
     let _ = channel.basic_qos(1, BasicQosOptions::default()).await;
 }

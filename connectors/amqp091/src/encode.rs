@@ -1,4 +1,4 @@
-//! From the bridge's form of a message to AMQP's.
+//! Converts the connector API's message type to an AMQP 0-9-1 publish.
 
 use std::borrow::Cow;
 
@@ -7,23 +7,22 @@ use connector_api::{DeliveryError, Headers, Message, Value};
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, DecimalValue, FieldTable, ShortString};
 
-/// Lengths of short strings are one byte.
+/// The length of a short string is encoded in one byte.
 const SHORT_STRING_MAX: usize = 0xFF;
 
-/// RabbitMQ keeps expirations in a timer of this many milliseconds at most (49 days) and closes the channel over a
-/// longer one.
+/// RabbitMQ's maximum expiration in milliseconds (49 days). It closes the channel on a larger value.
 const EXPIRATION_MAX: u64 = 0xFFFF_FFFF;
 
-/// Stands for `correlation-id` when that is too long for a short string.
+/// The header that replaces `correlation-id` when the value is too long for a short string.
 const CORRELATION_ID: &str = "msmq-correlation-id";
 
-/// Stands for `reply-to` when that is too long for a short string.
+/// The header that replaces `reply-to` when the value is too long for a short string.
 const REPLY_TO: &str = "msmq-reply-to";
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
 
-/// A message as it is handed to lapin.
+/// A message in the form that lapin publishes.
 #[derive(Debug)]
 pub(crate) struct Publish {
     pub(crate) exchange: ShortString,
@@ -33,8 +32,8 @@ pub(crate) struct Publish {
 }
 
 impl Publish {
-    /// Refuses what AMQP can't carry: content header frames are not split, so that all properties and headers together
-    /// must fit into `frame_max` bytes, and the broker closes the whole connection over one that does not.
+    /// Encodes a message, or refuses it if AMQP cannot carry it. Content header frames cannot be split, so all
+    /// properties and headers must fit into `frame_max` bytes; otherwise the broker closes the whole connection.
     pub(crate) fn encode(message: Message, frame_max: usize) -> Result<Self, DeliveryError> {
         let Message { address, message_id, correlation_id, reply_to, mut headers, .. } = message;
         let correlation_id = fit_or_head(correlation_id, CORRELATION_ID, &mut headers);
@@ -89,7 +88,7 @@ impl Publish {
     }
 }
 
-/// A text that is too long for its property goes into a header instead.
+/// Returns the text if it fits a short string; otherwise moves it into the header `header`.
 fn fit_or_head(text: Option<String>, header: &'static str, headers: &mut Headers) -> Option<String> {
     match text {
         Some(text) if text.len() > SHORT_STRING_MAX => {
@@ -104,7 +103,7 @@ fn short(what: &str, text: impl Into<Cow<'static, str>>) -> Result<ShortString, 
     let text = text.into();
     let length = text.len();
     ShortString::try_new(text).map_err(|_| DeliveryError::Refused {
-        reason: format!("the {what} has {length} bytes, and AMQP allows {SHORT_STRING_MAX}"),
+        reason: format!("the {what} has {length} bytes, but AMQP allows at most {SHORT_STRING_MAX}"),
     })
 }
 
@@ -140,7 +139,7 @@ fn too_large(size: usize, frame_max: usize, headers: &Headers) -> DeliveryError 
         .map_or_else(String::new, |(name, value)| format!("; the largest is {name} with {} bytes", value.table_size()));
     DeliveryError::Refused {
         reason: format!(
-            "properties and headers take {size} bytes, and the connection's frame_max is {frame_max}{culprit}"
+            "properties and headers need {size} bytes, but the connection's frame_max is {frame_max}{culprit}"
         ),
     }
 }

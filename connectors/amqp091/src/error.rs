@@ -8,62 +8,67 @@ use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 
 use crate::login;
 
-/// What is wrong with a connector's configuration.
+/// An error in a connector's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No address to connect to.
-    #[error("uris is empty: name at least one broker")]
+    #[error("uris is empty; set at least one broker URI")]
     NoUri,
-    /// A certificate without its key, or the other way round.
+    /// A client certificate is set without its key, or a key without its certificate.
     #[error("tls.cert_file and tls.key_file belong together: set both or none")]
     HalfIdentity,
-    /// Certificates that no address asks for.
+    /// TLS files are set, but no URI uses TLS.
     #[error("tls files are set, but no URI begins with amqps://")]
     UnusedTls,
-    /// Login by certificate without one, or without TLS.
+    /// Certificate login is requested without a client certificate or without TLS.
     #[error("auth_mechanism=external logs in by certificate: it needs an amqps:// URI, tls.cert_file and tls.key_file")]
     NoCertificateForLogin,
 }
 
-/// Why one attempt to connect failed, in a sentence that names the peer and the remedy.
+/// The error of one connection attempt. The message names the peer and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("{peer}: the host name can't be resolved ({source}); check the spelling and the resolver")]
+    #[error("{peer}: the host name can't be resolved ({source}); check the spelling and the DNS settings")]
     Resolve { peer: String, source: io::Error },
-    #[error("{peer} refuses connections; is the broker running there, and listening on this port?")]
+    #[error("{peer} refuses connections; check that the broker is running and listens on this port")]
     Refused { peer: String },
     #[error("{peer} can't be reached: {source}")]
     Unreachable { peer: String, source: io::Error },
-    #[error("{peer}: no answer to {stage} within {} s; is the broker overloaded, or something else listening there?", limit.as_secs_f32())]
+    #[error("{peer}: no answer to {stage} within {} s; the broker may be overloaded, or another service may be \
+         listening on this port", limit.as_secs_f32())]
     Silent { peer: String, stage: Stage, limit: Duration },
     #[error("{path} can't be read: {source}", path = path.display())]
     File { path: PathBuf, source: io::Error },
-    #[error("{path} holds no usable {what}: {reason}", path = path.display())]
+    #[error("{path} contains no usable {what}: {reason}", path = path.display())]
     Pem { path: PathBuf, what: &'static str, reason: String },
     #[error("the certificates can't be used: {0}")]
     Certificates(io::Error),
     #[error("{peer}: TLS failed: {reason}; {remedy}")]
     Tls { peer: String, reason: String, remedy: &'static str },
-    #[error("{peer} refuses the login; check user name and password in the URI, and the user's rights ({reason})")]
+    #[error(
+        "{peer} refuses the login; check the user name and password in the URI, and the user's permissions \
+         ({reason})"
+    )]
     Login { peer: String, reason: String },
     #[error(
-        "{peer} does not accept login by certificate ({reason}); enable rabbitmq_auth_mechanism_ssl there, add EXTERNAL to its auth_mechanisms, and let the certificate name a user"
+        "{peer} does not accept login by certificate ({reason}); enable rabbitmq_auth_mechanism_ssl on the \
+         broker, add EXTERNAL to its auth_mechanisms, and use a certificate that names an existing user"
     )]
     CertificateLogin { peer: String, reason: String },
     #[error("{peer} has no virtual host {name:?} for this user; the default one is written /%2f in the URI ({reason})")]
     VirtualHost { peer: String, name: String, reason: String },
     #[error(
-        "{peer} allows no further connection ({reason}); close others there, or raise the limit of the user, the virtual host or \
-         the node"
+        "{peer} has reached a connection limit ({reason}); close other connections, or raise the limit of the \
+         user, the virtual host or the node"
     )]
     Limit { peer: String, reason: String },
-    #[error("{peer} ends the handshake ({reason}); {hint}")]
+    #[error("{peer} aborted the AMQP handshake ({reason}); {hint}")]
     Handshake { peer: String, reason: String, hint: &'static str },
     #[error("{peer}: {reason}")]
     Other { peer: String, reason: String },
 }
 
-/// How far an attempt had come.
+/// The stage that a connection attempt had reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Resolving,
@@ -75,7 +80,7 @@ pub(crate) enum Stage {
 impl std::fmt::Display for Stage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Resolving => "the host name's lookup",
+            Self::Resolving => "the host name lookup",
             Self::Connecting => "the TCP connection",
             Self::Tls => "the TLS handshake",
             Self::Handshake => "the AMQP handshake",
@@ -95,20 +100,21 @@ impl ConnectError {
     pub(crate) fn from_tls(peer: &str, source: &io::Error) -> Self {
         let reason = source.to_string();
         let remedy = if reason.contains("UnknownIssuer") || reason.contains("BadSignature") {
-            "tls.ca_file does not hold the authority that signed the broker's certificate"
+            "tls.ca_file does not contain the CA that signed the broker's certificate"
         } else if reason.contains("not valid for name") || reason.contains("NotValidForName") {
             "the certificate is for another host: use its name in the URI"
         } else if reason.contains("Expired") || reason.contains("NotValidYet") {
             "check the certificate's dates and this machine's clock"
         } else if reason.contains("InvalidContentType") || reason.contains("corrupt message") {
-            "is this the broker's TLS port?"
+            "check that this is the broker's TLS port"
         } else {
             "check tls.ca_file, the host name in the URI, and the port"
         };
         Self::Tls { peer: peer.to_owned(), reason, remedy }
     }
 
-    /// What lapin reports of the AMQP handshake, made with a client certificate or without.
+    /// Classifies lapin's error from the AMQP handshake. `with_certificate` is whether a client certificate was
+    /// presented.
     pub(crate) fn from_handshake(uri: &BrokerUri, with_certificate: bool, error: &lapin::Error) -> Self {
         let (peer, reason) = (uri.endpoint(), describe(error));
         match error.kind() {
@@ -117,7 +123,7 @@ impl ConnectError {
                     Self::CertificateLogin { peer, reason }
                 }
                 AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) => Self::Login { peer, reason },
-                // One code for several reasons: only the words tell them apart.
+                // This reply code has several causes, so match on the text.
                 AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED) if reason.contains("limit") => {
                     Self::Limit { peer, reason }
                 }
@@ -134,17 +140,17 @@ impl ConnectError {
                 Self::Tls { peer, reason: source.to_string(), remedy }
             }
             ErrorKind::IOError(source) if source.to_string().contains("alert") => {
-                let remedy = "the broker does not accept tls.cert_file: check who signed it";
+                let remedy = "the broker does not accept tls.cert_file: check that it trusts the issuing CA";
                 Self::Tls { peer, reason: source.to_string(), remedy }
             }
-            // RabbitMQ hangs up on a mechanism that it does not know.
+            // RabbitMQ closes the connection when it does not know the mechanism.
             ErrorKind::IOError(_) if login::is_by_certificate(uri) => Self::CertificateLogin { peer, reason },
             ErrorKind::IOError(_) | ErrorKind::ParsingError(_) | ErrorKind::InvalidProtocolVersion(_) => {
-                // The alert that says so is easily lost with the connection.
+                // The TLS alert that gives the cause is often lost when the connection closes.
                 let hint = match (uri.is_tls(), with_certificate) {
-                    (true, false) => "if it asks for a client certificate, set tls.cert_file and tls.key_file",
-                    (true, true) => "does it accept tls.cert_file, and is AMQP 0-9-1 spoken on this port?",
-                    (false, _) => "is AMQP 0-9-1 spoken on this port, and without TLS?",
+                    (true, false) => "if the broker requires a client certificate, set tls.cert_file and tls.key_file",
+                    (true, true) => "check that the broker accepts tls.cert_file and serves AMQP 0-9-1 on this port",
+                    (false, _) => "check that this port serves AMQP 0-9-1 without TLS",
                 };
                 Self::Handshake { peer, reason, hint }
             }
@@ -153,33 +159,33 @@ impl ConnectError {
     }
 }
 
-/// What lapin reports, in the broker's or the system's words and without lapin's wrapping.
+/// Returns the broker's or the operating system's error text, without lapin's wrapping.
 pub(crate) fn describe(error: &lapin::Error) -> String {
     match error.kind() {
         ErrorKind::ProtocolError(refusal) => {
             let said = format!("{} {}", refusal.get_id(), without_user(refusal.get_message().as_str()));
             let what = ["exchange", "queue"].into_iter().find(|what| said.contains(&format!("NOT_FOUND - no {what} ")));
             match what {
-                Some(what) => format!("{said}; create the {what} in RabbitMQ, or write declare = true into the route"),
+                Some(what) => format!("{said}; create the {what} in RabbitMQ, or set declare = true in the route"),
                 None => said,
             }
         }
-        // What lapin calls the end of the stream.
+        // lapin reports the end of the stream this way.
         ErrorKind::IOError(source) if source.kind() == io::ErrorKind::ConnectionAborted => {
             "the broker closed the connection".to_owned()
         }
         ErrorKind::IOError(source) => source.to_string(),
-        ErrorKind::MissingHeartbeatError => "the broker is silent: no heartbeat for twice the agreed time".to_owned(),
+        ErrorKind::MissingHeartbeatError => "no heartbeat from the broker for twice the negotiated interval".to_owned(),
         _ => error.to_string(),
     }
 }
 
-/// The broker names the user whom it refuses something: `refused for user 'NAME'`. A user name is part of the URI's login, and
-/// in a URI that was misread it may be part of the password.
+/// Removes the user name from a reply text such as `refused for user 'NAME'`. The name comes from the URI's
+/// credentials, and in a misparsed URI it may be part of the password.
 fn without_user(text: &str) -> String {
     const BEFORE: &str = "user '";
     match text.split_once(BEFORE) {
-        // The name may hold such a sign, too.
+        // The name may itself contain a quote.
         Some((before, rest)) => {
             let after = rest.rsplit_once('\'').map_or("", |(_, after)| after);
             format!("{before}this user{after}")
@@ -188,8 +194,8 @@ fn without_user(text: &str) -> String {
     }
 }
 
-/// Whether the broker may have closed the channel over one message, and would take others: it is too large, or its routing key is
-/// not allowed. A missing exchange or a missing right to it concerns them all.
+/// Returns whether the broker may have closed the channel because of a single message: it is too large, or its routing
+/// key is not permitted. A missing exchange or exchange permission affects all messages.
 pub(crate) fn is_about_message(error: &lapin::Error) -> bool {
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };
     match refusal.kind() {
@@ -199,7 +205,7 @@ pub(crate) fn is_about_message(error: &lapin::Error) -> bool {
     }
 }
 
-/// Whether an error only says that something failed before.
+/// Returns whether the error is only a consequence of an earlier failure.
 pub(crate) fn is_aftermath(error: &lapin::Error) -> bool {
     use ErrorKind::{InvalidChannel, InvalidChannelState, InvalidConnectionState};
     matches!(error.kind(), InvalidChannel(_) | InvalidChannelState(..) | InvalidConnectionState(_))
