@@ -1,4 +1,4 @@
-//! Where messages are kept that came to nothing, whichever way they went.
+//! The dead-letter queues, which hold undeliverable messages of both directions.
 
 use bytes::Bytes;
 
@@ -11,12 +11,12 @@ use crate::store::{NewMessage, QueueId, SetAside, Store, StoreError};
 pub(crate) struct DeadLetters {
     pub(crate) plain: QueueId,
     pub(crate) transactional: QueueId,
-    /// Bytes that each may hold.
+    /// Size limit of each queue, in bytes.
     pub(crate) quota: u64,
 }
 
 impl DeadLetters {
-    /// Makes them when they are not there, with room for so many bytes in each.
+    /// Opens both queues, creating them if necessary, and limits each to `quota` bytes.
     pub(crate) fn open(store: &Store, quota: u64) -> Result<Self, StoreError> {
         let (plain, transactional) = (store.queue(DEAD_LETTERS)?, store.queue(TRANSACTIONAL_DEAD_LETTERS)?);
         let letters = Self { plain, transactional, quota };
@@ -25,7 +25,7 @@ impl DeadLetters {
         Ok(letters)
     }
 
-    /// The one for a message; what can't be read is not known to be transactional.
+    /// Returns the dead-letter queue for a message. An unreadable message (`None`) counts as non-transactional.
     pub(crate) fn of(self, message: Option<&UserMessage>) -> (QueueId, &'static str) {
         self.of_kind(message.and_then(UserMessage::transaction).is_some())
     }
@@ -34,8 +34,8 @@ impl DeadLetters {
         if is_transactional { (self.transactional, TRANSACTIONAL_DEAD_LETTERS) } else { (self.plain, DEAD_LETTERS) }
     }
 
-    /// What becomes of a message that is refused when it comes, when its sender wants dead letters and it is of no transaction
-    /// (MS-MQQB 3.1.5.8.8).
+    /// Builds the dead letter for a message that is refused on arrival. Returns `None` unless the message is
+    /// non-transactional and its sender requested dead-lettering (MS-MQQB 3.1.5.8.8).
     pub(crate) fn letter(
         self,
         message: &UserMessage,
@@ -55,8 +55,8 @@ impl DeadLetters {
             sequence: None,
             foreign: None,
             marks: 0,
-            // Anybody can have as many refused as he likes. A route that can't make a dead letter stands still: there has to be
-            // room for those.
+            // Any sender can cause unlimited refusals, so they get only half the quota. The rest is reserved for
+            // routes, which stall if they cannot write a dead letter.
             queue_quota: self.quota / 2,
             counts_too: None,
             stream: None,

@@ -5,10 +5,10 @@ use sha2::{Digest, Sha256};
 
 use crate::config::{Destination, ReturnRoute};
 
-/// Set by a bridge that may have published the message before.
+/// The header that a bridge sets on a message it may have published before.
 const REPUBLISHED: &str = "msmq-redelivered";
 
-/// What the ledger needs to tell a repeat from a new message.
+/// The properties of a delivery that the ledger uses to detect duplicates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub(crate) fingerprint: [u8; 16],
@@ -17,7 +17,7 @@ pub(crate) struct Identity {
     pub(crate) has_id: bool,
     /// Whether the broker has delivered it before; `None` if the broker can't tell.
     pub(crate) redelivered: Option<bool>,
-    /// Its publisher may have published it before.
+    /// Whether the publisher marked the message as possibly published before.
     pub(crate) republished: bool,
 }
 
@@ -40,7 +40,7 @@ impl Fingerprinter {
         Self { source: u64::from_be_bytes(truncated(digest)) }
     }
 
-    /// Identifies the route by its ends, so that it can be renamed.
+    /// Returns a hash of the route's source and destination, which stays the same if the route is renamed.
     pub(crate) const fn source(&self) -> u64 {
         self.source
     }
@@ -91,7 +91,7 @@ fn put_table(digest: &mut Sha256, table: &Headers, is_ignored: fn(&str) -> bool)
     }
 }
 
-/// Connectors bound the depth of values.
+/// Hashes a header value. The recursion is bounded because connectors limit the nesting depth.
 fn put_value(digest: &mut Sha256, value: &Value) {
     match value {
         Value::Null => put(digest, b'0', &[]),

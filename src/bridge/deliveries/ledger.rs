@@ -1,4 +1,4 @@
-//! Tracks each delivery from the broker until it can no longer come again. A state machine without I/O.
+//! Tracks each delivery from the broker until it can no longer be redelivered. A state machine without I/O.
 //!
 //! The broker owns a message until the destination has it. The rules:
 //!
@@ -6,8 +6,8 @@
 //! 2. A delivery is settled only after the disk shows that it may be: its row is gone, or its record is `OWNED`. So after a
 //!    crash, the broker certainly still has the message of every other row.
 //! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries.
-//! 4. After a restart, unsettled rows may have been sent. Each waits for its redelivery, and then goes out under its old id
-//!    and sequence number, so that the destination drops the repeat.
+//! 4. After a restart, unsettled rows may have been sent. Each waits for its redelivery, and is then sent with its old
+//!    id and sequence number, so that the destination drops the duplicate.
 //! 5. Rule 2 does not hold for a restored copy of the store. On a route with `settle_after`, its rows wait for no redelivery.
 
 mod matching;
@@ -50,9 +50,9 @@ pub(crate) enum Action {
     Requeue(Receipt),
     /// Commit the update, then call [`Ledger::on_committed`].
     Commit(DeliveryUpdate),
-    /// Poll the couriers and intakes that wait for the ledger.
+    /// Wake the senders and consumers that are waiting for the ledger.
     Wake,
-    /// So many rows of a queue were discarded because their redelivery did not come.
+    /// Log that this many rows of the queue were discarded because the broker did not redeliver them.
     ReportNotRedelivered(QueueId, usize),
 }
 
@@ -64,9 +64,9 @@ pub(crate) struct Ledger {
     returned: BTreeSet<([u8; 16], Number)>,
     by_kept_id: BTreeSet<([u8; MessageId::SIZE], Number)>,
     by_row: HashMap<RowKey, Number>,
-    /// Messages on their way to the disk. A courier can read a row before the commit is reported.
+    /// Messages that are being stored. A sender can read a row before its commit is reported.
     storing: HashMap<(QueueId, MessageId), Number>,
-    /// Discarded rows that a courier may have read, and whether their removal is committed.
+    /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
     /// Queues that had no space for the last delivery.
     full_queues: BTreeSet<QueueId>,
@@ -88,15 +88,15 @@ pub(crate) struct Ledger {
 struct Entry {
     record: DeliveryRecord,
     row: Row,
-    /// Open deliveries of the message. More than one if it was repeated while open.
+    /// Unsettled deliveries of the message. More than one if a duplicate arrived before settlement.
     receipts: Vec<Receipt>,
-    /// Where it was delivered last; `None` before this process.
+    /// The channel of the latest delivery; `None` if that was before this process started.
     channel: Option<ChannelId>,
     /// When it was last delivered, settled or returned.
     changed_at: Moment,
     /// A settlement may have been sent. Brokers do not confirm settlements.
     is_settled: bool,
-    /// The redelivery flag and the priority of the delivery that made this entry.
+    /// The redelivered flag of the delivery that created this entry.
     came_redelivered: Option<bool>,
     priority: u8,
     outcome: Outcome,
@@ -120,14 +120,14 @@ struct Channel {
     open: BTreeSet<Number>,
     /// Open entries that are settled when their `OWNED` flag is committed.
     settling: BTreeSet<Number>,
-    /// Deliveries of discarded messages. They go back together when the channel ends, which keeps their order.
+    /// Deliveries of discarded messages. They are requeued together when the channel ends, to preserve their order.
     to_requeue: Vec<Receipt>,
     replay: Replay,
     is_draining: bool,
     progress_at: Moment,
 }
 
-/// A route, across its channels.
+/// The state of one route, shared by all its channels.
 #[derive(Debug, Default)]
 struct Source {
     entries: usize,
@@ -172,7 +172,7 @@ impl Entry {
 }
 
 impl Ledger {
-    /// Starts from the records on disk.
+    /// Rebuilds the ledger from the records on disk.
     pub(crate) fn recover(records: Vec<(DeliveryRecord, Option<RowKey>)>, now: Moment) -> Self {
         let mut ledger = Self::default();
         for (record, row) in records {
@@ -188,7 +188,7 @@ impl Ledger {
         ledger
     }
 
-    /// Declares that rows before this arrival come from a restored copy of the store.
+    /// Marks rows with an arrival number below `restored_below` as coming from a restored copy of the store.
     pub(crate) fn restored_below(self, restored_below: u64) -> Self {
         Self { restored_below, ..self }
     }
@@ -236,8 +236,8 @@ impl Ledger {
         self.channels.entry(id).and_modify(|channel| channel.is_draining = true);
     }
 
-    /// Discards a draining channel's unsent rows in one commit. None may be on its way to the disk: if a crash left that one
-    /// behind, it would overtake the others.
+    /// Discards a draining channel's unsent rows in one commit. No store write may be in flight: if a crash left only
+    /// that message behind, it would overtake the others.
     pub(crate) fn discard_unsent(&mut self, id: ChannelId) {
         let open = self.channels.get(&id).into_iter().flat_map(|channel| &channel.open).copied();
         let unsent: Vec<_> =
@@ -263,7 +263,7 @@ impl Ledger {
         is_settled
     }
 
-    /// Returns a draining channel's open deliveries to the broker. None may be on its way to the disk.
+    /// Requeues a draining channel's unsettled deliveries at the broker. No store write for them may be in flight.
     pub(crate) fn close_channel(&mut self, id: ChannelId, now: Moment) {
         let Some(mut channel) = self.channels.remove(&id) else { return };
         for number in channel.open {
@@ -281,7 +281,7 @@ impl Ledger {
         source.channels = source.channels.saturating_sub(1);
     }
 
-    /// Since when a channel has had open deliveries without settling any.
+    /// Returns the time since which a channel has had open deliveries without settling any.
     pub(crate) fn waiting_since(&self, id: ChannelId) -> Option<Moment> {
         self.channels.get(&id).filter(|channel| !channel.open.is_empty()).map(|channel| channel.progress_at)
     }

@@ -78,15 +78,15 @@ impl Deliveries {
                     event = "copies_discarded",
                     queue = self.0.store.queue_name(queue),
                     count,
-                    "messages stored before a crash were not delivered again by the broker, which owns them; \
-                     the copies are discarded"
+                    "the broker did not redeliver messages that were stored before a crash; the broker owns \
+                     them, so the local copies were discarded"
                 ),
             }
         }
         result
     }
 
-    /// Changes with each [`Action::Wake`].
+    /// Returns a receiver that is notified on each [`Action::Wake`].
     pub(crate) fn wakeups(&self) -> watch::Receiver<()> {
         self.0.wake.subscribe()
     }

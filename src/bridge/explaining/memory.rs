@@ -3,7 +3,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::store::Medium;
 
-/// A store that is nowhere: the queues of a configuration get their places in it, and it is forgotten.
+/// An in-memory store medium, used to build the queues of a configuration without touching the disk.
 #[derive(Debug, Default)]
 pub(super) struct Memory(Mutex<Vec<u8>>);
 

@@ -1,7 +1,7 @@
-//! Where a message to a queue would go and why, told by what decides it when messages come: `mqbridge route explain`.
+//! `mqbridge route explain`: reports where a message to a queue would go and why, using the bridge's own routing code.
 //!
-//! An [`Explainer`] has everything that a bridge has of a configuration, and neither ports nor connections. An example
-//! message is made and goes the way of every other one, up to where it would be stored and where it would be published.
+//! An [`Explainer`] builds the same state from a configuration as a bridge does, but opens no ports or connections. It
+//! passes an example message through admission and translation, without storing or publishing it.
 
 mod memory;
 mod stored;
@@ -36,7 +36,7 @@ use crate::net::Clock;
 use crate::security::{ClearBody, Keyring, SendKeyCache};
 use crate::store::{Store, StoreError, StoreOptions};
 
-/// Tells where messages would go.
+/// Explains how messages would be routed under a configuration.
 pub struct Explainer {
     admission: Admission,
     examiner: Examiner,
@@ -50,193 +50,193 @@ pub struct Explainer {
     clock: Clock,
 }
 
-/// What the message is like of which somebody asks where it goes.
+/// The properties of the example message whose routing is explained.
 #[derive(Clone, Debug, Default)]
 pub struct Example {
-    /// Its label.
+    /// The message label.
     pub label: Option<String>,
-    /// Its application's number.
+    /// The application-specific number (`AppSpecific`).
     pub app_specific: u32,
-    /// The type of its body.
+    /// The MSMQ body type.
     pub body_type: u32,
-    /// Who sends it, as it says itself.
+    /// The SID that the message claims as its sender.
     pub sender: Option<Sid>,
-    /// Where answers go.
+    /// The response queue.
     pub response_queue: Option<FormatName>,
-    /// How it is sent; as the route wants it when absent.
+    /// The delivery mode; defaults to one that the route accepts.
     pub delivery: Option<ExampleDelivery>,
-    /// The queue manager that sends it.
+    /// The GUID of the sending queue manager.
     pub machine: Option<Guid>,
-    /// The address of this machine that its sender connects to.
+    /// The local address that the sender connects to.
     pub called: Option<IpAddr>,
 }
 
-/// How an example is sent.
+/// The delivery mode of an example message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExampleDelivery {
-    /// In memory.
+    /// Express delivery: the sender keeps the message in memory.
     Express,
-    /// On disk.
+    /// Recoverable delivery: the sender keeps the message on disk.
     Recoverable,
-    /// On disk and in a transaction.
+    /// Recoverable delivery within a transaction.
     Transactional,
 }
 
-/// What is to be said of one name.
+/// The explanation for one format name.
 #[derive(Clone, Debug, Serialize)]
 pub struct Element {
-    /// The name in its canonical spelling.
+    /// The format name in its canonical spelling.
     pub format_name: String,
-    /// What becomes of a message to it.
+    /// What happens to a message sent to this name.
     pub verdict: Verdict,
-    /// Why, in a sentence.
+    /// The reason for the verdict, as a sentence.
     pub because: String,
-    /// The route that takes it.
+    /// The route that accepts the message.
     pub route: Option<RouteShown>,
-    /// What the queue takes, and as what everything else is refused.
+    /// The queue's admission rules, each with the class used to refuse a violation.
     pub admits: Vec<Line>,
-    /// What becomes of the example.
+    /// The result for the example message.
     pub example: Option<Outcome>,
-    /// What reply-to becomes of which response queue.
+    /// How each kind of response queue maps to `reply-to`.
     pub replies: Vec<Line>,
-    /// What happens when it can't be forwarded.
+    /// What happens when a message cannot be forwarded.
     pub failures: Vec<Line>,
-    /// The way there, for a queue of another machine.
+    /// How the queue is reached, if it is on another machine.
     pub way: Option<Way>,
-    /// What cannot be told here.
+    /// Caveats, such as behaviour that cannot be determined offline.
     pub notes: Vec<String>,
 }
 
-/// What becomes of a message to a name.
+/// How the bridge treats a message sent to a format name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// A route takes it to the foreign system.
+    /// A route accepts the message and forwards it to the broker.
     Taken,
-    /// It is a queue of another machine, and a route from a foreign system leads there.
+    /// The queue is on another machine, and a route from a broker sends to it.
     LeadsElsewhere,
-    /// It is refused here.
+    /// The bridge refuses the message.
     Refused,
 }
 
-/// The route of a queue.
+/// A description of the route that serves a queue.
 #[derive(Clone, Debug, Serialize)]
 pub struct RouteShown {
-    /// Its name.
+    /// The route name.
     pub name: String,
-    /// Its queue.
+    /// The MSMQ queue name.
     pub queue: String,
-    /// All names that senders can use besides the direct one.
+    /// The format names that senders can use besides the direct one.
     pub format_names: Vec<String>,
-    /// Where it leads.
+    /// The connector that the route publishes to.
     pub connector: String,
-    /// There.
+    /// The exchange that the route publishes to.
     pub exchange: String,
-    /// How the routing key is made.
+    /// The routing key template.
     pub routing_key: String,
     /// Whether the routing key is an address of AMQP 1.0.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_address: bool,
-    /// What its placeholders stand for.
+    /// The meaning of each placeholder in the routing key.
     pub placeholders: Vec<Line>,
     /// `transparent` or `non-transparent`.
     pub mode: &'static str,
 }
 
-/// Something, and what is so about it.
+/// One row of an explanation: a subject and its description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
-    /// What.
+    /// The subject of the row.
     pub what: String,
-    /// How it is.
+    /// The description of the subject.
     pub is: String,
-    /// The class that a sender is told otherwise.
+    /// The acknowledgment class sent for a message that violates this rule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
-    /// The word in log and metrics for that.
+    /// The `outcome` value that logs and metrics use for such a refusal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
 }
 
-/// A property or header of AMQP, and where it comes from.
+/// An AMQP property or header of the example message, and the source of its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Origin {
-    /// Its name.
+    /// The property or header name.
     pub name: String,
-    /// What the example has there.
+    /// The value in the example message.
     pub value: String,
-    /// Where that comes from.
+    /// The source of the value.
     pub from: String,
 }
 
-/// What becomes of the example.
+/// The result of routing the example message.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "becomes")]
 pub enum Outcome {
-    /// It is published like this.
+    /// The message is published.
     Published {
-        /// Which exchange.
+        /// The target exchange.
         exchange: String,
-        /// With which key.
+        /// The routing key.
         routing_key: String,
-        /// With which properties.
+        /// The AMQP properties.
         properties: Vec<Origin>,
-        /// With which headers.
+        /// The AMQP headers.
         headers: Vec<Origin>,
     },
-    /// It is refused.
+    /// The message is refused.
     Refused {
-        /// What its sender is told.
+        /// The class of the negative acknowledgment.
         class: String,
-        /// The word in log and metrics.
+        /// The `outcome` value in logs and metrics.
         outcome: String,
-        /// The sentence of the log.
+        /// The reason, as it would be logged.
         why: String,
     },
-    /// It is stored, and has no form on the other side: it is set aside.
+    /// The message is stored but cannot be translated to AMQP, so it is set aside.
     SetAside {
-        /// Why.
+        /// Why the translation fails.
         why: String,
     },
-    /// Nobody can say: it would stay with its sender.
+    /// Admission cannot be decided now, so the message would stay with its sender.
     Held {
-        /// Why.
+        /// Why no decision is possible.
         why: String,
     },
 }
 
-/// The way to a queue of another machine.
+/// How the bridge reaches a queue on another machine.
 #[derive(Clone, Debug, Serialize)]
 pub struct Way {
-    /// The routes that lead there.
+    /// The routes that send to the queue.
     pub routes: Vec<WayRoute>,
-    /// How the machine is found.
+    /// How the machine's address is resolved.
     pub found_by: String,
-    /// Its addresses, as far as they are known without asking a name server.
+    /// The machine's addresses, as far as they are known without a DNS query.
     pub addresses: Vec<String>,
 }
 
 /// A route to a queue of another machine.
 #[derive(Clone, Debug, Serialize)]
 pub struct WayRoute {
-    /// Its name.
+    /// The route name.
     pub name: String,
-    /// Its connector.
+    /// The connector that the route consumes from.
     pub connector: String,
-    /// The queue there.
+    /// The broker queue that the route consumes.
     pub queue: String,
-    /// Why it leads there.
+    /// Why the route matches the format name.
     pub because: String,
-    /// The queue of this bridge that its messages wait in.
+    /// The outgoing queue in which the route's messages wait.
     pub outgoing_queue: String,
-    /// What is done for what is inside.
+    /// Whether messages are signed and encrypted.
     pub protection: String,
     /// What becomes of bodies, when they are converted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
 }
 
-/// A body of the form that usually comes with a body type, and its own type. An empty one would not be converted.
+/// Returns a typical body for a body type, and the type of that body. An empty body would not be converted.
 fn sample_body(body_type: u32) -> (&'static [u8], u32) {
     /// An empty string in .NET's binary form.
     const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\0\x0b";
@@ -247,16 +247,16 @@ fn sample_body(body_type: u32) -> (&'static [u8], u32) {
     }
 }
 
-/// Why nothing can be explained.
+/// An error that prevents an explanation.
 #[derive(Debug, thiserror::Error)]
 pub enum Cannot {
     /// The routes contradict each other.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Routes(Vec<RouteTableError>),
-    /// Memory.
+    /// The in-memory store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The directory.
+    /// The directory is unavailable.
     #[error(transparent)]
     Directory(#[from] Unavailable),
 }
@@ -268,10 +268,11 @@ impl From<Vec<RouteTableError>> for Cannot {
 }
 
 impl Explainer {
-    /// Of a configuration. `numbers` are those of private queues, by the queue's path in lower case, as far as they are known.
+    /// Creates an explainer for a configuration. `numbers` holds the known private queue numbers, by lower-case queue
+    /// path.
     ///
     /// # Errors
-    /// When a bridge could not start with it either.
+    /// Fails if a bridge could not start with this configuration either.
     pub async fn new(
         config: Config,
         own: Guid,
@@ -282,7 +283,7 @@ impl Explainer {
         Self::with_settings(config.into(), own, &StoredNames::of_numbers(numbers.clone()), directory, clock).await
     }
 
-    /// [`Self::new`] with the options of the routes, and with what the bridge remembers of the directory.
+    /// Like [`Self::new`], but with route options and the directory records that the bridge has stored.
     pub(crate) async fn with_settings(
         Settings { mut config, options }: Settings,
         own: Guid,
@@ -290,7 +291,7 @@ impl Explainer {
         directory: Option<Arc<dyn Directory>>,
         clock: Clock,
     ) -> Result<Self, Cannot> {
-        /// None of the queues of this store ever has a message.
+        /// This store never holds a message, so minimal limits suffice.
         const OPTIONS: StoreOptions =
             StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
         let store = Store::open_on(Arc::new(Memory::default()), OPTIONS)?;
@@ -315,7 +316,7 @@ impl Explainer {
             if route.from.private_id.is_none() && known.is_none() {
                 unnumbered.insert(route.name.clone());
             }
-            // Where none is known it is one that no queue gets.
+            // If the number is unknown, use a placeholder that no real queue gets.
             let unknown = u32::MAX.saturating_sub(u32::try_from(index).unwrap_or(FIRST_PRIVATE_ID));
             route.from.private_id = route.from.private_id.or(known).or(Some(unknown));
         }
@@ -333,7 +334,7 @@ impl Explainer {
             Some(directory) if directory.is_kept_elsewhere() => {
                 routes.foreign().learn_guids(directory.as_ref()).await;
                 for route in routes.entries() {
-                    // What it can't say is said of each message.
+                    // A failed lookup is reported later, when a message is explained.
                     let _ = route.ask(directory.as_ref(), false).await;
                 }
             }
@@ -347,10 +348,10 @@ impl Explainer {
         Ok(Self { admission, examiner, locator, return_routes, unnumbered, fixed, own, clock })
     }
 
-    /// What becomes of a message like the example to this name.
+    /// Explains what happens to the example message if it is sent to `name`.
     ///
     /// # Errors
-    /// When the directory can't be asked.
+    /// Fails if the directory is unavailable.
     pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<Element, Cannot> {
         let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         let rejection = match self.admission.find(name, called) {
@@ -379,7 +380,7 @@ impl Explainer {
             }
         }
         if self.unnumbered.contains(&config.name) {
-            notes.push("its queue gets the number for PRIVATE= when the bridge first runs with this route".to_owned());
+            notes.push("the queue gets its PRIVATE= number when the bridge first runs with this route".to_owned());
             format_names.retain(|name| !matches!(name, FormatName::Private { .. }));
         }
         let message = self.message(name, route, example);
@@ -413,7 +414,7 @@ impl Explainer {
         }
     }
 
-    /// Which rule makes the name one of this machine.
+    /// Describes the rule by which the name refers to this machine.
     fn because(&self, name: &FormatName, called: IpAddr) -> String {
         match name {
             FormatName::Direct(direct) => match self.admission.names().why(direct, called) {
@@ -430,7 +431,7 @@ impl Explainer {
         }
     }
 
-    /// A message like the example, as it would come.
+    /// Builds the MSMQ message that a sender would send for the example.
     fn message(&self, name: &FormatName, route: &RouteEntry, example: &Example) -> UserMessage {
         const ANOTHER_MACHINE: &str = "the machine of an example";
         let now = u32::try_from(self.clock.unix_now()).unwrap_or(BaseHeader::INFINITE);
@@ -468,7 +469,7 @@ impl Explainer {
         message
     }
 
-    /// The way of every message: over the wire, past the admission and the examination, and into the other form.
+    /// Passes a message through encoding, admission, the security checks and translation, like a real one.
     async fn outcome(&self, message: UserMessage, called: IpAddr) -> Outcome {
         let (mut message, size) = match over_the_wire(&message) {
             Ok(arrived) => arrived,
@@ -495,7 +496,7 @@ impl Explainer {
             if body.policy == BodyPolicy::SetAside
                 && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
             {
-                return Outcome::SetAside { why: format!("its body can't be converted: {why}") };
+                return Outcome::SetAside { why: format!("the body cannot be converted: {why}") };
             }
             message.properties.set_body(sample.into(), body_type);
         }
@@ -509,7 +510,7 @@ impl Explainer {
         }
     }
 
-    /// The way to a queue of another machine, when a route may lead there.
+    /// Returns how a queue on another machine is reached, or `None` if no route can send to it.
     async fn way(&self, name: &FormatName) -> Result<Option<Way>, Cannot> {
         if check_sendable(name).is_err() {
             return Ok(None);
@@ -524,9 +525,9 @@ impl Explainer {
                     if !spellings.iter().any(|spelling| is_same(spelling, name)) {
                         continue;
                     }
-                    (to, format!("its to.queue is {to}, the same queue by the directory"))
+                    (to, format!("its to.queue is {to}, which is the same queue according to the directory"))
                 }
-                Destination::ReplyTo => (name, "it leads wherever its messages say, in reply-to".to_owned()),
+                Destination::ReplyTo => (name, "it sends each message to the queue named in reply-to".to_owned()),
             };
             called.get_or_insert(to);
             routes.push(WayRoute {
@@ -539,10 +540,10 @@ impl Explainer {
                 body: route.to.body.map(BodyConversion::<msmq_bodies::Target>::describe),
             });
         }
-        // A route calls the machine by the name that it has itself.
+        // Resolve the machine by the name configured in the route, as the route itself does.
         let Some(called) = called else { return Ok(None) };
         if let Some((name, addresses)) = self.locator.configured(called).await? {
-            let found_by = format!("[addresses] has the machine {name}");
+            let found_by = format!("[addresses] lists the machine {name}");
             return Ok(Some(Way { routes, found_by, addresses: addresses.iter().map(ToString::to_string).collect() }));
         }
         let machine = self.locator.machine(called).await?;
@@ -550,14 +551,16 @@ impl Explainer {
             (Some(machine), _) => format!("the directory has the machine {}, {}", machine.name, machine.guid),
             (None, FormatName::Direct(direct)) => {
                 format!(
-                    "neither [addresses] nor the directory has it; DNS is asked for \"{}\" when it is called",
+                    "the machine is in neither [addresses] nor the directory; \"{}\" is resolved through DNS \
+                     when connecting",
                     direct.address
                 )
             }
             (None, FormatName::Private { machine, .. }) => format!(
-                "the directory does not have queue manager {machine}; only one that has sent something to this bridge is found"
+                "queue manager {machine} is not in the directory; it can be reached only after it has sent a \
+                 message to this bridge"
             ),
-            (None, _) => "the directory does not have the queue, so that nobody knows which machine has it".to_owned(),
+            (None, _) => "the queue is not in the directory, so its machine is unknown".to_owned(),
         };
         let addresses = machine.map(|machine| machine.addresses.iter().map(ToString::to_string).collect());
         Ok(Some(Way { routes, found_by, addresses: addresses.unwrap_or_default() }))
@@ -574,11 +577,11 @@ impl Outcome {
 fn elsewhere(name: &FormatName, way: Way, rejection: &Rejection) -> Element {
     Element {
         verdict: Verdict::LeadsElsewhere,
-        because: "it is a queue of another machine, and a route from a foreign system leads there".to_owned(),
+        because: "the queue is on another machine, and a route from a broker sends to it".to_owned(),
         way: Some(way),
         example: None,
         notes: std::iter::once(format!(
-            "a message that a machine sends here under this name is refused as {}: {rejection}",
+            "a message sent to this bridge under this name is refused as {}: {rejection}",
             rejection.terms().class
         ))
         .chain(left_with_sender(rejection))
@@ -611,13 +614,13 @@ fn is_same(a: &FormatName, b: &FormatName) -> bool {
     a.to_string().eq_ignore_ascii_case(&b.to_string())
 }
 
-/// What arrives of a message, and how many bytes it had.
+/// Encodes and decodes a message. Returns the decoded message and its size on the wire.
 fn over_the_wire(message: &UserMessage) -> Result<(UserMessage, usize), String> {
     let packet = message.to_packet().map_err(|error| error.to_string())?;
     let size = packet.len();
     let frame = Frame::new(packet).map_err(|error| error.to_string())?;
     match Packet::decode(&frame).map_err(|error| error.to_string())? {
         Packet::User(message) => Ok((*message, size)),
-        other => Err(format!("the example became {}", other.name())),
+        other => Err(format!("the example message was decoded as {}", other.name())),
     }
 }

@@ -1,4 +1,4 @@
-//! What a bridge's store knows about the names of its queues. No configuration file has this.
+//! Queue numbers and directory records from a bridge's store, which the configuration files do not contain.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::bridge::FIRST_PRIVATE_ID;
 use crate::store::{Note, Noted, QueueId, Store, StoreError, Subject, notes_in, queues_in};
 
-/// Read from a running bridge or from the file of a stopped one.
+/// The stored queue numbers and directory records, read from a running bridge or from the store file of a stopped one.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredNames {
     /// The private numbers that the store gives its queues, by lower-case path.
     pub(super) numbers: BTreeMap<String, u32>,
-    /// The saved record of each queue that a directory has shown, by lower-case path.
+    /// The cached directory record of each queue, by lower-case path.
     records: BTreeMap<String, String>,
 }
 
@@ -39,7 +39,7 @@ impl StoredNames {
         Self { numbers: numbers.collect(), records: notes.into_iter().filter_map(text).collect() }
     }
 
-    /// Copies the records to where a route table loads them from.
+    /// Copies the records into `store`, from which a route table loads them.
     pub(super) async fn copy_records(&self, store: &Store) -> Result<(), StoreError> {
         let note = |(queue, record): (&String, &String)| {
             Note::new(Subject::Queue, queue.as_bytes(), Some(record.clone().into_bytes()))

@@ -1,4 +1,4 @@
-//! Decides whether a delivery is a repeat. A wrong match loses a message, so in doubt the delivery is new.
+//! Decides whether a delivery is a duplicate. A false match loses a message, so a doubtful delivery counts as new.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;
 
-/// How far a channel's redeliveries have come, by priority.
+/// The progress of a channel's redeliveries, per priority.
 #[derive(Debug, Default)]
 pub(super) struct Replay(BTreeMap<u8, Option<Number>>);
 
@@ -30,7 +30,7 @@ impl Replay {
 }
 
 impl Ledger {
-    /// Takes a delivery. Returns the number of a new message, which the caller must store, or `None` for a repeat.
+    /// Records a delivery. Returns the number of a new message, which the caller must store, or `None` for a duplicate.
     pub(crate) fn admit(&mut self, id: ChannelId, identity: Identity, receipt: Receipt, now: Moment) -> Option<Number> {
         let channel = self.channels.get(&id)?;
         let Identity { fingerprint, priority, has_id, redelivered, .. } = identity;
@@ -79,7 +79,8 @@ impl Ledger {
         true
     }
 
-    /// Redeliveries come in order, so no recorded one follows one that was never recorded.
+    /// Stops matching redeliveries once an unrecorded one arrives. Redeliveries are ordered, so no recorded one can
+    /// follow.
     pub(super) fn end_replay(&mut self, number: Number) {
         let was_unrecorded =
             |entry: &&Entry| entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE);
@@ -117,9 +118,9 @@ impl Ledger {
     }
 }
 
-/// Whether a delivery repeats an open or settled entry with the same fingerprint.
+/// Whether a delivery is a duplicate of an open or settled entry with the same fingerprint.
 fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
-    // A message that has failed is published again in order to be sent.
+    // A message that was republished after a failed delivery must be sent again.
     if delivery.has_id && delivery.republished && !entry.record.has(DeliveryRecord::UNDELIVERED) {
         return true;
     }
@@ -127,7 +128,8 @@ fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel
         return false;
     }
     if entry.channel == Some(id) {
-        // A lock has expired. But two flagged deliveries on one channel are more likely two returned messages.
+        // A redelivery on the same channel means that the broker's message lock expired. But if both deliveries are
+        // flagged as redelivered, they are more likely two identical requeued messages.
         return delivery.has_id && delivery.redelivered == Some(true) && entry.came_redelivered != Some(true);
     }
     let next = channel.replay.next(delivery.priority);

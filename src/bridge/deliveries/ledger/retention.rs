@@ -8,14 +8,14 @@ use crate::store::DeliveryRecord;
 
 /// A connected broker redelivers within this time. It exceeds the heartbeat timeout of a half-open connection.
 pub(super) const REDELIVERY_HORIZON: Duration = Duration::from_mins(5);
-/// Entries that are kept to recognise republished messages and reused ids.
+/// The number of entries kept to recognise republished messages and reused ids.
 pub(super) const HISTORY: usize = 100_000;
-/// Entries that each route may keep in any case while they can be redelivered.
+/// The number of entries that each route may always keep while they can be redelivered.
 const MIN_SHARE: usize = 4096;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Ledger {
-    /// The broker has confirmed the end of a channel, so its settlements have taken effect.
+    /// Handles the broker's confirmation that a channel is closed, which means that its settlements have taken effect.
     pub(crate) fn on_close_confirmed(&mut self, id: ChannelId) {
         let is_useful = |entry: &Entry| entry.record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE);
         self.remove_if(|_, entry| entry.channel == Some(id) && entry.is_settled && !is_useful(entry));
@@ -63,7 +63,7 @@ impl Ledger {
     }
 }
 
-/// Whether an entry serves only to recognise a repeat.
+/// Whether an entry is kept only to detect duplicates.
 fn is_finished(entry: &Entry) -> bool {
     entry.receipts.is_empty() && (entry.row == Row::Gone || entry.is_owned())
 }

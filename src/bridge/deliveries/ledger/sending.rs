@@ -1,4 +1,4 @@
-//! The courier's side of the ledger: which rows may be sent, and what became of them.
+//! The ledger's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 /// How long a suspended row may delay other messages.
 pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a row may be sent. After `Pending` and `Suspended`, [`Action::Wake`] follows.
+/// Whether a row may be sent. After `Pending` and `Suspended`, [`Action::Wake`] signals when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clearance {
     Send,
@@ -61,7 +61,7 @@ impl Ledger {
             return;
         }
         if source.channels > 0 {
-            // The broker is there, so another consumer has the message.
+            // The broker is connected but has not redelivered, so another consumer has the message.
             self.remove_overdue(entry.record.number);
         } else {
             self.on_sent(row);
@@ -87,18 +87,18 @@ impl Ledger {
         }
     }
 
-    /// The queue's courier holds no rows in memory and is about to read.
+    /// Forgets a queue's removed rows. Called when its sender holds no rows in memory and is about to read.
     pub(crate) fn on_read(&mut self, queue: QueueId) {
         self.discarded.retain(|row, is_removed| row.0 != queue || !*is_removed);
     }
 
-    /// The removal of these rows is committed.
+    /// Settles the deliveries of rows whose removal has been committed.
     pub(crate) fn on_removed(&mut self, queue: QueueId, positions: &[Position], outcome: Outcome, now: Moment) {
         for position in positions {
             let Some(number) = self.by_row.remove(&(queue, *position)) else { continue };
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             if !matches!(entry.row, Row::Sent(_)) {
-                // The courier may still hold it, for example after a final acknowledgment from before a restart.
+                // The sender may still hold the row, for example after a final acknowledgment from before a restart.
                 self.discarded.insert((queue, *position), true);
             }
             (entry.row, entry.outcome) = (Row::Gone, outcome);
@@ -110,7 +110,7 @@ impl Ledger {
         self.wake();
     }
 
-    /// A dead letter stays in its outgoing queue because the dead-letter queue is full.
+    /// Settles a dead letter that stays in its outgoing queue because the dead-letter queue is full.
     pub(crate) fn on_dead_in_place(&mut self, row: RowKey) {
         let Some(&number) = self.by_row.get(&row) else { return };
         self.entries.entry(number).and_modify(|entry| entry.outcome = Outcome::DeadLetter);
@@ -118,7 +118,7 @@ impl Ledger {
         self.take_ownership(number);
     }
 
-    /// A row is damaged. If the broker still owns the message, it is fetched again instead of being settled.
+    /// Handles a damaged row. If the broker still owns the message, the delivery is requeued instead of being settled.
     pub(crate) fn on_unreadable(&mut self, row: RowKey) {
         let Some(&number) = self.by_row.get(&row) else { return };
         if let Some(entry) = self.entries.get_mut(&number).filter(|entry| !entry.is_owned()) {

@@ -35,7 +35,7 @@ const fn again(content: u128) -> Identity {
     Identity { redelivered: Some(true), ..first(content) }
 }
 
-/// Returns `None` for a repeat.
+/// Stores a delivery and returns its row, or `None` for a duplicate.
 fn store(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> Option<RowKey> {
     let number = ledger.admit(channel, identity, Receipt::new(drop), START)?;
     let row = (QUEUE, Position::of_lowest_priority(number));
