@@ -1,4 +1,4 @@
-//! Files that the command line names.
+//! Reads files that are named on the command line.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 use crate::directory::file::material;
 use crate::security::{Certificate, PrivateKey, PublicKey};
 
-/// A file, or standard input for `-`.
+/// Reads a file, or standard input for `-`.
 ///
 /// # Errors
-/// A sentence, as of all these.
+/// A message for the user, as in all functions of this module.
 pub(super) fn read(path: &Path) -> Result<Bytes, String> {
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
@@ -23,19 +23,19 @@ pub(super) fn read(path: &Path) -> Result<Bytes, String> {
     read.map(|()| bytes.into()).map_err(|error| format!("{} can't be read: {error}", path.display()))
 }
 
-/// A private key, PEM.
+/// Reads a private key in PEM format.
 pub(super) fn private_key(path: &Path) -> Result<PrivateKey, String> {
     let bytes = Zeroizing::new(read(path)?.to_vec());
-    PrivateKey::from_file(&bytes).map_err(|why| format!("{} is of no use: {why}", path.display()))
+    PrivateKey::from_file(&bytes).map_err(|why| format!("{} is not usable: {why}", path.display()))
 }
 
-/// A certificate, DER or PEM.
+/// Reads a certificate in DER or PEM format.
 pub(super) fn certificate(path: &Path) -> Result<Certificate, String> {
     let der = material::certificate(&read(path)?).map_err(|why| format!("{} {why}", path.display()))?;
-    Certificate::from_der(der).map_err(|why| format!("{} is of no use: {why}", path.display()))
+    Certificate::from_der(der).map_err(|why| format!("{} is not usable: {why}", path.display()))
 }
 
-/// Text in UTF-8 or UTF-16, as PowerShell and Notepad save it, without its byte order mark.
+/// Decodes UTF-8 or UTF-16 text, as saved by PowerShell and Notepad, and strips the byte order mark.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
     // The texts read here begin with ASCII, so a NUL shows the byte order even without a mark.
     let unit = match bytes {
@@ -48,7 +48,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
     char::decode_utf16(units).map(Result::ok).collect()
 }
 
-/// A public key, PEM or PUBLICKEYBLOB.
+/// Reads a public key in PEM or PUBLICKEYBLOB format.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, String> {
     material::public_key(&read(path)?).map_err(|why| format!("{} {why}", path.display()))
 }

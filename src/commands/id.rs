@@ -9,7 +9,7 @@ use super::said::Said;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::identity::{Identity, IdentityCard, IdentityError, PrivateKeys};
 
-/// `id`: shows who this queue manager is.
+/// Runs `mqbridge id`, which prints this queue manager's GUID, names and public keys.
 pub fn run(args: &JsonArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let config = match load(&args.config.config, surroundings) {
         Ok(config) => config,

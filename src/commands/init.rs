@@ -20,7 +20,7 @@ use crate::store::Store;
 /// Arguments of `init`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct InitArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Adopt this GUID, which Active Directory has chosen. The bridge must be stopped and its queues empty
@@ -31,8 +31,8 @@ pub struct InitArgs {
     pub json: bool,
 }
 
-/// `init`: makes the state directory, the identity and the key, as far as they are absent; with `--id` gives this queue
-/// manager the identifier that a directory has chosen for it.
+/// Runs `mqbridge init`: creates the state directory, identity and key if they are missing. With `--id`, also adopts a
+/// GUID that Active Directory assigned.
 pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let config = match load(&args.config.config, surroundings) {
         Ok(config) => config,
@@ -69,7 +69,7 @@ fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
     require_finished_restore(state_dir).map_err(|error| error.to_string())?;
     let opened = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), now);
     let (identity, Made { identity: new_identity, key: new_key }) = opened.map_err(|error| error.to_string())?;
-    // A store that is missing later is then known to have been lost.
+    // Create the store now, so that a missing store can later be recognised as lost.
     let store = state_dir.join(STORE_FILE);
     let new_store = !store.exists();
     if new_store {
@@ -100,7 +100,7 @@ fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
     Ok(Said::new(text, json))
 }
 
-/// A store that root has made belongs to the owner of the identity.
+/// If root created the store, changes its owner to the owner of the identity file.
 fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
     let identity = fs::metadata(state_dir.join(IDENTITY_FILE))?;
     for entry in fs::read_dir(state_dir)? {
@@ -116,11 +116,10 @@ fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives this queue manager another identifier. `false` when it is its own already.
+/// Changes this queue manager's GUID. Returns `false` if it already has that GUID.
 ///
 /// # Errors
-/// A sentence: a message waits, which was sent to the former one or says that it comes from it; the bridge runs; a file
-/// can't be read or written.
+/// Queued messages still refer to the old GUID, the bridge is running, or a file can't be read or written.
 pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String> {
     let state_dir = &config.queue_manager.state_dir;
     let _alone = Alone::wait(state_dir, Alone::COMMAND).map_err(|error| error.to_string())?;
@@ -130,10 +129,10 @@ pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String
         return Ok(false);
     }
     if guid.is_null() {
-        return Err("the null GUID identifies nothing".to_owned());
+        return Err("the null GUID is not a valid identity".to_owned());
     }
     let file = state_dir.join(STORE_FILE);
-    // Held until the identity is written, so that no bridge begins with the former one.
+    // Keep the store locked until the identity is written, so that no bridge starts with the old one.
     let store = if file.exists() {
         let opened = Store::open(&file, store_options(config));
         Some(opened.map_err(|error| format!("{error}; the GUID can be changed only while no bridge runs"))?)
@@ -143,8 +142,8 @@ pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String
     let waiting = store.as_ref().map_or(0, |store| store.total_depth().messages);
     if waiting > 0 {
         return Err(format!(
-            "the GUID stays {own}: {} in the queues of the bridge belong to it. Let them go out, or take them out (mqbridge \
-             queue list), then run: mqbridge init --id {guid}",
+            "the GUID stays {own}: {} in the queues of the bridge belong to it. Wait until the queues are \
+             empty, or empty them (mqbridge queue list), then run: mqbridge init --id {guid}",
             counted(waiting, "message")
         ));
     }

@@ -21,12 +21,12 @@ use crate::identity::{
 /// Arguments of `key`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct KeyArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: KeyCommand,
 }
 
-/// What can be done with the keys.
+/// Subcommands of `key`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum KeyCommand {
     /// Show the public keys, the former keys and the certificate
@@ -38,12 +38,12 @@ pub enum KeyCommand {
     /// Then run "mqbridge reload". For the key pair of a consumer, add --public.
     #[command(after_help = "Example:\n  mqbridge key new /etc/mqbridge/qm-2.pem")]
     New(NewKeyArgs),
-    /// Create a new key and certificate, and keep the former key to open bodies
+    /// Create a new key and certificate, and keep the former key to decrypt bodies
     ///
     /// For the key in the state directory. A running bridge uses the new key after "mqbridge reload".
     #[command(after_help = "Example:\n  mqbridge key rotate --config /etc/mqbridge/mqbridge.toml")]
     Rotate(JsonArgs),
-    /// Delete a former key. Bodies that were encrypted for it can't be opened any more
+    /// Delete a former key. Bodies that were encrypted for it can no longer be decrypted
     ///
     /// For former keys in the state directory. A running bridge uses the key until "mqbridge reload".
     #[command(after_help = "Examples:\n  mqbridge key retire --former 1\n  mqbridge key retire qm-key.former-1.pem")]
@@ -70,7 +70,7 @@ pub struct NewKeyArgs {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 #[command(group(ArgGroup::new("which").args(["file", "former"]).required(true)))]
 pub struct RetireArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The file of the former key, as "key show" lists it
@@ -84,7 +84,7 @@ pub struct RetireArgs {
     pub json: bool,
 }
 
-/// `key`: what this queue manager opens and signs with.
+/// Runs `mqbridge key`, which manages the keys for decrypting and signing.
 pub fn run(args: &KeyArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let now = surroundings.now;
     let (said, json) = match &args.command {
@@ -124,7 +124,7 @@ fn open(config: &Config) -> Result<Identity, IdentityError> {
 
 fn new(args: &NewKeyArgs) -> Result<Said, IdentityError> {
     let key = new_key_file(&args.file, &mut rand::rng())?;
-    // The configuration takes relative paths to be beside itself.
+    // Print an absolute path, because the configuration resolves relative paths from its own folder.
     let file = std::path::absolute(&args.file).unwrap_or_else(|_| args.file.clone());
     let fingerprint = key.fingerprint().unwrap_or_default();
     let json = json!({ "file": file, "bits": key.bits(), "fingerprint": fingerprint });
@@ -198,11 +198,9 @@ fn retire(config: &Config, args: &RetireArgs) -> Result<Said, RotationError> {
     };
     let retired = Identity::retire(&config.queue_manager.state_dir, &config.keys, &former)?;
     let what = match &retired.remains_in {
-        None => {
-            "Bodies that were encrypted for it can't be opened any more. Such messages in the queues of the bridge will be set \
-             aside. A running bridge uses the key until \"mqbridge reload\"."
-                .to_owned()
-        }
+        None => "Bodies that were encrypted for it can no longer be decrypted. Such messages in the queues of the \
+             bridge will be set aside. A running bridge uses the key until \"mqbridge reload\"."
+            .to_owned(),
         Some(place) => format!("The same key is also in {}, so nothing is lost.", place.display()),
     };
     let json = json!({ "file": retired.file, "remains_in": retired.remains_in });
@@ -228,14 +226,14 @@ fn new_certificate(config: &Config, now: Timestamp) -> Result<Said, IdentityErro
     Ok(Said::new(text, json))
 }
 
-/// What is shown; the names are those of `--json`.
+/// Output of `key show`. The field names are those of `--json`.
 #[derive(Serialize)]
 struct Shown {
-    /// What is signed with, and what is published where a provider has no key of its own.
+    /// The signing key. It is also published for each provider that has no key of its own.
     key: ShownKey,
     published: Vec<ShownKey>,
     former: Vec<FormerKeyCard>,
-    /// Absent until something is signed for the first time.
+    /// `None` until the first message is signed.
     certificate: Option<ShownCertificate>,
 }
 
@@ -249,9 +247,9 @@ struct ShownKey {
 #[derive(Serialize)]
 struct ShownCertificate {
     file: String,
-    /// By which MSMQ's own directory lists it.
+    /// The hash by which MSMQ's own directory lists the certificate.
     md5: Option<String>,
-    /// Why it is of no use.
+    /// Why the certificate is unusable.
     fault: Option<String>,
 }
 

@@ -30,7 +30,7 @@ impl KeyPairArgs {
         key.mut_subcommands(|command| if command.get_name() == "new" { command.arg(flag.clone()) } else { command })
     }
 
-    /// `None` unless the matches of `key` are `new` with the flag.
+    /// Returns the arguments if the command is `key new --public`.
     pub(super) fn of(key: &ArgMatches) -> Option<Self> {
         let new = key.subcommand_matches("new")?;
         Some(Self {

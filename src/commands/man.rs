@@ -19,15 +19,15 @@ pub struct ManualArgs {
     pub folder: PathBuf,
 }
 
-/// The section of the manual.
+/// The manual section of the pages.
 const SECTION: &str = "1";
 
-/// `man`: writes a page for each command, made from what the commands say of themselves.
+/// Runs `mqbridge man`, which generates a manual page from each command's help.
 pub fn run(args: &ManualArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     match write_pages(&args.folder) {
         Ok(files) => {
             for file in files {
-                // A reader that is gone has seen enough.
+                // A closed pipe is not an error.
                 let _ = writeln!(surroundings.out, "{}", file.display());
             }
             Exit::Done
@@ -50,7 +50,7 @@ fn write_pages(folder: &Path) -> Result<Vec<PathBuf>, (PathBuf, io::Error)> {
     Ok(files)
 }
 
-/// Each command with those that it is part of, the nearest last.
+/// Returns every command with its ancestors, the parent last.
 fn all(root: &Command) -> Vec<(Vec<&Command>, &Command)> {
     let mut found = vec![(Vec::new(), root)];
     let mut next = 0;
@@ -89,13 +89,13 @@ fn page(ancestors: &[&Command], command: &Command) -> io::Result<String> {
     Ok(once(&String::from_utf8_lossy(&page)))
 }
 
-/// Each piece defines the apostrophe for itself; once is enough.
+/// Keeps only the first of the apostrophe definitions that each rendered section repeats.
 fn once(page: &str) -> String {
     let definition = Roff::new().render();
     definition.clone() + &page.replace(&definition, "")
 }
 
-/// An empty date keeps its place: what is made of one source is the same on every day.
+/// Returns the title line. The date is empty, so that the output is reproducible.
 fn title(name: &str) -> Roff {
     let mut roff = Roff::new();
     roff.control("TH", [&*name.to_uppercase(), SECTION, "\"\"", &format!("mqbridge {VERSION}"), "mqbridge manual"]);
@@ -128,7 +128,8 @@ fn files(roff: &mut Roff) {
         ),
         (
             "/run/mqbridge/admin.sock",
-            "The control socket of the running bridge, as the configuration of the package has it. Without the key admin.socket it is admin.sock in queue_manager.state_dir.",
+            "The control socket of the running bridge in the packaged configuration. Without the key \
+             admin.socket it is admin.sock in queue_manager.state_dir.",
         ),
     ];
     roff.control("SH", ["FILES"]);
@@ -137,7 +138,7 @@ fn files(roff: &mut Roff) {
     }
 }
 
-/// The lines that begin with two spaces in what is said after the help.
+/// Writes the EXAMPLES section from the indented lines of `after_help`.
 fn examples(roff: &mut Roff, command: &Command) {
     let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("  ")).peekable();
@@ -153,7 +154,7 @@ fn examples(roff: &mut Roff, command: &Command) {
     }
 }
 
-/// Those above it, those below it, and those beside it.
+/// Writes the SEE ALSO section: ancestors, subcommands and siblings.
 fn see_also(roff: &mut Roff, ancestors: &[&Command], command: &Command) {
     let beside = ancestors.iter().skip(1).next_back().into_iter().flat_map(|parent| parent.get_subcommands());
     let related = ancestors.iter().copied().chain(command.get_subcommands()).chain(beside);

@@ -1,4 +1,4 @@
-//! The command line: a file or a folder for each command, with its arguments, what it asks, and what it prints.
+//! The command line. Each command has a file or folder with its arguments, logic and output.
 
 pub(crate) mod check;
 pub(crate) mod completions;
@@ -66,12 +66,12 @@ Begin with:
 
 Exit codes: 0 done, 1 failed, 2 usage, 78 configuration.")]
 pub struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What can be done.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run the bridge in the foreground
@@ -81,10 +81,10 @@ pub enum Command {
     #[command(after_help = "Example:\n  mqbridge run --config /etc/mqbridge/mqbridge.toml")]
     Run(RunArgs),
 
-    /// Show everything that is wrong with a configuration, or a summary of it
+    /// Show all problems of a configuration, or a summary of it
     ///
-    /// The command reads the configuration, the files that it names and the state directory. It changes nothing. Ports and disks
-    /// are not checked. Exits with 0 if there are no errors, and with 78 if there are.
+    /// The command reads the configuration, the files that it names and the state directory. It changes nothing. Ports
+    /// and disks are not checked. Exits with 0 if there are no errors, and with 78 if there are.
     #[command(
         after_help = "Examples:\n  mqbridge check\n  mqbridge check --config /etc/mqbridge/mqbridge.toml --online"
     )]
@@ -196,12 +196,12 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, Exit>
     Cli::try_parse_from(arguments).map_err(|error| invocation::report(&error))
 }
 
-/// The foreign systems that the program has.
+/// The broker connectors that are compiled into the program.
 #[derive(Clone, Copy, Debug)]
 pub struct BuiltIn {
-    /// Makes a connector from its configuration.
+    /// Creates a connector from its configuration.
     pub make_connector: MakeConnector,
-    /// Log targets of their libraries that say too much.
+    /// Log targets of connector libraries that are too verbose.
     pub chatty_log_targets: &'static [&'static str],
 }
 
@@ -248,7 +248,7 @@ impl Invocation {
     }
 }
 
-/// Runs a command that waits for the network.
+/// Runs an async command on a single-threaded runtime.
 fn wait_for<'a, 'w>(
     command: impl AsyncFnOnce(&'a mut Surroundings<'w>) -> Exit,
     surroundings: &'a mut Surroundings<'w>,

@@ -9,15 +9,15 @@ use super::said::counted;
 use crate::bridge::{BodyForm, ReadableBody};
 use crate::config::problem::Visible;
 
-/// The field names are those of `--json`.
+/// A message body prepared for output. The field names are those of `--json`.
 #[derive(Debug, Serialize)]
 pub(super) struct PrintedBody {
     /// The body as text or JSON, if it has such a form.
     body: Option<String>,
-    /// Whether `body` is only the beginning.
+    /// Whether `body` is truncated.
     body_cut: bool,
     body_base64: String,
-    /// What the text shows instead of `body`.
+    /// Size and hex prefix, printed as text when `body` is `None`.
     #[serde(skip)]
     summary: String,
 }
@@ -34,7 +34,7 @@ impl PrintedBody {
         Self::binary(bytes, " of ciphertext")
     }
 
-    /// Marks it as the beginning of a longer body.
+    /// Marks the body as truncated.
     pub(super) fn cut(self) -> Self {
         Self { body_cut: true, ..self }
     }
@@ -51,7 +51,7 @@ impl PrintedBody {
         Self { body: None, body_cut: false, body_base64: Base64::encode_string(bytes), summary }
     }
 
-    /// Every line is indented, so that a body can't imitate another message.
+    /// Formats the body with every line indented, so that it can't imitate another message.
     pub(super) fn to_text(&self) -> String {
         let body = match self.body.as_deref() {
             Some("") => "(empty)",

@@ -1,4 +1,4 @@
-//! A progress bar for what takes long.
+//! A progress bar for long-running commands.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -11,17 +11,17 @@ use crate::bridge::QueueStatus;
 const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec}, {eta} left";
 const UNKNOWN: &str = "{spinner} {pos} messages, {per_sec}";
 
-/// How far something long has come, on standard error while that is a terminal; nothing is shown otherwise.
+/// A progress bar on standard error. Hidden unless that is a terminal.
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
-    /// Of so many messages, when that is known.
+    /// Starts a bar for `total` messages, or a spinner if the total is unknown.
     pub(super) fn begin(total: Option<u64>) -> Self {
         let (bar, template) = match total {
             Some(total) => (ProgressBar::new(total), KNOWN),
             None => (ProgressBar::no_length(), UNKNOWN),
         };
-        // Draws nothing where standard error is no terminal.
+        // Draws nothing unless standard error is a terminal.
         bar.set_draw_target(ProgressDrawTarget::stderr());
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
@@ -30,8 +30,7 @@ impl Progress {
         Self(bar)
     }
 
-    /// How many messages a queue has, which is how many there will be if none comes meanwhile. Nobody is asked
-    /// where nothing is shown.
+    /// Returns the queue's current depth as the expected total. Skips the request if no bar is shown.
     pub(super) async fn total(socket: &Path, queue: &str) -> Option<u64> {
         if !io::stderr().is_terminal() {
             return None;
@@ -41,7 +40,7 @@ impl Progress {
         queues.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue)).map(|found| found.messages)
     }
 
-    /// For a total that becomes known later; 0 until then.
+    /// Sets a total that was unknown at the start. 0 means that it is still unknown.
     pub(super) fn set_total(&self, total: u64) {
         if let Some(style) = ProgressStyle::with_template(KNOWN).ok().filter(|_| total > 0 && self.0.length().is_none())
         {
@@ -58,13 +57,13 @@ impl Progress {
         self.0.set_position(messages);
     }
 
-    /// Leaves nothing behind on the terminal.
+    /// Removes the bar from the terminal.
     pub(super) fn end(&self) {
         self.0.finish_and_clear();
     }
 }
 
-/// What fails in between leaves nothing behind either.
+/// Also removes the bar when a command returns early with an error.
 impl Drop for Progress {
     fn drop(&mut self) {
         self.end();

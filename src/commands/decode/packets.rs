@@ -1,8 +1,7 @@
-//! Packets in words: what `mqbridge decode` prints.
+//! Finds the MSMQ packets in a file and formats them for `mqbridge decode`.
 //!
-//! [`decode_file`] takes what people have at hand — the payload of a capture, or its hex text — finds the packets in
-//! it, and gives each as JSON or as indented text; [`super::capture`] does so with whole captures. Field names are those of the
-//! published test vectors.
+//! [`decode_file`] accepts a raw TCP payload or its hex text, and returns packets that can be shown as JSON or indented
+//! text. [`super::capture`] does the same for capture files. Field names are those of the published test vectors.
 
 use bytes::{Bytes, BytesMut};
 use serde_json::{Value, json};
@@ -11,61 +10,60 @@ use super::evidence::Looking;
 use super::{dump, json, text};
 use crate::mqqb::wire::{Frame, FrameCutter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 
-/// A piece of a file: one packet, or what stands where a packet should be.
+/// A byte range of the input: one packet, or bytes that could not be decoded.
 #[derive(Clone, Debug)]
 pub struct Piece {
-    /// Where it begins in the bytes of the file. In hex text, bytes are counted, not digits.
+    /// Byte offset in the input. For hex text, this counts bytes, not digits.
     pub offset: usize,
-    /// How many bytes it has.
+    /// Length in bytes.
     pub length: usize,
-    /// What it is.
+    /// The decoded packet, or why there is none.
     pub content: Content,
 }
 
-/// What a [`Piece`] is.
+/// The result of decoding a [`Piece`].
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// A packet of a session, with the bytes it was read from.
+    /// A session packet, with the frame that it was decoded from.
     Packet(Box<Packet>, Frame),
-    /// A datagram of the ping service.
+    /// A ping datagram.
     Ping(Ping),
-    /// A packet that breaks the layout.
+    /// A packet that violates the wire format.
     Malformed(Malformed),
-    /// The beginning of a packet whose end is missing.
+    /// A truncated packet.
     Incomplete,
-    /// Bytes that a capture does not have.
+    /// Bytes that are missing from the capture.
     Missing,
-    /// Bytes in which no packet begins: the end of one whose beginning is missing, or something else than MSMQ.
+    /// Skipped bytes: the tail of a packet whose start is missing, or data that is not MSMQ.
     Passed,
 }
 
-/// A file that is neither packets nor their hex text.
+/// Why a file yields no bytes to decode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotPackets {
-    /// There is nothing in it.
+    /// The file is empty.
     #[error("there are no bytes to decode")]
     Empty,
-    /// Hex text of which half a byte is missing.
-    #[error("the hex text has an odd number of digits ({0}): one is missing or too many")]
+    /// The hex text has an odd number of digits.
+    #[error("the hex text has an odd number of digits ({0})")]
     OddDigits(usize),
-    /// A dump of which a row has other bytes than the offsets say.
-    #[error("line {line} of the dump, offset 0x{offset:04X}, has not as many bytes as the offsets say")]
+    /// The length of a hex dump row does not match the offsets.
+    #[error("line {line} of the dump, offset 0x{offset:04X}: the number of bytes does not match the offsets")]
     Row {
-        /// Its number, from 1 on.
+        /// Line number, starting at 1.
         line: usize,
-        /// As it says itself.
+        /// The offset written in that line.
         offset: usize,
     },
 }
 
-/// Finds the packets in a file: raw bytes, hex text in which white space is free and `#` begins a comment, or a dump of xxd,
-/// hexdump or Wireshark.
+/// Finds the packets in raw bytes, in hex text (white space is ignored and `#` begins a comment), or in a dump from
+/// xxd, hexdump or Wireshark. Ping datagrams are recognised too.
 ///
-/// After a packet that can't be delimited nothing more is looked for; the last piece says so. Datagrams of the ping
-/// service are recognised too.
+/// Decoding stops at a packet whose length can't be determined; the last piece reports it.
 ///
 /// # Errors
-/// When there is nothing to decode, or the hex text is not whole bytes.
+/// The file is empty, or its hex text is not a whole number of bytes.
 pub fn decode_file(file: &[u8]) -> Result<Vec<Piece>, NotPackets> {
     let bytes = match dump::hex_text(file)? {
         Some(bytes) => Bytes::from(bytes),
@@ -92,7 +90,7 @@ fn cut(bytes: &Bytes) -> Vec<Piece> {
                     Err(error) => (length, Content::Malformed(error)),
                 }
             }
-            // A ping has neither the version nor the signature of a packet, so nothing is both.
+            // A ping has neither the version nor the signature of a packet, so the two can't be confused.
             other => match (Ping::decode(&buffer), other) {
                 (Some(ping), _) => {
                     let _ = buffer.split_to(Ping::SIZE);
@@ -114,7 +112,7 @@ fn cut(bytes: &Bytes) -> Vec<Piece> {
 }
 
 impl Piece {
-    /// The piece as a JSON object: `offset`, `length`, and the fields of the packet or an `error`.
+    /// Returns a JSON object with `offset`, `length`, and either the packet's fields or an `error`.
     pub fn to_json(&self) -> Value {
         let mut piece = json!({ "offset": self.offset, "length": self.length });
         let content = match &self.content {
@@ -124,11 +122,11 @@ impl Piece {
                 "error": { "kind": "malformed", "field": error.field, "why": error.reason.to_string() }
             }),
             Content::Incomplete => json!({
-                "error": { "kind": "incomplete", "why": "the bytes end before the packet does" }
+                "error": { "kind": "incomplete", "why": "the packet is truncated" }
             }),
             Content::Missing => json!({ "error": { "kind": "missing", "why": "bytes missing in the capture" } }),
             Content::Passed => json!({
-                "error": { "kind": "passed", "why": "no packet begins here: passed over, to the next signature of one" }
+                "error": { "kind": "passed", "why": "no packet begins here; skipped to the next packet signature" }
             }),
         };
         if let (Value::Object(piece), Value::Object(content)) = (&mut piece, content) {
@@ -137,17 +135,17 @@ impl Piece {
         piece
     }
 
-    /// Whether it is a packet: neither malformed nor cut off.
+    /// Returns whether this is a complete, valid packet or ping.
     pub const fn is_whole(&self) -> bool {
         matches!(self.content, Content::Packet(..) | Content::Ping(_))
     }
 
-    /// The piece as indented text.
+    /// Formats the piece as indented text.
     pub fn to_text(&self) -> String {
         text::render(&self.to_json())
     }
 
-    /// The piece as somebody wants to see it who looks at it in this way.
+    /// Returns the piece as JSON, with its signature check and, if requested, its body.
     pub fn shown(&self, looking: &Looking) -> Value {
         let mut shown = self.to_json();
         if let Content::Packet(packet, _) = &self.content
@@ -159,20 +157,20 @@ impl Piece {
     }
 }
 
-/// What [`Piece::shown`] gives, perhaps with more before it, as indented text.
+/// Formats the result of [`Piece::shown`], with any added fields, as indented text.
 pub fn in_words(shown: &Value) -> String {
     text::render(shown)
 }
 
-/// A packet as a JSON object.
+/// Converts a packet to a JSON object.
 ///
-/// Enumerations are objects of `name` and `number`, flags have each bit under its own name, GUIDs are given as text
-/// and as the bytes of the wire, long byte strings as size and SHA-256.
+/// Enumerations become objects with `name` and `number`, and each flag bit gets its own field. GUIDs are given as text
+/// and as wire bytes, long byte strings as size and SHA-256.
 pub fn packet_to_json(packet: &Packet, frame: &Frame) -> Value {
     json::packet(packet, frame)
 }
 
-/// A datagram of the ping service as a JSON object.
+/// Converts a ping datagram to a JSON object.
 pub fn ping_to_json(ping: &Ping) -> Value {
     json::ping(ping)
 }

@@ -1,4 +1,4 @@
-//! A described packet as indented text in words, made from its JSON.
+//! Renders a packet's JSON description as indented text.
 
 use std::fmt::Write as _;
 
@@ -7,10 +7,10 @@ use serde_json::{Map, Value};
 
 use super::dump::bytes_of;
 
-/// Hex digits of a byte string that are shown.
+/// Maximum number of hex digits shown for a byte string.
 const SHOWN_DIGITS: usize = 64;
 
-/// Fields that JSON has and people do without: what they need of them is said by another field.
+/// JSON fields that the text omits, because other fields carry the same information.
 const WIRE_DETAILS: [&str; 7] =
     ["padding", "field", "direct_name", "count", "label_raw", "format_name_list", "padding_inside_header_size"];
 
@@ -52,7 +52,7 @@ impl Text {
         }
     }
 
-    /// Fields that are there; absent headers are left out.
+    /// Writes the fields that have a value.
     fn fields<'a>(&mut self, depth: usize, fields: impl Iterator<Item = (&'a String, &'a Value)>) {
         for (key, value) in fields.filter(|(key, _)| !WIRE_DETAILS.contains(&key.as_str())) {
             let name = key.replace('_', " ");
@@ -88,7 +88,7 @@ impl Text {
     }
 }
 
-/// What fits on the line of its name; `None` for what needs lines of its own.
+/// Formats a value for a single line. Returns `None` if it needs nested lines.
 fn short(key: &str, value: &Value) -> Option<String> {
     match value {
         Value::Null => Some(String::new()),
@@ -122,7 +122,7 @@ fn string(key: &str, text: &str) -> String {
     }
 }
 
-/// Texts of applications can hold anything, line ends and escape sequences of terminals included.
+/// Escapes control characters, because application text can contain line breaks and terminal escape sequences.
 fn safe(characters: impl Iterator<Item = char>) -> String {
     let mut safe = String::new();
     for character in characters {
@@ -135,7 +135,7 @@ fn safe(characters: impl Iterator<Item = char>) -> String {
     safe
 }
 
-/// The beginning of a long row of digits.
+/// Truncates a long string of hex digits.
 fn digits(text: &str) -> String {
     match text.get(..SHOWN_DIGITS) {
         Some(start) if start.len() < text.len() => format!("{start}…"),
@@ -172,7 +172,7 @@ fn object(fields: &Map<String, Value>) -> Option<String> {
     None
 }
 
-/// The beginning of a byte string that is a text in UTF-8 or UTF-16.
+/// Returns the start of a byte string if it is UTF-8 or UTF-16 text.
 fn readable(hex: &str) -> Option<String> {
     const SHOWN_CHARACTERS: usize = 120;
     let bytes = bytes_of(hex);
@@ -186,7 +186,7 @@ fn readable(hex: &str) -> Option<String> {
     Some(shown)
 }
 
-/// A UTF-16 text in an alphabet near Latin. In others every other ciphertext is one.
+/// Decodes UTF-16 only up to the Cyrillic block; otherwise much ciphertext would pass as text.
 fn utf16(bytes: &[u8]) -> Option<String> {
     const BEHIND_CYRILLIC: u16 = 0x0530;
     let (units, rest) = bytes.as_chunks();
@@ -195,7 +195,7 @@ fn utf16(bytes: &[u8]) -> Option<String> {
     is_near.then(|| String::from_utf16_lossy(&units))
 }
 
-/// The number, the flags that are set by name, and the parts that are more than a bit.
+/// Formats a flags field: its number, the names of the set bits, and the multi-bit subfields.
 fn flags(fields: &Map<String, Value>) -> String {
     let mut words = Vec::new();
     for (key, value) in fields {

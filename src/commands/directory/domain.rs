@@ -1,4 +1,4 @@
-//! `directory check`, `directory show` and `check --online` where Active Directory is the directory.
+//! `directory check`, `directory show` and `check --online` for Active Directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
 use crate::security::{AccessList, Trustee};
 
-/// What is shown of Active Directory: how much there is, and what there is of ours.
+/// Output of `directory show` for Active Directory: object counts and the bridge's own entries.
 #[derive(Serialize)]
 struct ShownDomain {
     server: String,
@@ -29,13 +29,13 @@ struct ShownDomain {
     users_with_certificates: usize,
     machines: usize,
     queues: usize,
-    /// This queue manager's object, when there is one.
+    /// This queue manager's object, if it is registered.
     machine: Option<ShownMachine>,
-    /// The public queues of the routes that are there.
+    /// The routes' public queues that are registered.
     routes: Vec<ShownQueue>,
 }
 
-/// What `directory show` says of what was found in Active Directory.
+/// Formats the output of `directory show` for Active Directory.
 pub fn show_domain(found: &FoundInDomain) -> Said {
     let FoundInDomain { base_dn, survey, machine, queues, names } = found;
     let shown = ShownDomain {
@@ -59,36 +59,36 @@ pub fn show_domain(found: &FoundInDomain) -> Said {
     Said::new(survey_line(base_dn, survey) + &render(&ours), json)
 }
 
-/// What `directory show` finds in Active Directory.
+/// The data that `directory show` reads from Active Directory.
 #[derive(Clone, Debug)]
 pub struct FoundInDomain {
-    /// Where everything is looked for.
+    /// The search base.
     pub base_dn: String,
-    /// How much there is.
+    /// Object counts.
     pub survey: Survey,
     /// This queue manager's entry.
     pub machine: Option<Arc<Machine>>,
     /// The entries of the routes' public queues.
     pub queues: Vec<Arc<Queue>>,
-    /// What those are called who are in the lists of the queues, by SID, as far as the directory knows it.
+    /// Account names by SID for the entries of the queues' access lists, where the directory has them.
     pub names: BTreeMap<String, String>,
 }
 
-/// How much there is, in a line.
+/// Formats the object counts as one line.
 pub fn survey_line(base_dn: &str, survey: &Survey) -> String {
     let Survey { server, users, machines, queues, .. } = survey;
     let (users, machines) = (counted(*users, "user"), counted(*machines, "machine"));
     format!("{base_dn} at {server}: {users} with certificates, {machines}, {}\n", counted(*queues, "queue"))
 }
 
-/// Logs in, and says how much is there.
+/// Logs in to Active Directory and prints the object counts.
 pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut Surroundings<'_>) -> Exit {
     survey(config, ldap, &open(ldap), surroundings).await.map_or_else(|exit| exit, |_| Exit::Done)
 }
 
-/// The same at each of its servers, and what the domain says of our names and of those in the routes.
+/// Like `check_domain`, but also tries each server and compares the bridge's names and routes with the domain.
 ///
-/// Gives what looks wrong, which has been shown.
+/// Returns the problems found, which have already been printed.
 pub async fn check_domain_online(
     config: &Config,
     ldap: &LdapConfig,
@@ -136,10 +136,11 @@ pub(crate) async fn check_domain_with(
     }
 }
 
-/// What the domain has otherwise than we go by it, and the names in `senders` that are no group's.
+/// Returns warnings for differences between the domain and the configuration, and for `senders` entries that are not
+/// security groups.
 async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Problem>, Unavailable> {
     let manager = &config.queue_manager;
-    // Without an identity it is not known yet by which identifiers we go.
+    // Without an identity, the bridge has no GUIDs to compare yet.
     let identity = Identity::open(&manager.state_dir, config.keys.private_key_file.as_deref());
     let own = identity.ok().map(|identity| identity.guid);
     let mut found = Vec::new();
@@ -166,7 +167,7 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
         if !path.is_private() && route.from.in_directory {
             let queue = directory.queue_by_path(&path).await?;
             let there = queue.as_ref().and_then(|queue| queue.guid).unwrap_or(Guid::NULL);
-            // Without one in the route the queue goes by the directory's.
+            // If the route sets no GUID, the queue uses the directory's.
             let ours = route.from.guid.unwrap_or(there);
             let complaint = Standing::of_queue(queue.as_deref(), ours).complaint_of_queue(&path, ours);
             found.extend(complaint.map(|text| route_warning(config, &route.name, "from.queue", text)));
@@ -182,14 +183,16 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
     Ok(found)
 }
 
-/// What the route takes, and the queue's object in the directory does not let in: key and sentence.
+/// Returns a configuration key and a warning for each setting in which the queue's directory object is stricter than
+/// the route.
 fn stricter_than(route: &Route, queue: &Queue) -> Vec<(&'static str, String)> {
     let (from, path) = (&route.from, &queue.path);
     let mut found = Vec::new();
     if queue.authenticate == Some(true) && from.authenticate == Authenticate::Optional {
         let text = format!(
-            "mSMQAuthenticate of {path} is TRUE in the directory: messages that do not prove their sender are refused, although the \
-             route would take them; write \"required\", or let mqbridge directory register change the object"
+            "mSMQAuthenticate of {path} is TRUE in the directory: unauthenticated messages are refused, \
+             although the route would accept them; write \"required\", or let mqbridge directory register change \
+             the object"
         );
         found.push(("from.authenticate", text));
         found.extend(unverifiable(route).map(|effect| ("security.mode", format!("with mSMQAuthenticate, {effect}"))));
@@ -198,7 +201,7 @@ fn stricter_than(route: &Route, queue: &Queue) -> Vec<(&'static str, String)> {
         (Some(PrivacyLevel::Body), Privacy::Optional) => "messages that are not encrypted are refused",
         (Some(PrivacyLevel::None), Privacy::Optional) => "encrypted messages are refused",
         (Some(PrivacyLevel::Body), Privacy::None) | (Some(PrivacyLevel::None), Privacy::Required) => {
-            "every message is refused, by the one or by the other"
+            "every message is refused, either by the directory or by the route"
         }
         _ => return found,
     };
@@ -215,20 +218,20 @@ fn complaint_of_sender(name: &str, account: Account) -> Option<String> {
     let sender = Quoted(name);
     match account {
         Account::Group => None,
-        // As the bridge has him.
+        // The bridge matches users by names of the form `DOMAIN\user`.
         Account::User(_) if name.contains('\\') => None,
         Account::User(sid) => Some(format!("{sender} is a user; write \"{sid}\"")),
         Account::Distribution => {
-            Some(format!("{sender} is a distribution group, which lets nobody in; only security groups do"))
+            Some(format!("{sender} is a distribution group, which authorizes no sender; use a security group"))
         }
         Account::Elsewhere(names) => {
-            Some(format!("the directory has no group {sender}; there is {}", Visible(&names.join(", "))))
+            Some(format!("the directory has no group {sender}; it has {}", Visible(&names.join(", "))))
         }
         Account::Nobody => Some(format!("the directory has no group {sender}, or hides it from this login")),
     }
 }
 
-/// Gives a warning, which has been shown, when nobody is there.
+/// Prints the object counts. If the base DN looks empty, prints and returns a warning.
 async fn survey(
     config: &Config,
     ldap: &LdapConfig,
@@ -246,7 +249,8 @@ async fn survey(
             if !survey.is_registered {
                 let _ = writeln!(
                     surroundings.out,
-                    "this queue manager, {name}, has no object there: senders find neither its queues nor its key in the domain"
+                    "this queue manager, {name}, is not registered: senders find neither its queues nor its key \
+                     in the domain"
                 );
             }
             Ok(warning)
@@ -255,7 +259,7 @@ async fn survey(
     }
 }
 
-/// Shows how much is there, and what is there of this queue manager.
+/// Runs `directory show`: prints the object counts and this queue manager's entries.
 pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, surroundings: &mut Surroundings<'_>) -> Exit {
     match find(config, ldap).await {
         Ok(found) => {

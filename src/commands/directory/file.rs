@@ -1,4 +1,4 @@
-//! `directory check`, `show`, `add-cert` and `add-machine`, where the directory is a file.
+//! `directory check`, `show`, `add-cert` and `add-machine` for a directory file.
 
 use std::path::{Path, PathBuf};
 
@@ -16,10 +16,10 @@ use crate::directory::registration::{first_certificate, render as render_ldif};
 use crate::mqqb::wire::Guid;
 use crate::security::Provider;
 
-/// What can be done with the directory file.
+/// Subcommands of `directory` that work on a directory file.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum DirectoryFileCommand {
-    /// Show everything that is wrong with the directory, or how many entries it has
+    /// Show all problems of the directory, or the number of its entries
     #[command(after_help = "Example:\n  mqbridge directory check --config /etc/mqbridge/mqbridge.toml")]
     Check(JsonArgs),
     /// Show the users, machines and queues in the directory
@@ -27,8 +27,9 @@ pub enum DirectoryFileCommand {
     Show(JsonArgs),
     /// Add the certificate of a user or a machine to the directory file
     ///
-    /// The command creates the directory file if there is none. The entry refers to the certificate's file, so keep that file. The
-    /// rest of the directory file stays as it is. If it has errors, or would have, the command changes nothing.
+    /// The command creates the directory file if there is none. The entry refers to the certificate's file, so keep
+    /// that file. Other entries are not changed. If the directory file has errors before or after the change, nothing
+    /// is written.
     #[command(after_help = "Examples:\n  \
         mqbridge directory add-cert 'CORP\\alice' certs/alice.der\n  \
         mqbridge directory add-cert win01 certs/win01-2.der\n  \
@@ -36,8 +37,8 @@ pub enum DirectoryFileCommand {
     AddCert(AddCertArgs),
     /// Add a machine with its addresses, public key and certificates to the directory file
     ///
-    /// The command creates the directory file if there is none. The entry refers to the other files, so keep them. The rest of the
-    /// directory file stays as it is. If it has errors, or would have, the command changes nothing.
+    /// The command creates the directory file if there is none. The entry refers to the other files, so keep them.
+    /// Other entries are not changed. If the directory file has errors before or after the change, nothing is written.
     #[command(
         after_help = "Example:\n  mqbridge directory add-machine c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 \
                             --address 10.1.2.3 --key-file keys/win01.pem"
@@ -48,7 +49,7 @@ pub enum DirectoryFileCommand {
 /// Arguments of `directory add-cert`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AddCertArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The user's SID, the machine's GUID, or a name in the directory. With --ldif the user's distinguished name
@@ -74,22 +75,22 @@ pub struct AddCertArgs {
 /// Arguments of `directory add-machine`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AddMachineArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// The GUID of its queue manager. "mqbridge id" shows the one of a bridge
+    /// The GUID of the machine's queue manager. For a bridge, "mqbridge id" shows it
     #[arg(value_name = "GUID")]
     pub guid: Guid,
     /// The computer name
     #[arg(long, value_name = "NAME")]
     pub name: String,
-    /// An address of the machine. Repeat the option for more, the best one first
+    /// An address of the machine. Repeat the option for more, in order of preference
     #[arg(long = "address", value_name = "ADDRESS")]
     pub addresses: Vec<String>,
-    /// Its public key, PEM or PUBLICKEYBLOB. Use base=FILE, enhanced=FILE and aes=FILE if it has several
+    /// The machine's public key, PEM or PUBLICKEYBLOB. Use base=FILE, enhanced=FILE and aes=FILE if it has several
     #[arg(long = "key-file", value_name = "FILE", value_parser = key_file)]
     pub key_files: Vec<(Option<Provider>, PathBuf)>,
-    /// A certificate that it signs with. Repeat the option for more
+    /// A certificate that the machine signs with. Repeat the option for more
     #[arg(long = "certificate", value_name = "FILE")]
     pub certificates: Vec<PathBuf>,
     /// Print one JSON object
@@ -97,7 +98,7 @@ pub struct AddMachineArgs {
     pub json: bool,
 }
 
-/// `directory`: what can be done with the directory file alone.
+/// Runs a `directory` subcommand on the directory file.
 pub fn directory(command: &DirectoryFileCommand, surroundings: &mut Surroundings<'_>) -> Exit {
     let (said, json) = match command {
         DirectoryFileCommand::Check(args) => {
@@ -145,11 +146,12 @@ fn add_certificate(args: &AddCertArgs, surroundings: &mut Surroundings<'_>) -> R
     Ok(Said::new(format!("added {what} of {owner} to {}\n{RELOAD}", path.display()), json))
 }
 
-/// For a user without Windows, whose own machine would register it.
+/// Returns LDIF that registers a certificate for a user who has no Windows machine to do so.
 fn certificate_as_ldif(user_dn: &str, file: &Path) -> Result<String, String> {
     if !user_dn.contains('=') {
         return Err(format!(
-            "with --ldif the user's distinguished name is expected, such as CN=alice,CN=Users,DC=corp,DC=example, not {user_dn}"
+            "--ldif needs the user's distinguished name, such as CN=alice,CN=Users,DC=corp,DC=example, not \
+             {user_dn}"
         ));
     }
     let certificate = files::certificate(file)?;
@@ -170,14 +172,14 @@ fn add_machine(args: &AddMachineArgs, surroundings: &mut Surroundings<'_>) -> Re
     Ok(Said::new(format!("added machine {} ({guid}) to {}\n{RELOAD}", new.name, path.display()), json))
 }
 
-const RELOAD: &str = "Run \"mqbridge reload\" to tell a running bridge.\n";
+const RELOAD: &str = "Run \"mqbridge reload\" to apply the change to a running bridge.\n";
 
 fn refuse(error: &EditError, path: &Path, surroundings: &mut Surroundings<'_>) -> Exit {
     let path = path.display();
     let (problems, what) = match error {
         EditError::Faulty(problems) => (problems, format!("{path} has errors, and was not changed")),
         EditError::WouldBeFaulty(problems) => {
-            (problems, format!("{path} would have errors with this, and was not changed"))
+            (problems, format!("{path} was not changed, because the change would cause errors"))
         }
         EditError::Refused(_) | EditError::Write { .. } => {
             return complain(surroundings, error);
@@ -188,17 +190,17 @@ fn refuse(error: &EditError, path: &Path, surroundings: &mut Surroundings<'_>) -
     if matches!(error, EditError::Faulty(_)) { Exit::Configuration } else { Exit::Failed }
 }
 
-/// `FILE`, or `PROVIDER=FILE`.
+/// Parses `FILE` or `PROVIDER=FILE`.
 pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), String> {
     let named = text.split_once('=').and_then(|(name, file)| {
         Some((Provider::ALL.into_iter().find(|provider| provider.to_string() == name)?, file))
     });
     let (provider, file) = named.map_or((None, text), |(provider, file)| (Some(provider), file));
-    if file.is_empty() { Err("the name of a file is expected".to_owned()) } else { Ok((provider, file.into())) }
+    if file.is_empty() { Err("expected a file name".to_owned()) } else { Ok((provider, file.into())) }
 }
 
-/// Reads the directory file; shows what is wrong with it, or with the configuration that leads there. Other files that
-/// the configuration names are not looked at.
+/// Reads the directory file and prints its problems, or those of the configuration. Does not check other files that the
+/// configuration refers to.
 fn read(config: &Path, surroundings: &mut Surroundings<'_>) -> Result<(Snapshot, PathBuf), Exit> {
     let path = file_of(config, surroundings)?;
     match file::read(&path, surroundings.environment) {
@@ -213,7 +215,7 @@ fn read(config: &Path, surroundings: &mut Surroundings<'_>) -> Result<(Snapshot,
     }
 }
 
-/// Where the directory file is.
+/// Returns the path of the directory file.
 fn file_of(config_file: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
     let config = config::Settings::load(config_file, surroundings.environment).map_err(|problems| {
         show(&problems, surroundings.err);
@@ -222,9 +224,10 @@ fn file_of(config_file: &Path, surroundings: &mut Surroundings<'_>) -> Result<Pa
     let why = match &config.directory {
         Some(DirectoryConfig::File(path)) => return Ok(path.clone()),
         Some(DirectoryConfig::Ldap(_)) => {
-            "has [directory] kind = \"ldap\", and this is for kind = \"file\": what Active Directory has is changed there"
+            "has [directory] kind = \"ldap\", but this command needs kind = \"file\"; make the change in Active \
+             Directory"
         }
-        None => "has no [directory]; write kind = \"file\" and path = \"directory.toml\" there",
+        None => "has no [directory]; add one with kind = \"file\" and path = \"directory.toml\"",
     };
     let _ = writeln!(surroundings.err, "mqbridge: {} {why}", config_file.display());
     Err(Exit::Configuration)

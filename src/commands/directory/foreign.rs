@@ -1,7 +1,7 @@
-//! `register` and `verify` for the foreign computers that the bridge stands in for.
+//! `register` and `verify` for the foreign computers that the bridge represents.
 //!
-//! Each is an ordinary queue manager in the bridge's site, so that senders connect to it directly (MS-MQBR 3.1.5.1).
-//! `mSMQForeign` stays false: with it they would look for a connector server.
+//! Each is registered as an ordinary queue manager in the bridge's site, so that senders connect to it directly
+//! (MS-MQBR 3.1.5.1). `mSMQForeign` stays false, because otherwise senders would look for a connector server.
 
 use super::registration::{ObjectArgs, default_computer_dn};
 use crate::commands::files;
@@ -13,7 +13,7 @@ use crate::directory::registration::{
 };
 use crate::mqqb::wire::Guid;
 
-/// What the command line chooses for all foreign computers.
+/// Command-line options that apply to the registration of every foreign computer.
 pub(super) struct Placement<'a> {
     pub(super) object: &'a ObjectArgs,
     /// The bridge's GUID.
@@ -23,7 +23,7 @@ pub(super) struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// Beside the bridge's computer if `--computer-dn` names that, so that one delegation covers all.
+    /// Uses the container of `--computer-dn` if given, so that one delegation covers all computers.
     fn default_dn(&self, config: &Config) -> Result<String, String> {
         match self.object.computer_dn.as_deref().and_then(crate::directory::ldap::parent_dn) {
             Some(container) => Ok(child(&config.queue_manager.name, container)),
@@ -47,7 +47,8 @@ impl Placement<'_> {
         let name = &computer.name;
         let file = computer.public_key_file.as_deref().ok_or_else(|| {
             format!(
-                "foreign computer {name} has no key to register: write public_key_file into [foreign_computers.{name}]"
+                "foreign computer {name} has no key to register: set public_key_file in \
+                 [foreign_computers.{name}]"
             )
         })?;
         let key = Some(files::public_key(file)?);
@@ -61,7 +62,7 @@ impl Placement<'_> {
         Ok(Registration::new(config, computer.guid_at(self.own), keys, None, &choices))
     }
 
-    /// The changes for a directory that has none of the computers' queue managers.
+    /// Returns the changes for a directory in which none of the computers' queue managers is registered.
     pub(super) fn initial_changes(&self, settings: &Settings) -> Result<Vec<Change>, String> {
         let mut all = Vec::new();
         for (computer, config) in settings.foreign_machines() {
@@ -72,7 +73,7 @@ impl Placement<'_> {
         Ok(all)
     }
 
-    /// The changes that the directory lacks. A computer that has a site keeps it unless `replace_sites` is set.
+    /// Returns the changes that the directory still needs. A computer keeps its site unless `replace_sites` is set.
     pub(super) async fn missing_changes(
         &self,
         settings: &Settings,
@@ -91,8 +92,8 @@ impl Placement<'_> {
             // It may be a Windows machine of that name, which must keep its key.
             if !take_over && found.manager.as_ref().is_some_and(|manager| has_other_keys(manager, &registration.keys)) {
                 return Err(format!(
-                    "{dn} has a queue manager with another key than public_key_file of foreign computer {}. If it is not \
-                     a machine in use, add --take-over to replace its key",
+                    "{dn} has a queue manager whose key differs from public_key_file of foreign computer {}. If \
+                     it is not a machine in use, add --take-over to replace its key",
                     computer.name
                 ));
             }

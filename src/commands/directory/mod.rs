@@ -22,15 +22,15 @@ use crate::config::{self, DirectoryConfig};
 /// Arguments of `directory`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: DirectoryCommand,
 }
 
-/// What can be done with the directory.
+/// Subcommands of `directory`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum DirectoryCommand {
-    /// With the directory file.
+    /// Subcommands that work on the directory file.
     #[command(flatten)]
     File(DirectoryFileCommand),
     /// Register this queue manager, its keys and its public queues in Active Directory
@@ -48,7 +48,7 @@ pub enum DirectoryCommand {
     Verify(VerifyArgs),
 }
 
-/// `directory`.
+/// Runs `mqbridge directory`.
 pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     match &args.command {
         DirectoryCommand::File(command) => run_directory(command, surroundings).await,
@@ -57,14 +57,14 @@ pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut Surroundings<'_
     }
 }
 
-/// `check` and `show` ask Active Directory where that is the directory; everything else is about a file.
+/// Runs `check` and `show` against Active Directory if that is configured, and everything else on the directory file.
 pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut Surroundings<'_>) -> Exit {
     let (args, shows) = match command {
         DirectoryFileCommand::Check(args) => (args, false),
         DirectoryFileCommand::Show(args) => (args, true),
         _ => return directory(command, surroundings),
     };
-    // What is wrong with a configuration says whoever reads it next.
+    // `directory` loads the configuration again and reports its errors.
     let Ok(config) = config::Settings::load(&args.config.config, surroundings.environment) else {
         return directory(command, surroundings);
     };

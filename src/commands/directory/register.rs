@@ -27,19 +27,19 @@ use crate::security::PublicKey;
 #[command(group(ArgGroup::new("how").args(["ldif", "apply"]).required(true)))]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of the command line")]
 pub struct RegisterArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Print the changes as LDIF, as for an empty directory. Nothing is changed
     #[arg(long)]
     pub ldif: bool,
-    /// With --ldif: ask the directory, and print only what is missing or different
+    /// With --ldif: query the directory, and print only what is missing or different
     #[arg(long, requires = "ldif", conflicts_with = "apply")]
     pub missing: bool,
     /// Add what is missing, and correct what is different
     #[arg(long)]
     pub apply: bool,
-    /// Also create the computer object if it is missing. Nobody can log in with it
+    /// Also create the computer object if it is missing. Its account can't log in
     #[arg(long)]
     pub create_computer: bool,
     /// Take over the object of another queue manager. The bridge replaces its keys and flags, and adopts its GUID
@@ -48,10 +48,10 @@ pub struct RegisterArgs {
     /// The site of the bridge: its name or GUID. By default the only site of the forest. Repeat the option for more
     #[arg(long = "site", value_name = "SITE")]
     pub sites: Vec<String>,
-    /// Which object.
+    /// Options that select the directory object.
     #[command(flatten)]
     pub object: ObjectArgs,
-    /// Who applies them.
+    /// The login that applies the changes.
     #[command(flatten)]
     pub login: LoginArgs,
     /// Print one JSON object
@@ -59,15 +59,15 @@ pub struct RegisterArgs {
     pub json: bool,
 }
 
-/// `directory register --ldif` without a look at the directory: the sites are the GUIDs in `--site`.
+/// Runs `directory register --ldif` without querying the directory. `--site` must give GUIDs.
 pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     print_ldif_for(&config.clone().into(), args, site_guids(args), surroundings)
 }
 
-/// The sites of `--site`, if each is a GUID and there is one.
+/// Parses the values of `--site` as GUIDs. Fails if there are none.
 fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, String> {
     if args.sites.is_empty() {
-        return Err("no Active Directory is configured that could be asked for it".to_owned());
+        return Err("no Active Directory is configured to look up the site".to_owned());
     }
     let guid = |text: &String| {
         text.parse()
@@ -76,7 +76,7 @@ fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, String> {
     args.sites.iter().map(guid).collect()
 }
 
-/// The sites for `--ldif`. The directory is asked only if `--site` does not give their GUIDs.
+/// Returns the sites for `--ldif`. Queries the directory only if `--site` does not give their GUIDs.
 async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid>, String> {
     let given = site_guids(args);
     if given.is_ok() || !matches!(config.directory, Some(DirectoryConfig::Ldap(_))) {
@@ -95,7 +95,7 @@ fn print_ldif_for(
     match ldif(settings, args, sites) {
         Ok((text, notes)) => {
             warn(&notes, surroundings);
-            // A reader that is gone has seen enough.
+            // A closed pipe is not an error.
             let _ = surroundings.out.write_all(text.as_bytes());
             Exit::Done
         }
@@ -114,7 +114,7 @@ fn ldif(
         Some(dn) => dn.clone(),
         None => default_computer_dn(config, args.object.base_dn.as_deref())?,
     };
-    // LDIF can be printed before the bridge may log in, so a site that was not asked for is no condition.
+    // LDIF may be printed before the bridge can log in, so a failed site lookup is an error only with `--site`.
     let (sites, why_no_site) = match sites {
         Ok(sites) => (sites, None),
         Err(why) if args.sites.is_empty() => (Vec::new(), Some(why)),
@@ -131,8 +131,8 @@ fn ldif(
     );
     if let Some(why) = why_no_site {
         notes.push(format!(
-            "the queue manager is in no site, so that senders would not find it and verify fails: {why}. Add --site with the \
-             objectGUID of its site"
+            "the queue manager is in no site, so senders will not find it and verify will fail: {why}. Add \
+             --site with the objectGUID of its site"
         ));
         text.push_str("# INCOMPLETE: mSMQSites is missing. Print this file again with --site.\n");
     }
@@ -146,7 +146,7 @@ fn ldif(
     Ok((text + &render(&changes), notes))
 }
 
-/// `directory register`.
+/// Runs `mqbridge directory register`.
 pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let config = match load_without_directory(&args.config.config, surroundings) {
         Ok(config) => config,
@@ -187,7 +187,7 @@ async fn register(
         );
         return Err(why.into());
     }
-    // Without a word its keys and its place would become the bridge's own.
+    // Otherwise the foreign computer's keys and flags would silently be replaced with the bridge's.
     if !args.object.foreign && found.manager.as_ref().is_some_and(Object::is_foreign) {
         return Err(as_foreign(&computer_dn).into());
     }
@@ -205,7 +205,7 @@ async fn register(
     changes.extend(placement(args, own, &sites).missing_changes(settings, &registrar, overwrites).await?);
     if args.ldif {
         let text = head(&registration, own) + &render(&changes);
-        // A reader that is gone has seen enough.
+        // A closed pipe is not an error.
         let _ = surroundings.out.write_all(text.as_bytes());
         if changes.is_empty() {
             let _ = writeln!(surroundings.out, "# Nothing is missing.");
@@ -222,7 +222,7 @@ async fn register(
     let after = registrar.find(&choices.computer_dn).await?;
     let adopted = follow(config, &after, own, surroundings)?;
     let own = after.manager.as_ref().and_then(Object::guid).filter(|_| adopted).unwrap_or(own);
-    // The identifiers of queues follow from the bridge's own.
+    // Queue GUIDs are derived from the bridge's GUID, which may just have changed.
     let Prepared { registration, .. } = prepare(config, &args.object, &choices)?;
     let (unread, notes) = unread(config, &published).await;
     warn(&notes, surroundings);
@@ -234,8 +234,8 @@ async fn register(
     for next in &left {
         let _ = writeln!(surroundings.out, "NEXT: {next}");
     }
-    // What no registration cures: `verify` says that, too, and with it whether senders can do everything. That the GUIDs are
-    // not one was said when it could not be adopted.
+    // Warn of findings that registration can't fix, as `verify` does. A GUID mismatch was already reported when
+    // adoption failed.
     let others = |finding: &&Finding| !finding.is_good && finding.next.is_none() && adopted;
     let others: Vec<String> = findings.iter().filter(others).map(|finding| finding.text.clone()).collect();
     warn(&others, surroundings);
@@ -247,7 +247,7 @@ fn registered_sites(found: &Found) -> Vec<Guid> {
     values.filter_map(|value| value[..].try_into().ok().map(Guid::from_wire)).collect()
 }
 
-/// Takes the GUID that the directory has chosen. `false` when that can't be done now.
+/// Adopts the GUID that Active Directory assigned. Returns `false` if that is not possible now.
 fn follow(config: &Config, found: &Found, own: Guid, surroundings: &mut Surroundings<'_>) -> Result<bool, Failure> {
     let guid = found.manager.as_ref().and_then(Object::guid);
     let Some(guid) = guid else {
@@ -266,7 +266,7 @@ fn follow(config: &Config, found: &Found, own: Guid, surroundings: &mut Surround
     }
 }
 
-/// The sites of these names or GUIDs; the only one of the forest when none is named.
+/// Resolves site names or GUIDs. If none is given, returns the only site of the forest.
 async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, Failure> {
     let all = registrar.sites().await?;
     let names = || all.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
@@ -274,7 +274,7 @@ async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, Fa
         return match &all[..] {
             [(_, guid)] => Ok(vec![*guid]),
             [] => Err("this login finds no site: add --site with the GUID of the bridge's site".to_owned().into()),
-            _ => Err(format!("there are several sites: {}; name the one of the bridge with --site", names()).into()),
+            _ => Err(format!("there are several sites: {}; select the bridge's site with --site", names()).into()),
         };
     }
     let site = |text: &String| {
@@ -286,7 +286,7 @@ async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, Fa
     wanted.iter().map(site).collect()
 }
 
-/// Whether the object is another queue manager's: it has another identifier, and keys of which none is ours.
+/// Returns whether the object belongs to another queue manager: its GUID differs, and none of its keys is ours.
 fn is_of_another(manager: &Object, own: Guid, own_keys: &[PublicKey]) -> bool {
     let registered = manager.values("mSMQEncryptKey").first();
     let is_ours = |value: &Bytes| {
@@ -298,8 +298,9 @@ fn is_of_another(manager: &Object, own: Guid, own_keys: &[PublicKey]) -> bool {
 
 fn as_another(computer_dn: &str) -> String {
     format!(
-        "{computer_dn} has the queue manager of another installation: another GUID, and other keys. If it is an earlier installation of \
-         the bridge, or its machine is gone, add --take-over: the bridge then replaces its keys and flags, and adopts its GUID"
+        "{computer_dn} has the queue manager of another installation, with a different GUID and keys. If it is \
+         an earlier installation of the bridge, or its machine is gone, add --take-over: the bridge then \
+         replaces its keys and flags, and adopts its GUID"
     )
 }
 

@@ -1,4 +1,4 @@
-//! What `register` and `verify` share: the object that this queue manager should have in Active Directory, and the login.
+//! Code shared by `register` and `verify`: the expected Active Directory object, and the login.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -20,25 +20,25 @@ use crate::identity::{Identity, PrivateKeys, PublishedKey};
 use crate::mqqb::wire::Guid;
 use crate::security::{Provider, PublicKey};
 
-/// Which object of the directory a queue manager has, and in which form.
+/// Options that select a queue manager's directory object and its keys.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ObjectArgs {
     /// The computer object. By default the one with the computer's account, or CN=NAME,CN=Computers below the base
     #[arg(long, value_name = "DN")]
     pub computer_dn: Option<String>,
-    /// The domain. By default the one of the configuration
+    /// The base DN of the domain. By default the configured one
     #[arg(long, value_name = "DN")]
     pub base_dn: Option<String>,
     /// Register a foreign computer, for transparent routes. Senders reach it through a connector server. Needs --key-file
     #[arg(long)]
     pub foreign: bool,
-    /// The public key of the program that opens messages from transparent routes, PEM or PUBLICKEYBLOB, instead of the bridge's
-    /// key. Use base=FILE, enhanced=FILE and aes=FILE if there are several
+    /// The public key of the program that decrypts messages from transparent routes, PEM or PUBLICKEYBLOB, instead of
+    /// the bridge's key. Use base=FILE, enhanced=FILE and aes=FILE if there are several
     #[arg(long = "key-file", value_name = "FILE", value_parser = super::file::key_file)]
     pub key_files: Vec<(Option<Provider>, PathBuf)>,
 }
 
-/// Who logs in to the directory, in place of the bridge itself.
+/// Options for logging in to the directory with another account than the bridge's.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoginArgs {
     /// The login name, such as admin@corp.example. By default the login of the bridge
@@ -49,17 +49,17 @@ pub struct LoginArgs {
     pub password_file: Option<PathBuf>,
 }
 
-/// Says what does not keep a command from being done.
+/// Prints each note as a warning.
 pub(super) fn warn(notes: &[String], surroundings: &mut Surroundings<'_>) {
     for note in notes {
         let _ = writeln!(surroundings.err, "warning: {note}");
     }
 }
 
-/// Why nothing can be registered like this: a name that no computer may have, or an object for somebody else's keys without them.
+/// Checks that the queue manager can be registered with these options.
 ///
 /// # Errors
-/// A sentence.
+/// The name is too long for a computer, or `--foreign` lacks `--key-file`.
 pub(super) fn permit(config: &Config, object: &ObjectArgs) -> Result<(), String> {
     let name = &config.queue_manager.name;
     if has_too_long_a_name(name) {
@@ -68,22 +68,20 @@ pub(super) fn permit(config: &Config, object: &ObjectArgs) -> Result<(), String>
     needs_reader(object)
 }
 
-/// A foreign computer has the keys of whoever reads in the end: without them it would get the bridge's.
+/// Checks that a foreign computer has the consumer's keys; it would otherwise be registered with the bridge's.
 ///
 /// # Errors
-/// A sentence.
+/// `--foreign` lacks `--key-file`.
 pub(super) fn needs_reader(object: &ObjectArgs) -> Result<(), String> {
     if object.foreign && object.key_files.is_empty() {
-        return Err(
-            "a foreign computer is registered with the public key of the program that opens its messages, not with the bridge's: add \
-             --key-file FILE"
-                .to_owned(),
-        );
+        return Err("a foreign computer is registered with the public key of the program that decrypts its messages, \
+             not with the bridge's: add --key-file FILE"
+            .to_owned());
     }
     Ok(())
 }
 
-/// What is to be known of LDIF, in comments.
+/// Returns the comment lines at the top of the LDIF output.
 pub(super) fn head(registration: &Registration, own: Guid) -> String {
     format!(
         "# The queue manager {} (GUID {own}) in Active Directory, by mqbridge {VERSION}.\n\
@@ -93,29 +91,29 @@ pub(super) fn head(registration: &Registration, own: Guid) -> String {
     )
 }
 
-/// What the command line chooses.
+/// Collects the registration options from the command line.
 pub(super) fn choices(computer_dn: String, create_computer: bool, object: &ObjectArgs, sites: Vec<Guid>) -> Choices {
     let has_others_keys = !object.key_files.is_empty();
     Choices { computer_dn, create_computer, foreign: object.foreign, has_others_keys, sites }
 }
 
-/// A registration, and what there is to say of it.
+/// The expected registration, with the keys and warnings that belong to it.
 pub(super) struct Prepared {
     pub(crate) registration: Registration,
-    /// The identifier of this queue manager.
+    /// The GUID of this queue manager.
     pub(crate) own: Guid,
-    /// Keys that are or were the bridge's, or its readers'.
+    /// Current and former public keys of the bridge, or the keys from `--key-file`.
     pub(crate) own_keys: Vec<PublicKey>,
-    /// Its keys that are published, when they are; not somebody else's.
+    /// The bridge's published keys. Empty with `--key-file`.
     pub(crate) published: Vec<PublishedKey>,
-    /// What is not as it might be expected, in sentences.
+    /// Warnings for the operator.
     pub(crate) notes: Vec<String>,
 }
 
-/// What this queue manager should have in the directory.
+/// Builds the registration that this queue manager should have in the directory.
 ///
 /// # Errors
-/// A sentence about the state directory or a file.
+/// The state directory or a key file can't be read.
 pub(super) fn prepare(config: &Config, object: &ObjectArgs, choices: &Choices) -> Result<Prepared, String> {
     let state_dir = &config.queue_manager.state_dir;
     let identity =
@@ -151,7 +149,7 @@ pub(super) fn prepare(config: &Config, object: &ObjectArgs, choices: &Choices) -
     Ok(Prepared { registration, own: identity.guid, own_keys, published, notes })
 }
 
-/// Where the computer is when nobody says so.
+/// Returns the default DN of the computer object, `CN=NAME,CN=Computers,BASE`.
 pub(super) fn default_computer_dn(config: &Config, base_dn: Option<&str>) -> Result<String, String> {
     let base = match (base_dn, &config.directory) {
         (Some(base), _) => base,
@@ -187,7 +185,7 @@ fn keys_of_files(files: &[(Option<Provider>, PathBuf)]) -> Result<PublicKeys, St
     Ok(keys)
 }
 
-/// Why a command ends, and how.
+/// An exit code with its error message.
 pub(super) struct Failure(Exit, String);
 
 impl From<String> for Failure {
@@ -208,8 +206,8 @@ impl Failure {
     }
 }
 
-/// Which of the published keys the running bridge does not open bodies with, none when no bridge runs, and what there is
-/// to say when that can't be known.
+/// Returns the published keys that the running bridge has not loaded (none if no bridge runs), and a warning if the
+/// bridge could not be queried.
 pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<UnreadKey>, Vec<String>) {
     let (report, process) = match ask_process(&config.admin.socket).await {
         Ok(answer) => answer,
@@ -240,10 +238,11 @@ pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<
     (unread, Vec::new())
 }
 
-/// Logs in, as whom the command line names or else as the bridge.
+/// Logs in with the account from the command line, or else with the bridge's.
 pub(super) async fn open(config: &Config, object: &ObjectArgs, login: &LoginArgs) -> Result<Registrar, Failure> {
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else {
-        let why = "there is no Active Directory to ask: write [directory] with kind = \"ldap\", uris, base_dn and a login into the main file";
+        let why = "no Active Directory is configured: add [directory] with kind = \"ldap\", uris, base_dn and a login \
+             to the main file";
         return Err(Failure(Exit::Configuration, why.to_owned()));
     };
     let mut ldap = ldap.clone();

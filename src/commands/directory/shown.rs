@@ -9,7 +9,7 @@ use crate::directory::file::Snapshot;
 use crate::directory::{Machine, PublicKeys, Queue, User, digest};
 use crate::security::AccessList;
 
-/// What is shown of a directory; the names are those of `--json`.
+/// Output of `directory show`. The field names are those of `--json`.
 #[derive(Serialize)]
 pub(super) struct Shown {
     pub(super) users: Vec<ShownUser>,
@@ -22,7 +22,7 @@ pub(super) struct ShownUser {
     sid: String,
     name: String,
     groups: Vec<String>,
-    /// Their MD5 hashes, by which MSMQ's own directory lists them.
+    /// MD5 hashes, by which MSMQ's own directory lists certificates.
     certificates: Vec<String>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct ShownQueue {
     path: String,
     guid: Option<String>,
     private_id: Option<u32>,
-    /// Absent when the directory says nothing of it.
+    /// `None` if the directory has no access list for the queue.
     pub(super) access: Option<Vec<String>>,
 }
 
@@ -97,7 +97,7 @@ impl ShownQueue {
     }
 }
 
-/// Whom a list names, each once: what is said again changes nothing.
+/// Returns the entries of an access list without duplicates, which have no effect.
 fn shown_access(access: &AccessList) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for entry in access.entries().iter().map(ToString::to_string) {
@@ -116,7 +116,7 @@ fn shown_keys(keys: &PublicKeys) -> Vec<ShownKey> {
     keys.named().map(|(provider, key)| ShownKey { provider, bits: key.bits() }).collect()
 }
 
-/// For people: an entry a block, what there is none of left out.
+/// Formats one block of text for each entry, omitting empty fields.
 pub(super) fn render(shown: &Shown) -> String {
     let mut text = String::new();
     let list = |name: &str, items: &[String]| {

@@ -16,13 +16,13 @@ use crate::directory::registration::{Finding, report, signing};
 /// Arguments of `directory verify`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct VerifyArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Which object.
+    /// Options that select the directory object.
     #[command(flatten)]
     pub object: ObjectArgs,
-    /// Who looks.
+    /// The login that reads the directory.
     #[command(flatten)]
     pub login: LoginArgs,
     /// Print one JSON object
@@ -30,7 +30,7 @@ pub struct VerifyArgs {
     pub json: bool,
 }
 
-/// `directory verify`.
+/// Runs `mqbridge directory verify`.
 pub async fn run(args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let config = match load_without_directory(&args.config.config, surroundings) {
         Ok(config) => config,
@@ -48,7 +48,7 @@ async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surro
     let mut found = registrar.find(&computer_dn).await?;
     let choices = choices(computer_dn, false, &args.object, Vec::new());
     let Prepared { registration, own, published, mut notes, .. } = prepare(config, &args.object, &choices)?;
-    // The bridge does not look at the object of such a queue, but takes what is sent to its GUID.
+    // The bridge ignores the directory object of such a queue, but accepts messages sent to its GUID.
     let unlisted = config.routes.iter().filter(|route| !route.from.in_directory);
     let served: Vec<_> = unlisted.map(|route| Some(route.from.guid_at(own))).collect();
     found.queues.retain(|queue| !served.contains(&queue.guid()));
@@ -73,7 +73,7 @@ async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surro
         let _ = print_json(&shown, surroundings.out);
         return Ok(exit);
     }
-    let _ = writeln!(surroundings.out, "Windows senders, by what {} shows:", registrar.server());
+    let _ = writeln!(surroundings.out, "Windows senders, according to {}:", registrar.server());
     for finding in &findings {
         let mark = if finding.is_good { "ok " } else { "NO " };
         let _ = writeln!(surroundings.out, "{mark} {}", finding.text);

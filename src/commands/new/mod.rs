@@ -58,7 +58,7 @@ fn template_names() -> PossibleValuesParser {
 
 #[derive(Debug, thiserror::Error)]
 enum NewError {
-    #[error("--broker is no URI of a broker: {0}")]
+    #[error("--broker is not a valid broker URI: {0}")]
     Uri(String),
     #[error("the template has several brokers; leave out --broker, and edit {FILE_NAME}")]
     SeveralBrokers,
@@ -73,7 +73,7 @@ enum NewError {
 struct NewFile {
     path: PathBuf,
     text: String,
-    /// Before the umask.
+    /// File permissions, before the umask is applied.
     mode: u32,
 }
 
@@ -112,7 +112,7 @@ fn prepare(template: Template, args: &NewArgs) -> Result<Vec<NewFile>, NewError>
     template.files().map(file).collect()
 }
 
-/// Puts the flags into the main file, and keeps its comments.
+/// Applies `--listen` and `--broker` to the main file, preserving its comments.
 fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
     if args.listen.is_none() && args.broker.is_none() {
         return Ok(text.to_owned());
@@ -156,7 +156,7 @@ fn write_all(files: &[NewFile]) -> Result<(), NewError> {
     for file in files {
         if let Err(error) = write(file, &mut created) {
             for path in created {
-                // The first error is the one to report. What stays is named by the next attempt.
+                // Report the first error. The next attempt lists any file that could not be removed.
                 let _ = fs::remove_file(path);
             }
             return Err(NewError::Write(file.path.clone(), error));
@@ -177,7 +177,7 @@ fn write<'a>(file: &'a NewFile, created: &mut Vec<&'a Path>) -> io::Result<()> {
     handle.write_all(file.text.as_bytes())
 }
 
-/// What makes the next commands find the new files.
+/// Returns the shell commands that make later commands find the new configuration.
 fn preamble(folder: &Path, variable: Option<OsString>) -> String {
     let mut commands = String::new();
     if !is_same_file(folder, Path::new(".")) {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::commands::config_file::FILE_NAME;
 
-/// The template, the path in it, and the content of each file.
+/// Template name, relative path and content of each file.
 const FILES: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
 
-/// Printed instead of written. Its commands are indented by two spaces.
+/// The file that is printed instead of written. Its commands are indented by two spaces.
 const NEXT_STEPS: &str = "next.txt";
 const USUAL_NEXT_STEPS: &str = "\
 Adapt the files to your machines and your broker. Then check them, and start the bridge:
@@ -25,13 +25,13 @@ impl Template {
         FILES.iter().map(|(name, ..)| *name).collect::<BTreeSet<_>>().into_iter().map(|name| Self { name })
     }
 
-    /// The files to write, by their relative path.
+    /// Returns the relative path and content of each file to write.
     pub(super) fn files(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let own = FILES.iter().filter(move |(name, path, _)| *name == self.name && *path != NEXT_STEPS);
         own.map(|(_, path, text)| (*path, *text))
     }
 
-    /// The first sentence of the comment that begins the main file.
+    /// Returns the first sentence of the main file's leading comment.
     pub(super) fn description(self) -> &'static str {
         let comment = self.file(FILE_NAME).and_then(|text| text.lines().next()?.strip_prefix("# ")).unwrap_or_default();
         comment.split(". ").next().unwrap_or_default().trim_end_matches('.')

@@ -1,4 +1,4 @@
-//! `decode --report`: how the machines in a capture read the open points of the specification.
+//! `decode --report`: shows how the machines in a capture interpret the open points of the specification.
 
 mod questions;
 
@@ -14,14 +14,14 @@ use super::evidence::Looking;
 use super::packets::{Content, Piece};
 use crate::commands::said::{Said, counted};
 
-/// Different answers to one question that are listed. A capture can have any number.
+/// Maximum number of distinct answers listed for one question, since a capture can have any number.
 const MOST_ANSWERS: usize = 200;
 
-/// Holds counts, fixed words and the senders' addresses: no body, label or name.
+/// Collected answers. Holds only counts, fixed texts and sender addresses: no body, label or name.
 #[derive(Default)]
 pub(super) struct Report {
     packets: u64,
-    /// By the question's place in the list.
+    /// Answers by the question's index in `QUESTIONS`.
     answers: BTreeMap<usize, Answers>,
     unreadable: Answers,
 }

@@ -1,4 +1,4 @@
-//! The open points of `docs/spec-notes.md`, each with the way a packet answers it.
+//! The open points of `docs/spec-notes.md`, each with a function that answers it for a packet.
 
 use crate::commands::decode::evidence::{ANY_SIGNATURE, Looking};
 use crate::mqqb::wire::{
@@ -8,18 +8,19 @@ use crate::security::{
     Authenticity, BadSignature, ClearBody, FormatNameLists, KeyForm, Proof, Reading, SealedWith, SignatureVersion,
 };
 
-/// A packet that does not touch the question gives no answer.
+/// How a question is answered. The answer is `None` for a packet to which the question does not apply.
 pub(super) enum Ask {
     Packet(fn(&Packet) -> Option<String>),
     Message(fn(&UserMessage) -> Option<String>),
     Security(fn(&UserMessage, &SecurityHeader) -> Option<String>),
-    /// Of a signature that verifies.
+    /// Applies only to a signature that verifies.
     Signature(fn(&UserMessage, &Proof) -> Option<String>),
     Verified,
     Opened,
 }
 
-/// What a machine does over time or when it receives, and the alignment of lists and SOAP sections.
+/// Points that the report can't answer: behaviour over time or on receipt, and the alignment of lists and SOAP
+/// sections.
 pub(super) const NOT_EXAMINED: [&str; 11] =
     ["A-15", "A-16", "A-17", "A-18", "A-19", "A-24", "A-25", "A-26", "A-27", "A-34", "A-36"];
 
@@ -50,7 +51,7 @@ pub(super) const QUESTIONS: &[(&str, &str, Ask)] = &[
     ("A-03", "Is the administration queue hashed again as response queue?", Ask::Signature(hashed_response)),
     ("A-04", "Which lists does a 3.0 signature cover?", Ask::Signature(hashed_lists)),
     ("A-05", "How long is the encrypted key with its header?", Ask::Security(key_length)),
-    ("A-06, A-07, A-08, A-09", "How do encrypted bodies open?", Ask::Opened),
+    ("A-06, A-07, A-08, A-09", "How are encrypted bodies decrypted?", Ask::Opened),
     ("A-20", "Is SecurityHeader.Flags.AI set?", Ask::Security(|_, header| Some(yes_no(has_data_flag(header))))),
     ("A-21", "Is the provider named?", Ask::Security(provider)),
     ("A-22, A-53", "Where are signatures?", Ask::Security(signature_places)),
@@ -60,13 +61,13 @@ pub(super) const QUESTIONS: &[(&str, &str, Ask)] = &[
     ("A-54", "Does a certificate come with a signature?", Ask::Security(certificate)),
 ];
 
-/// The answers of one packet, by the place of their questions.
+/// Returns one packet's answers, each with the index of its question.
 pub(super) fn answers(packet: &Packet, looking: &Looking) -> Vec<(usize, String)> {
     let message = if let Packet::User(message) = packet { Some(message.as_ref()) } else { None };
     let mut body = message.and_then(|message| looking.open(message)).and_then(Result::ok);
     let signature = message.zip(body.as_mut()).map(|(message, body)| Authenticity::of(message, body, &ANY_SIGNATURE));
     let closed =
-        if looking.keys.is_some() { "unknown: the key does not open the body" } else { "unknown without --key" };
+        if looking.keys.is_some() { "unknown: the key does not decrypt the body" } else { "unknown without --key" };
     let answer = |ask: &Ask| match ask {
         Ask::Packet(ask) => ask(packet),
         Ask::Message(ask) => ask(message?),
@@ -139,7 +140,7 @@ fn address(message: &UserMessage) -> String {
     format!("{} for {name}", yes_no(message.user.queue_manager_address.is_null()))
 }
 
-/// A label that is counted otherwise makes its packet unreadable.
+/// A packet that counts its label differently can't be decoded, so the answer is always yes.
 fn label_length(message: &UserMessage) -> Option<String> {
     message.properties.label.is_some().then(|| yes_no(true))
 }
@@ -167,7 +168,7 @@ fn previous(message: &UserMessage) -> Option<String> {
     };
     let reading = match numbers.ok()? {
         (0, _) => "is for number 0",
-        // All readings agree on the first message.
+        // All interpretations agree on the first message.
         (1, 0) => return None,
         (_, 0) => "names 0",
         (number, previous) if previous == number - 1 => "names its number less one",
