@@ -1,4 +1,4 @@
-//! Messages on their way: written to the socket first, confirmed later.
+//! Tracks in-flight messages, from the socket write to the publisher confirm.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -8,35 +8,35 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
 
-/// Runs the two futures of each message: the one that writes it, `W`, and the one that it gives for the confirm, `C`.
-/// The message's subject `T` is handed back with the outcome.
+/// Drives the two futures of each message: the write, `W`, and the confirm that the write returns, `C`. The message's
+/// handle `T` is returned with the outcome.
 ///
-/// `FuturesUnordered` could run them, but two promises matter here: a message is handed over when it is started, so
-/// that starting keeps the order; and what is seen when is known, which
-/// [`Attribution`](crate::attribution::Attribution) builds on. Futures that write are large and short-lived, so that a
-/// few are used again and again; those that wait for a confirm are small and many.
+/// `FuturesUnordered` lacks two guarantees needed here: a message is handed over as soon as it is started, which
+/// preserves order, and outcomes are seen in defined rounds, which [`Attribution`](crate::attribution::Attribution)
+/// relies on. Write futures are large and short-lived, so a few allocations are reused; confirm futures are small and
+/// numerous.
 pub(crate) struct Flight<R, W, C, T> {
-    /// What it takes to write a message.
+    /// The resource that a write needs: the channel.
     resource: R,
-    /// In the order in which they were started, which is that in which they are written.
+    /// Pending writes in start order, which is also the order on the socket.
     writing: VecDeque<(Berth<R, W>, T)>,
     spare: Vec<Berth<R, W>>,
     waiting: Vec<Slot<C, T>>,
     free: Vec<usize>,
     woken: Arc<Woken>,
-    /// What the last round took; kept for its memory.
+    /// The slot indexes of the last round; kept to reuse the allocation.
     batch: Vec<usize>,
 }
 
-/// A place for one message that is being written, used again and again. What the message needs is counted here and not
-/// in one place for all, which several threads would contend for.
+/// A reusable slot for one pending write. Each has its own `Arc` of the resource, so that threads do not contend for
+/// one reference count.
 struct Berth<R, W> {
     resource: Arc<R>,
     write: Pin<Box<Option<W>>>,
     waker: Waker,
 }
 
-/// A place for one message that waits for its confirm.
+/// A slot for one message that awaits its confirm.
 struct Slot<C, T> {
     message: Option<(C, T)>,
     signal: Arc<Signal>,
@@ -61,18 +61,16 @@ where
         }
     }
 
-    /// Messages that have no outcome yet.
+    /// Returns the number of messages without an outcome.
     pub(crate) fn len(&self) -> usize {
         self.writing.len() + self.waiting.len() - self.free.len()
     }
 
-    /// Whether every message has its outcome.
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Hands a message over, by polling the future that writes it for the first time. An outcome comes at once only
-    /// when it fails.
+    /// Hands a message over by polling its write future once. Returns an outcome only if the message fails immediately.
     pub(crate) fn start(&mut self, write: impl FnOnce(Arc<R>) -> W, subject: T) -> Option<(T, Result<O, E>)> {
         let mut berth = self.spare.pop().unwrap_or_else(|| Berth::new(&self.resource, &self.woken));
         berth.write.set(Some(write(Arc::clone(&berth.resource))));
@@ -88,11 +86,12 @@ where
         }
     }
 
-    /// Polls what has moved since the last round began, and hands over the outcomes. Returns how much has moved.
+    /// Polls the futures woken since the last round began and passes their outcomes to `ended`. Returns how many made
+    /// progress.
     ///
-    /// When a message's confirm is seen in one round, then every message that another thread had confirmed *and woken*
-    /// before it confirmed that one is seen in the same round or in the next. This rests on that thread reporting a
-    /// message as written before it confirms it, and messages as written in the order of their start.
+    /// If a message's confirm is seen in one round, every message that another thread confirmed *and woke* before it is
+    /// seen in the same round or the next. This requires that thread to report a message as written before confirming
+    /// it, and to report writes in start order.
     pub(crate) fn round(&mut self, mut ended: impl FnMut(T, Result<O, E>)) -> usize {
         let mut moved = 0;
         if self.woken.written.swap(false, Ordering::SeqCst) {
@@ -128,12 +127,12 @@ where
         if moved { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Wakes the task that waits in [`poll_moved`](Self::poll_moved), for a round in which nothing moves.
+    /// Wakes the task waiting in [`poll_moved`](Self::poll_moved), to force a round even though no future was woken.
     pub(crate) fn wake(&self) {
         self.woken.note_written();
     }
 
-    /// Gives up all messages.
+    /// Removes and returns all in-flight messages.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = T> {
         self.free.clear();
         let written = std::mem::take(&mut self.waiting).into_iter().filter_map(|slot| slot.message);
@@ -161,9 +160,9 @@ where
 
     fn poll_confirm(&mut self, index: usize) -> Option<(T, Result<O, E>)> {
         let slot = self.waiting.get_mut(index)?;
-        // Before polling: what wakes it from now on means another poll.
+        // Clear the flag before polling, so that any later wake causes another poll.
         slot.signal.queued.store(false, Ordering::SeqCst);
-        // A slot may be woken once more after its message has gone.
+        // A slot may be woken once more after its message has completed.
         let (confirm, _) = slot.message.as_mut()?;
         let Poll::Ready(outcome) = Pin::new(confirm).poll(&mut Context::from_waker(&slot.waker)) else { return None };
         self.free.push(index);
@@ -187,12 +186,12 @@ impl<R: Clone, W: Future> Berth<R, W> {
     }
 }
 
-/// What has moved since the last round, and the task that looks after it.
+/// The wake-ups since the last round, and the waker of the task that handles them.
 #[derive(Default)]
 struct Woken {
-    /// Messages were written.
+    /// Set when a write has completed.
     written: AtomicBool,
-    /// Slots whose confirm has come, in order.
+    /// Indexes of the slots whose confirm has arrived, in order.
     list: Mutex<Vec<usize>>,
     task: AtomicWaker,
 }
@@ -203,14 +202,14 @@ impl Woken {
     }
 
     fn note_written(&self) {
-        // Looking first spares the other thread a fight for the cache line.
+        // Load before swapping, to avoid contention on the cache line.
         if !self.written.load(Ordering::SeqCst) && !self.written.swap(true, Ordering::SeqCst) {
             self.task.wake();
         }
     }
 }
 
-/// Notes that a message was written.
+/// The waker of a write future.
 struct Written {
     woken: Arc<Woken>,
 }
@@ -225,10 +224,10 @@ impl Wake for Written {
     }
 }
 
-/// Puts one slot on the list.
+/// The waker of a confirm future; adds its slot to the woken list.
 struct Signal {
     index: usize,
-    /// On the list already.
+    /// Whether the slot is already on the list.
     queued: AtomicBool,
     woken: Arc<Woken>,
 }
@@ -244,7 +243,7 @@ impl Wake for Signal {
             let first = list.is_empty();
             list.push(self.index);
             drop(list);
-            // The task that was woken for the first one takes all.
+            // One wake is enough: the task takes the whole list.
             if first {
                 self.woken.task.wake();
             }
@@ -262,7 +261,7 @@ mod tests {
 
     type Outcome = Result<&'static str, &'static str>;
 
-    /// Stands for lapin: resolves what a test tells it to.
+    /// A stand-in for lapin, whose futures the test resolves.
     #[derive(Clone, Default)]
     struct Other(Arc<Mutex<Vec<Promise>>>);
 
@@ -300,7 +299,7 @@ mod tests {
     type Write = Pin<Box<dyn Future<Output = Result<Confirm, &'static str>>>>;
     type TestFlight = Flight<(), Write, Confirm, usize>;
 
-    /// Starts a message; gives the indexes of its two futures.
+    /// Starts a message and returns the indexes of its two futures.
     fn start(flight: &mut TestFlight, other: &Other, subject: usize) -> (usize, usize) {
         let (written, write) = other.future();
         let (confirmed, confirm) = other.future();

@@ -1,4 +1,4 @@
-//! The way in: a consumer on a channel of its own.
+//! The inlet: a consumer on its own channel.
 
 use std::fmt;
 use std::pin::Pin;
@@ -26,10 +26,11 @@ use crate::link::{Link, loss};
 use crate::routes::Routes;
 use crate::{CONNECTION_LOST, large, places};
 
-/// The supervisor sees the end of a connection at the latest after its next look, and knows why.
+/// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
 
-/// Begins to consume. What is wrong with the queue is told by the inlet; an error is a reason to try again.
+/// Starts consuming. Problems with the queue are reported through the returned inlet; an `Err` means that the caller
+/// should retry.
 pub(crate) async fn inlet(
     link: Arc<Link>,
     options: InletOptions,
@@ -66,9 +67,9 @@ pub(crate) async fn inlet(
     Ok(Box::new(inlet))
 }
 
-/// Why there is no consumer.
+/// The reason why `basic.consume` did not succeed.
 enum NoConsumer {
-    /// The broker does not want it.
+    /// The broker refused the consumer, or the queue is unsuitable.
     Refused(String),
     NotOpened(NotOpened),
 }
@@ -90,17 +91,17 @@ type Subscribed = (Arc<Deliveries>, Peekable<Consumer>);
 async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, NoConsumer> {
     let InletOptions { route, address, prefetch } = options;
     let queue = ShortString::try_new(address.as_str()).map_err(|_| {
-        NoConsumer::Refused(format!("the name of the queue has {} bytes, and AMQP allows 255", address.len()))
+        NoConsumer::Refused(format!("the queue name has {} bytes, but AMQP allows at most 255", address.len()))
     })?;
     let _request = link.backlog().request();
     let (channel, place) = link.channel().await?;
     let may_inspect = match places::inspect(&channel, &queue).await {
         Ok(_) => true,
-        // Some releases don't tell everybody, and have closed the channel.
+        // Some RabbitMQ releases require the configure permission for this. The refusal has closed the channel.
         Err(error) if places::refuses_access(&error) => false,
         Err(error) => return Err(error.into()),
     };
-    // A prefetch of 0 would mean without a bound.
+    // A prefetch of 0 would mean unlimited.
     let source = Source { queue, prefetch: (*prefetch).max(1), may_inspect };
     if may_inspect {
         let (deliveries, mut consumer) = consume(link, (channel, place), &source, route).await?;
@@ -117,8 +118,9 @@ async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, No
     consume(link, link.channel().await?, &source, route).await
 }
 
-/// A stream counts no consumers; nor does a quorum queue that has just lost its leader. The count may be behind more
-/// deliveries than the backlog holds, so a first delivery without a stream offset decides as well.
+/// Returns whether the queue may be a stream. A stream reports zero consumers, but so does a quorum queue that has just
+/// lost its leader. The reply may be queued behind more deliveries than the backlog holds, so a first delivery without
+/// a stream offset also rules out a stream.
 async fn may_be_stream(deliveries: &Deliveries, consumer: &mut Peekable<Consumer>) -> lapin::Result<bool> {
     let has_offset = async {
         let first = Pin::new(consumer).peek().await?.as_ref().ok()?;
@@ -147,7 +149,7 @@ async fn consume(
     Ok((deliveries, consumer.peekable()))
 }
 
-/// What operators see in the broker's list of consumers.
+/// Returns the tag that operators see in the broker's list of consumers.
 fn consumer_tag(route: &str) -> ShortString {
     let mut tag = format!("mqbridge {route}");
     tag.truncate(tag.floor_char_boundary(0xFF));
@@ -158,9 +160,9 @@ struct AmqpInlet {
     route: String,
     queue: String,
     routes: Arc<Routes>,
-    /// Ends when it has lasted so long that its end is not the same trouble again.
+    /// Elapses once the inlet has been open long enough for a failure to reset the route's backoff.
     steady: Pin<Box<Sleep>>,
-    /// Something was received: the same holds.
+    /// Whether a delivery was received, which also resets the backoff.
     took: bool,
     state: State,
 }
@@ -177,7 +179,7 @@ impl Inlet for AmqpInlet {
             let subscription = match &mut self.state {
                 State::Open(subscription) => subscription,
                 State::Failed(error) => return Err(error.clone()),
-                State::Opening => return Err(InletError::new("it was never opened")),
+                State::Opening => return Err(InletError::new("the inlet was never opened")),
             };
             match subscription.next().await {
                 Ok(delivery) => {
@@ -189,14 +191,18 @@ impl Inlet for AmqpInlet {
                 }
                 Err(End::Channel(reason)) => Err(self.fail(reason)),
                 Err(End::Cancelled) => {
-                    // Since 4.3 a consumer timeout is told so, and that takes an open delivery.
+                    // Since RabbitMQ 4.3 a consumer timeout also cancels the consumer. It can only occur with an
+                    // unsettled delivery.
                     let or = if subscription.deliveries.are_settled() {
                         ""
                     } else {
-                        " Or did a delivery stay open for longer than its consumer_timeout?"
+                        ", or a delivery may have exceeded the broker's consumer_timeout"
                     };
                     let queue = &self.queue;
-                    let reason = format!("the broker cancelled the consumer of queue {queue:?}: was it deleted?{or}");
+                    let reason = format!(
+                        "the broker cancelled the consumer of queue {queue:?}; the queue may have been \
+                         deleted{or}"
+                    );
                     Err(self.fail(reason))
                 }
                 Err(End::Connection(reason)) => Err(self.end(reason)),
@@ -210,7 +216,7 @@ impl Inlet for AmqpInlet {
         async move {
             let State::Open(mut subscription) = state else { return };
             if let Some(told) = subscription.depart() {
-                // An error is what tells: there is nothing to say.
+                // Completion is signaled by dropping the sender, so the error is expected.
                 let _ = told.await;
             }
         }
@@ -219,14 +225,14 @@ impl Inlet for AmqpInlet {
 }
 
 impl AmqpInlet {
-    /// The queue or its consumer is in trouble, while the connection is there.
+    /// Records and logs a failure of the queue or its consumer while the connection is up.
     fn fail(&mut self, reason: String) -> InletError {
         if self.steady.as_mut().now_or_never().is_some() {
             self.routes.forgive(&self.route);
         }
         self.routes.failed(&self.route);
         let (route, queue) = (self.route.as_str(), self.queue.as_str());
-        tracing::warn!(event = "inlet_failed", route, queue, reason, "the broker delivers nothing from the queue");
+        tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume from the queue");
         self.end(reason)
     }
 
@@ -243,28 +249,29 @@ impl fmt::Debug for AmqpInlet {
     }
 }
 
-/// Why no more deliveries come.
+/// The reason why a subscription ended.
 enum End {
     /// The broker closed the channel.
     Channel(String),
-    /// The broker ended the consumer.
+    /// The broker cancelled the consumer.
     Cancelled,
     Connection(String),
 }
 
 struct Subscription {
-    /// The inlet may be dropped on any thread.
+    /// Kept because the inlet may be dropped on any thread.
     runtime: Handle,
-    /// Lives as long as one of them is open: with its channel, the broker puts back whatever is not settled.
+    /// Shared with the open receipts, which keep the channel alive: the broker requeues unsettled deliveries when it
+    /// closes.
     deliveries: Arc<Deliveries>,
-    /// Until it ends.
+    /// `None` once the shutdown has begun.
     consumer: Option<Box<Peekable<Consumer>>>,
     lost: watch::Receiver<Option<String>>,
     departures: Arc<Departures>,
 }
 
 impl Subscription {
-    /// Cancel safe: whatever ends it is found again.
+    /// Returns the next delivery. Cancel safe: a later call detects the same end condition.
     async fn next(&mut self) -> Result<lapin::message::Delivery, End> {
         loop {
             let Some(consumer) = &mut self.consumer else { return Err(End::Cancelled) };
@@ -277,7 +284,7 @@ impl Subscription {
             };
             let is_open = self.deliveries.channel.status().connected();
             match item {
-                // On a channel that is gone it can't be settled, and comes again on another.
+                // A delivery on a closed channel cannot be settled; the broker redelivers it.
                 Some(Ok(_)) if !is_open => self.deliveries.account.release_oldest(),
                 Some(Ok(delivery)) => return Ok(delivery),
                 Some(Err(error)) if error.is_amqp_soft_error() => return Err(End::Channel(describe(&error))),
@@ -290,15 +297,14 @@ impl Subscription {
         }
     }
 
-    /// Begins to give back what nobody has received, which goes on whether anybody waits for it or not. `None` when that was
-    /// done before.
+    /// Starts requeueing the prefetched deliveries in a background task. Returns `None` if that has already started.
     fn depart(&mut self) -> Option<oneshot::Receiver<()>> {
         let consumer = self.consumer.take()?;
         Some(self.departures.begin(&self.runtime, Arc::clone(&self.deliveries), *consumer, self.lost.clone()))
     }
 }
 
-/// What nobody has received goes back; what is open stays so.
+/// Requeues the prefetched deliveries. Those already handed out can still be settled.
 impl Drop for Subscription {
     fn drop(&mut self) {
         drop(self.depart());

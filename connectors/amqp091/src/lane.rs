@@ -1,7 +1,7 @@
-//! One connection of a connector, and its life.
+//! One supervised connection of a connector.
 //!
-//! A connector has two at least, so that a broker that holds up publishers does not hold up what comes in: while it blocks a
-//! connection lapin writes nothing to it, acknowledgements included.
+//! Publishing and consuming use separate connections, so that a broker that blocks publishers does not block consumers:
+//! lapin writes nothing to a blocked connection, not even acknowledgments.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -14,7 +14,7 @@ use crate::link::Link;
 use crate::settings::Settings;
 use crate::supervisor::{Board, CLOSE_LIMIT, Supervisor};
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Publishing,
@@ -23,7 +23,7 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// For the log.
+    /// Returns the name used in logs.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Publishing => "publishing",
@@ -33,7 +33,7 @@ impl Purpose {
     }
 }
 
-/// How far a connection is in its life.
+/// The lifecycle state of a supervised connection.
 enum Course {
     New,
     /// Dropping the sender stops the supervisor.
@@ -49,7 +49,7 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Nothing is started.
+    /// Creates the connection's state without connecting.
     pub(crate) fn new(purpose: Purpose, settings: &Arc<Settings>) -> Self {
         let board = Board {
             status: watch::Sender::new(Status::Connecting { attempt: 0, reason: None }),
@@ -59,7 +59,7 @@ impl Lane {
         Self { purpose, settings: Arc::clone(settings), board: Arc::new(board), course: Mutex::new(Course::New) }
     }
 
-    /// Starts the connection, unless it has been started.
+    /// Starts the supervisor, unless it has already been started.
     pub(crate) fn start(&self) {
         let mut course = self.course();
         if matches!(*course, Course::New) {
@@ -70,34 +70,34 @@ impl Lane {
         }
     }
 
-    /// Starts the connection like [`start`](Self::start), and reports on it.
+    /// Starts the connection like [`start`](Self::start) and subscribes to its status.
     pub(crate) fn status(&self) -> watch::Receiver<Status> {
         self.start();
         self.board.status.subscribe()
     }
 
-    /// Looks at the status without starting anything.
+    /// Returns the current status without starting the connection.
     pub(crate) fn present_status(&self) -> Status {
         self.board.status.borrow().clone()
     }
 
-    /// The limit over which the broker has closed the last connection, when that had no channel yet.
+    /// Returns the channel limit if the broker closed the last connection over its very first channel.
     pub(crate) fn refusal(&self) -> Option<ChannelLimit> {
         self.board.limit().clone().filter(|limit| limit.most == 0)
     }
 
-    /// The connection, once there is one. Never ends when it is closed for good.
+    /// Waits until the connection is up and returns it. Never resolves after the final close.
     pub(crate) async fn link(&self) -> Arc<Link> {
         let mut links = self.board.link.subscribe();
         let link = links.wait_for(Option::is_some).await.ok().and_then(|link| link.clone());
         match link {
             Some(link) => link,
-            // The sender lives in `self`: there is always a link in the end.
+            // Unreachable, because `self` owns the sender.
             None => std::future::pending().await,
         }
     }
 
-    /// Begins to close it for good.
+    /// Starts closing the connection permanently.
     pub(crate) fn stop(&self) {
         let was = std::mem::replace(&mut *self.course(), Course::Closed);
         if matches!(was, Course::New) {
@@ -105,10 +105,10 @@ impl Lane {
         }
     }
 
-    /// Waits until it is closed.
+    /// Waits until the connection is closed.
     pub(crate) async fn closed(&self) {
         let mut status = self.board.status.subscribe();
-        // The supervisor keeps its own limit; this one holds should the runtime be too busy for it.
+        // The supervisor has its own timeout; this one applies if the runtime is too busy to run it.
         let _ = timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await;
     }
 

@@ -1,4 +1,4 @@
-//! All connections of a connector that are for the same purpose.
+//! The pool of a connector's connections for one purpose: publishing or consuming.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,17 +17,17 @@ use crate::link::{Link, SETTLING};
 use crate::routes::Routes;
 use crate::settings::Settings;
 
-/// How long a further connection is waited for. Then a channel may be free again on one of those before it.
+/// How long to wait for an additional connection before checking the earlier ones for a free channel again.
 const FURTHER: Duration = Duration::from_secs(5);
 
-/// Why nothing could be opened on a connection.
+/// The reason why an outlet or inlet could not be opened on a connection.
 #[derive(Debug)]
 pub(crate) enum NotOpened {
-    /// All its channels are in use.
+    /// All channel numbers of the connection are in use.
     Full,
-    /// It has as many as the broker allowed before it closed the one before.
+    /// The connection has reached the channel limit learned when the broker closed the previous one.
     Limited,
-    /// A reason to try again.
+    /// Any other failure; retried after a delay.
     Other(String),
 }
 
@@ -46,10 +46,10 @@ impl fmt::Display for NotOpened {
     }
 }
 
-/// One connection, and further ones when it has no channel left: each outlet and inlet needs one, and a broker allows 2,047
-/// on a connection unless configured otherwise. What the connector reports is the first one.
+/// A pool of connections that grows when channels run out. Each outlet and inlet needs a channel, and RabbitMQ allows
+/// 2,047 per connection by default. The connector's status is that of the first connection.
 ///
-/// On the last one, routes ask again and again for channels that the broker has refused: see [`Channels`](crate::channels).
+/// Channels that the broker has refused are retried on the last connection: see [`Channels`](crate::channels).
 pub(crate) struct Lanes {
     purpose: Purpose,
     settings: Arc<Settings>,
@@ -65,7 +65,7 @@ struct State {
 }
 
 impl Lanes {
-    /// Nothing is started.
+    /// Creates the pool without connecting.
     pub(crate) fn new(purpose: Purpose, settings: &Arc<Settings>) -> Self {
         let first = Arc::new(Lane::new(purpose, settings));
         Self {
@@ -77,27 +77,27 @@ impl Lanes {
         }
     }
 
-    /// Starts the first connection, unless it has been started.
+    /// Starts the first connection, unless it has already been started.
     pub(crate) fn start(&self) {
         self.state().first.start();
     }
 
-    /// Starts the first connection like [`start`](Self::start), and reports on it.
+    /// Starts the first connection like [`start`](Self::start) and subscribes to its status.
     pub(crate) fn status(&self) -> watch::Receiver<Status> {
         self.state().first.status()
     }
 
-    /// Looks at the status without starting anything.
+    /// Returns the current status without starting a connection.
     pub(crate) fn present_status(&self) -> Status {
         self.state().first.present_status()
     }
 
-    /// Why a route waits for a channel although the first connection is there.
+    /// Returns the reason why a route is waiting for a channel although the first connection is up.
     pub(crate) fn held_up(&self, route: &str) -> Option<String> {
         self.reasons().get(route).cloned()
     }
 
-    /// Opens something for a route on a started connection, as often as it takes.
+    /// Opens a route's outlet or inlet by calling `open` on a connection, and retries until that succeeds.
     pub(crate) async fn open<T, F>(&self, route: &str, open: impl Fn(Arc<Link>) -> F) -> T
     where
         F: Future<Output = Result<T, NotOpened>>,
@@ -130,7 +130,7 @@ impl Lanes {
                 Err(NotOpened::Full) => number += 1,
                 Err(NotOpened::Limited) => {
                     number += 1;
-                    // Those who had a channel before have it again by then.
+                    // Give the routes that had a channel before time to reopen theirs.
                     sleep(SETTLING * 2).await;
                 }
                 Err(NotOpened::Other(reason)) => {
@@ -143,26 +143,26 @@ impl Lanes {
         }
     }
 
-    /// Begins to close them for good.
+    /// Starts closing all connections permanently.
     pub(crate) fn stop(&self) {
         self.state().is_closed = true;
         self.all().iter().for_each(|lane| lane.stop());
     }
 
-    /// Waits until they are closed.
+    /// Waits until all connections are closed.
     pub(crate) async fn closed(&self) {
         let all = self.all();
         join_all(all.iter().map(|lane| lane.closed())).await;
     }
 
-    /// The connection of that number, counted from 0; the next one is made when it is asked for.
+    /// Returns the connection with this zero-based index, creating it on first use.
     fn lane(&self, number: usize) -> Arc<Lane> {
         let mut state = self.state();
         let Some(index) = number.checked_sub(1) else { return Arc::clone(&state.first) };
         if let Some(lane) = state.further.get(index) {
             return Arc::clone(lane);
         }
-        // Operators tell the connections by their names.
+        // Number the connection name, so that operators can tell the connections apart.
         let mut settings = Settings::clone(&self.settings);
         settings.broker.connection_name = format!("{} {}", self.settings.broker.connection_name, number + 1);
         let lane = Arc::new(Lane::new(self.purpose, &Arc::new(settings)));
@@ -200,16 +200,19 @@ impl Lanes {
     }
 }
 
-/// Why a route waits that finds no place on so many connections.
+/// Returns the reason to report when `full` connections have no free channel and the next one is not up.
 fn no_further(full: usize, next: &Status) -> String {
     let why = match next {
         Status::Connecting { reason: Some(reason), .. } => format!(": {reason}"),
         _ => String::new(),
     };
-    format!("all channels of {full} connection(s) to the broker are in use, and there is no further one{why}")
+    format!(
+        "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
+         be opened{why}"
+    )
 }
 
-/// A route that waits no more, whether it got something or has given up, is not held up.
+/// A guard that clears a route's wait reason when the route stops waiting, on success or cancellation.
 struct Notice<'a> {
     lanes: &'a Lanes,
     route: &'a str,

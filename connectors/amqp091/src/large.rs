@@ -1,9 +1,9 @@
-//! Deliveries whose properties are larger than a frame may be.
+//! Handles deliveries whose properties exceed the maximum frame size.
 //!
-//! Properties travel in one frame, and RabbitMQ does not hold itself to `frame_max` there: another client may have agreed on a
-//! larger one, and the broker adds headers of its own, such as `x-death`. lapin ends the connection over such a frame, and with
-//! it everything that consumes. So the properties are moved in front of the body, which may have any number of frames, and
-//! found there again when the delivery is read.
+//! Properties travel in one frame, and RabbitMQ does not respect `frame_max` for it: the publisher may have negotiated
+//! a larger one, and the broker adds headers such as `x-death`. lapin closes the connection on such a frame, which
+//! stops all its consumers. So the properties are moved to the front of the body, which can span frames, and restored
+//! when the delivery is decoded.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use lapin::BasicProperties;
 use lapin::protocol::basic::parse_properties;
 use lapin::types::AMQPValue;
 
-/// Payload of the smallest frame that two sides can agree on.
+/// The payload size of the smallest `frame_max` that can be negotiated.
 pub(crate) const LARGEST: usize = 4096 - 8;
 
 const FRAME_HEADER: u8 = 2;
@@ -22,16 +22,16 @@ const FRAME_END: u8 = 0xCE;
 
 /// Class, weight and size of the body.
 const HEADER_START: usize = 2 + 2 + 8;
-/// Only headers follow.
+/// Property flags with only `headers` set.
 const ONLY_HEADERS: [u8; 2] = [0x20, 0];
 
-/// The header that tells a packed delivery from others. No sender can know it.
+/// The name of the header that marks a packed delivery. It is random, so that senders cannot forge it.
 static MARK: LazyLock<String> = LazyLock::new(|| {
     let random = || RandomState::new().hash_one("mark");
     format!("mqbridge-{:016x}{:016x}", random(), random())
 });
 
-/// The frames to replace a content header frame of this payload with.
+/// Returns the frames that replace the content header frame with this payload.
 pub(crate) fn pack(channel: [u8; 2], payload: &[u8]) -> Option<Vec<u8>> {
     let (start, properties) = payload.split_at_checked(HEADER_START)?;
     let (class_and_weight, size) = start.split_last_chunk::<8>()?;
@@ -52,7 +52,7 @@ fn frame(kind: u8, channel: [u8; 2], payload: &[u8]) -> Option<Vec<u8>> {
     Some([&[kind], &channel[..], &size, payload, &[FRAME_END]].concat())
 }
 
-/// Properties and body as they were sent.
+/// Restores the original properties and body of a packed delivery. Returns other deliveries unchanged.
 pub(crate) fn unpack(properties: BasicProperties, mut body: Bytes) -> (BasicProperties, Bytes) {
     let length = properties.headers().as_ref().and_then(|headers| match headers.inner().get(MARK.as_str()) {
         Some(AMQPValue::LongLongInt(length)) => usize::try_from(*length).ok(),
@@ -60,7 +60,7 @@ pub(crate) fn unpack(properties: BasicProperties, mut body: Bytes) -> (BasicProp
     });
     let Some(length) = length.filter(|length| *length <= body.len()) else { return (properties, body) };
     let packed = body.split_to(length);
-    // They have been looked at before they were packed.
+    // The properties were validated before they were packed.
     let properties = parse_properties(&packed[..]).map_or_else(|_| BasicProperties::default(), |(_, found)| found);
     (properties, body)
 }

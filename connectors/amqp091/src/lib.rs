@@ -1,21 +1,23 @@
-//! The connector for RabbitMQ over AMQP 0-9-1, and the only place that knows lapin.
+//! The connector for RabbitMQ over AMQP 0-9-1. This is the only crate that uses lapin.
 //!
-//! One connection publishes for all routes, and another consumes, once an inlet is wanted: a broker that holds up
-//! publishers must not hold up what comes in. There are more when there are more routes than a connection has channels. A task of its own keeps each: connects, watches, reports, and connects
-//! again; lapin's own recovery is not used, because what was in flight has to be published again by whoever still has it.
+//! One connection publishes for all routes. A second one consumes, opened with the first inlet, so that a broker that
+//! blocks publishers does not block incoming messages. More connections are opened when channels run out. Each has a
+//! supervisor task that connects, monitors, reports and reconnects. lapin's own recovery is not used, because the
+//! caller must republish in-flight messages itself.
 //!
-//! Each [`Outlet`] is a channel in confirm mode, with a task that settles what was published. Messages are mandatory: the
-//! broker returns what it can't route, and a returned message is a failure although the broker also confirms it. Each
-//! [`Inlet`] is a channel with one consumer that acknowledges by hand, and a prefetch that bounds what is in memory.
+//! Each [`Outlet`] is a channel in confirm mode, with a task that settles the published messages. Messages are
+//! mandatory: the broker returns those it cannot route, and a returned message is a failure even though the broker also
+//! confirms it. Each [`Inlet`] is a channel with one consumer, manual acknowledgments and a prefetch that bounds
+//! memory.
 //!
-//! Only routes that [ask for it](Connector::declare) create anything in the broker. A missing exchange closes the outlet's channel: what was in flight
-//! settles as [`DeliveryError::Retry`](connector_api::DeliveryError::Retry) with the broker's words, and the route's
-//! next outlet opens after a pause that grows to ten seconds. An exchange that vanishes under traffic may cost the whole
-//! connection once, because lapin writes on to a channel that the broker has closed; nothing is lost by that. A missing
-//! or deleted queue is the inlet's error, with the same pauses.
+//! Only routes that [ask for it](Connector::declare) create anything in the broker. A missing exchange closes the
+//! outlet's channel: in-flight messages settle as [`DeliveryError::Retry`](connector_api::DeliveryError::Retry) with
+//! the broker's reply text, and the route's next outlet opens after a backoff of up to ten seconds. An exchange deleted
+//! under load may close the whole connection once, because lapin keeps writing to the closed channel; no message is
+//! lost. A missing or deleted queue fails the inlet, with the same backoff.
 //!
-//! What comes from the broker was written by strangers, and is screened before lapin parses it: headers that are
-//! nested too deep would end the process otherwise.
+//! Deliveries are untrusted input and are sanitized before lapin parses them: deeply nested headers would otherwise
+//! overflow the stack.
 
 mod attribution;
 mod backlog;
@@ -71,17 +73,16 @@ use crate::lanes::Lanes;
 use crate::link::Link;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 
-/// Log targets to silence: lapin reports what this crate reports, in its own words, and prints returned messages with
-/// their bodies.
+/// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
 
-/// How long a probe's goodbye may take.
+/// Timeout for closing a probe's connection.
 const PROBE_CLOSE_LIMIT: Duration = Duration::from_millis(500);
 
-/// Why a channel could not be opened, when that is all there is to say.
+/// The reason reported when the connection is lost while a channel is being opened.
 const CONNECTION_LOST: &str = "connection lost";
 
-/// One configured RabbitMQ.
+/// The connector for one configured RabbitMQ broker or cluster.
 pub struct Amqp091Connector {
     settings: Arc<Settings>,
     publishing: Lanes,
@@ -91,7 +92,8 @@ pub struct Amqp091Connector {
 }
 
 impl Amqp091Connector {
-    /// Checks what can be checked without a file or a broker. The name is the one in the configuration. Nothing is started.
+    /// Creates a connector with the name from the configuration, and validates the settings. Reads no file and does not
+    /// connect.
     pub fn for_broker(name: impl Into<String>, broker: BrokerConfig) -> Result<Self, ConfigError> {
         Self::checked(Settings::new(name.into(), broker, CONNECT_TIMEOUT))
     }
@@ -110,7 +112,7 @@ impl Amqp091Connector {
         Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations })
     }
 
-    /// Connects and logs in at the first address that lets it.
+    /// Opens a probe connection to the first URI that accepts the login.
     async fn visit(&self, limit: Duration) -> Result<Link, String> {
         let uris = &self.settings.broker.uris.current().uris;
         let share = limit / u32::try_from(uris.len()).unwrap_or(u32::MAX);
@@ -124,7 +126,7 @@ impl Amqp091Connector {
         Err(reasons.join("; "))
     }
 
-    /// Has a question answered on a connection of its own.
+    /// Runs a query on a temporary connection. `what` names the query in the timeout error.
     async fn ask<T, A>(&self, limit: Duration, what: &str, question: impl FnOnce(Arc<Link>) -> A) -> Result<T, String>
     where
         A: Future<Output = Result<T, String>>,
@@ -133,7 +135,7 @@ impl Amqp091Connector {
         let link = Arc::new(self.visit(share).await?);
         let answer = timeout(share, question(Arc::clone(&link))).await;
         link.close(PROBE_CLOSE_LIMIT).await;
-        let silent = || format!("no answer within {} s on {what}", share.as_secs_f32());
+        let silent = || format!("no answer within {} s while checking {what}", share.as_secs_f32());
         answer.unwrap_or_else(|_| Err(silent())).map_err(|reason| format!("{}: {reason}", link.peer))
     }
 }
@@ -152,7 +154,7 @@ fn check_uris(uris: &[BrokerUri], tls: &connector_api::TlsFiles) -> Result<(), C
     Ok(())
 }
 
-/// The methods that start a connection need a tokio runtime around them.
+/// Methods that start a connection must be called inside a tokio runtime.
 impl Connector for Amqp091Connector {
     fn name(&self) -> &str {
         &self.settings.name
@@ -236,7 +238,7 @@ impl Connector for Amqp091Connector {
     }
 
     fn missing<'a>(&'a self, wanted: &'a [Place], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "whether the places are there", |link| places::missing(link, wanted)).boxed()
+        self.ask(limit, "whether the exchanges and queues exist", |link| places::missing(link, wanted)).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

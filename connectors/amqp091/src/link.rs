@@ -1,4 +1,4 @@
-//! One connection to the broker, from its making to its end.
+//! A single connection to the broker: connecting, logging in and closing.
 
 use std::fmt;
 use std::net::{Shutdown, TcpStream};
@@ -26,19 +26,19 @@ use crate::screen::Screened;
 use crate::settings::Settings;
 use crate::{login, tls};
 
-/// The broker counts a channel for a moment longer than it is there.
+/// How long the broker may still count a channel against its limits after the channel was closed.
 pub(crate) const SETTLING: Duration = Duration::from_secs(1);
 
-/// A connection that is up, or was.
+/// An established connection to the broker. It may have been lost since.
 pub(crate) struct Link {
     pub(crate) connection: Connection,
-    /// Where to, without credentials.
+    /// The broker's URI, without credentials.
     pub(crate) peer: String,
-    /// Largest frame that both sides take, in bytes.
+    /// The negotiated maximum frame size, in bytes.
     pub(crate) frame_max: usize,
-    /// Why it was lost, once it was.
+    /// The reason why the connection was lost; `None` while it is up.
     pub(crate) lost: watch::Sender<Option<String>>,
-    /// Whether the broker has said that it takes nothing for now.
+    /// Whether the broker has blocked publishing (`connection.blocked`).
     pub(crate) blocked: watch::Sender<bool>,
     pub(crate) channels: Channels,
     pub(crate) cork: Cork,
@@ -53,7 +53,7 @@ impl fmt::Debug for Link {
 }
 
 impl Link {
-    /// Connects and logs in, once, within the limit. Cancel safe: what was half made is hung up.
+    /// Makes one attempt to connect and log in within `limit`. Cancel safe: a half-open socket is closed.
     pub(crate) async fn open(
         uri: &BrokerUri,
         settings: &Settings,
@@ -61,7 +61,7 @@ impl Link {
         limit: Duration,
     ) -> Result<Self, ConnectError> {
         let limit = match uri.connection_timeout() {
-            // Whoever only looks has no more time than it was given.
+            // A probe must not exceed the caller's timeout.
             Some(own) if purpose == Purpose::Probing => own.min(limit),
             Some(own) => own,
             None => limit,
@@ -72,7 +72,7 @@ impl Link {
         let connection = match timeout(limit, connecting).await {
             Ok(Ok(connection)) => connection,
             Ok(Err(error)) => {
-                // What went wrong before AMQP's handshake is known first-hand.
+                // A failure before the AMQP handshake was recorded with more detail than lapin's error has.
                 let failure = line.0.state().failure.take();
                 let with_certificate = settings.broker.tls.client.is_some();
                 return Err(failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error)));
@@ -96,7 +96,7 @@ impl Link {
         })
     }
 
-    /// Opens a channel, which has the place while it is there.
+    /// Opens a channel. The returned slot must be kept as long as the channel is open.
     pub(crate) async fn channel(&self) -> Result<(Channel, Place), NotOpened> {
         let place = self.channels.place()?;
         if self.channels.is_limited() {
@@ -117,7 +117,7 @@ impl Link {
         inlets.push(Arc::downgrade(deliveries));
     }
 
-    /// Says goodbye, and hangs up after the limit whether or not there was an answer.
+    /// Closes the connection gracefully, and closes the socket after `limit` at the latest.
     pub(crate) async fn close(&self, limit: Duration) {
         self.backlog().disable();
         let inlets = std::mem::take(&mut *self.inlets.lock().unwrap_or_else(PoisonError::into_inner));
@@ -126,12 +126,12 @@ impl Link {
             join_all(inlets.iter().map(|inlet| inlet.prepare_close())).await;
             self.connection.close(200, "OK".into()).await
         };
-        // No answer, or a connection that is lost already: both end in hanging up.
+        // The socket is closed anyway after a timeout or an error.
         let _ = timeout(limit, closing).await;
         self.line.0.hang_up();
     }
 
-    /// Ends it: everything that uses it hears why.
+    /// Closes the socket and reports `reason` to all users of the connection.
     pub(crate) fn give_up(&self, reason: &str) {
         self.line.0.hang_up();
         self.lost.send_replace(Some(reason.to_owned()));
@@ -141,7 +141,7 @@ impl Link {
 /// Waits until the connection is lost.
 pub(crate) async fn loss(lost: &mut watch::Receiver<Option<String>>) -> String {
     let found = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-    found.unwrap_or_else(|| "the connector is gone".to_owned())
+    found.unwrap_or_else(|| "the connector was dropped".to_owned())
 }
 
 async fn connect(
@@ -164,7 +164,7 @@ async fn connect(
         .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
     let told = login::told(uri, broker.heartbeat);
     let (host, port, peer) = (uri.host().to_owned(), uri.port(), uri.endpoint());
-    // lapin runs this in its own thread, which only ends when this does: hence limits of its own.
+    // lapin runs this on its own thread, which cannot end before it returns, so each step has its own timeout.
     let runtime = ScreeningTokio::current();
     Connection::connector(
         told,
@@ -210,8 +210,8 @@ async fn connect(
     .await
 }
 
-/// Hangs up when dropped: the socket of a connection that nobody holds any more is closed, and with it ends the thread
-/// in which lapin serves it, even when the peer does not answer.
+/// A guard that shuts the socket down when dropped. That also ends lapin's I/O thread, even if the peer does not
+/// answer.
 #[derive(Debug, Default)]
 struct Line(Arc<Socket>);
 
@@ -221,7 +221,7 @@ impl Drop for Line {
     }
 }
 
-/// A hand on lapin's socket, and how far it came.
+/// A handle to lapin's socket, with the progress of the connection attempt.
 #[derive(Debug, Default)]
 struct Socket {
     state: Mutex<SocketState>,
@@ -251,7 +251,7 @@ impl Socket {
         self.state().stage = stage;
     }
 
-    /// Keeps the error in its own form; lapin gets another to give up with.
+    /// Records the typed error and returns a copy of its text for lapin.
     fn fail(&self, error: ConnectError) -> lapin::Error {
         let told = std::io::Error::other(error.to_string());
         self.state().failure = Some(error);

@@ -1,19 +1,19 @@
-//! What a broker's URI means to lapin.
+//! Converts a broker URI to lapin's connection parameters.
 
 use std::time::Duration;
 
 use connector_api::{BrokerUri, Mechanism, Secret};
 use lapin::uri::{AMQPAuthority, AMQPQueryString, AMQPScheme, AMQPUri, AMQPUserInfo, SASLMechanism};
 
-/// RabbitMQ's user, and his password, when the URI names nobody.
+/// RabbitMQ's default user name and password, used when the URI has none.
 const USUAL: &str = "guest";
 
-/// Whether the certificate is the login.
+/// Returns whether the URI selects login by client certificate (SASL EXTERNAL).
 pub(crate) fn is_by_certificate(uri: &BrokerUri) -> bool {
     uri.mechanism() == Some(Mechanism::External)
 }
 
-/// What lapin is told. TLS is not its business: this crate makes the connection.
+/// Returns the URI to pass to lapin. Its scheme is always `amqp`, because this crate sets up TLS itself.
 pub(crate) fn told(uri: &BrokerUri, heartbeat: Duration) -> AMQPUri {
     let heartbeat = uri.heartbeat().unwrap_or(heartbeat).as_secs().clamp(1, u16::MAX.into()) as u16;
     let mechanism = uri.mechanism().map(|mechanism| match mechanism {

@@ -17,7 +17,7 @@ use crate::link::Link;
 use crate::publisher::{Patience, Publisher, Settled, write};
 use crate::routes::Routes;
 
-/// Opens an outlet on a channel in confirm mode. An error is a reason to try again.
+/// Opens an outlet on a channel in confirm mode. An error means that the caller should retry.
 pub(crate) async fn outlet(
     link: Arc<Link>,
     route: String,
@@ -26,7 +26,8 @@ pub(crate) async fn outlet(
 ) -> Result<Box<dyn Outlet>, NotOpened> {
     let (channel, place) = open_channel(&link).await?;
     let publisher = Arc::new(Publisher::new(channel, write, route, routes));
-    // Ends by itself: when the outlet is gone and all is settled, when the link is lost, or when no confirm comes.
+    // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a confirm
+    // timeout.
     let patience = Patience { limit: confirm_timeout, blocked: link.blocked.subscribe() };
     let settling = Arc::clone(&publisher).run(link.lost.subscribe(), patience);
     tokio::spawn(async move {
@@ -77,7 +78,7 @@ where
 }
 
 fn settlement(settled: Settled) -> Settlement {
-    async { settled.await.unwrap_or_else(|_| Err(DeliveryError::retry("the runtime ended"))) }.boxed()
+    async { settled.await.unwrap_or_else(|_| Err(DeliveryError::retry("the async runtime has shut down"))) }.boxed()
 }
 
 impl<W> Drop for AmqpOutlet<W>

@@ -1,4 +1,4 @@
-//! Whether exchanges and queues are there, and of the right kind.
+//! Checks that exchanges and queues exist, and that queues are not streams.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::error::describe;
 use crate::lanes::NotOpened;
 use crate::link::Link;
 
-/// A sentence for each place that is missing; an error when the connection fails on the way.
+/// Returns a description of each missing exchange or queue, or an error if the connection fails.
 pub(crate) async fn missing(link: Arc<Link>, wanted: &[Place]) -> Result<Vec<String>, String> {
     let mut missing = Vec::new();
     let mut channel: Option<Channel> = None;
     for place in wanted {
         let (Place::Exchange(name) | Place::Queue(name)) = place;
         let Ok(short) = ShortString::try_new(name.as_str()) else {
-            missing.push(format!("{place}: AMQP allows names of 255 bytes, and this one has {}", name.len()));
+            missing.push(format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len()));
             continue;
         };
         if matches!(place, Place::Exchange(name) if name.is_empty()) {
@@ -42,21 +42,22 @@ pub(crate) async fn missing(link: Arc<Link>, wanted: &[Place]) -> Result<Vec<Str
     Ok(missing)
 }
 
-/// What a refused look means.
-const NO_RIGHT: &str =
-    "; the user has no right to it, or RabbitMQ is 4.2.6 or 4.3.0, which let only those look who may configure";
+/// The hint appended when the broker refuses a passive declaration.
+const NO_RIGHT: &str = "; the user has no permission for it, or RabbitMQ is 4.2.6 or 4.3.0, which require the configure permission \
+     for this check";
 
 pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };
     matches!(refusal.kind(), AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED))
 }
 
-/// A passive declaration changes nothing, and needs no right to configure with most releases.
+/// Checks that the exchange or queue exists. A passive declaration changes nothing, and most releases do not require
+/// the configure permission for it.
 pub(crate) async fn look(channel: &Channel, place: &Place, name: ShortString) -> lapin::Result<()> {
     match place {
         Place::Exchange(_) => {
             let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
-            // The kind is not looked at.
+            // A passive declaration ignores the exchange type.
             channel.exchange_declare(name, ExchangeKind::Direct, passive, FieldTable::default()).await
         }
         Place::Queue(_) => inspect(channel, &name).await.map(drop),
@@ -69,11 +70,11 @@ pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Re
     channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
 }
 
-/// A sentence for each of these queues that is a stream; an error when the connection fails on the way.
+/// Returns a description of each queue that is a stream, or an error if the connection fails.
 pub(crate) async fn streams(link: Arc<Link>, queues: &[String]) -> Result<Vec<String>, String> {
     let mut streams = Vec::new();
     for name in queues {
-        // A name that is too long is missing.
+        // A name that is too long is reported as missing instead.
         let Ok(queue) = ShortString::try_new(name.as_str()) else { continue };
         if is_stream(&link, &queue).await.map_err(|error| error.to_string())? {
             streams.push(stream(name));
@@ -82,17 +83,19 @@ pub(crate) async fn streams(link: Arc<Link>, queues: &[String]) -> Result<Vec<St
     Ok(streams)
 }
 
-/// Why nothing is taken from a stream.
+/// Returns the error text for a queue that is a stream.
 pub(crate) fn stream(queue: &str) -> String {
     format!(
-        "queue {queue:?} is a stream: it keeps what was taken from it, so that nobody would know what is new; let a shovel copy \
-         its messages to a quorum queue, and take them from there"
+        "queue {queue:?} is a stream, which keeps consumed messages, so new ones cannot be told from old ones; \
+         use a shovel to copy its messages to a quorum queue, and consume from that"
     )
 }
 
-/// AMQP has no question for the kind of a queue. But only a stream lets a consumer say where it begins, and refuses one without
-/// a prefetch: with both, no kind of queue begins to deliver, and what the broker says tells the kind. It writes that into its
-/// log, so that only those are asked who may be streams.
+/// Returns whether the queue is a stream.
+///
+/// AMQP cannot query a queue's type. But only a stream accepts `x-stream-offset`, and a stream refuses a consumer
+/// without a prefetch. So a consumer with an offset and no prefetch is refused by every queue type, and the reply text
+/// reveals the type. The broker logs the refusal, so call this only for suspected streams.
 pub(crate) async fn is_stream(link: &Link, queue: &ShortString) -> Result<bool, NotOpened> {
     let (channel, _place) = link.channel().await?;
     channel.basic_qos(0, BasicQosOptions::default()).await?;

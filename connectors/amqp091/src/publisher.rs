@@ -1,4 +1,4 @@
-//! What stands behind an outlet: publishing in order, and settling.
+//! Publishes an outlet's messages in order and settles them by their confirms.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,13 +20,13 @@ use crate::flight::Flight;
 use crate::link::loss;
 use crate::routes::Routes;
 
-/// A message that nobody takes comes back instead of being dropped by the broker.
+/// Makes the broker return an unroutable message instead of dropping it.
 const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, immediate: false };
 
-/// Resolves when a message is settled; never, when the publisher ended before.
+/// Receives a message's outcome, or a receive error if the publisher was dropped first.
 pub(crate) type Settled = oneshot::Receiver<Result<(), DeliveryError>>;
 
-/// Settles one message.
+/// The handle through which one published message is settled.
 #[derive(Debug)]
 struct Ticket {
     message_id: String,
@@ -34,7 +34,7 @@ struct Ticket {
     settle: oneshot::Sender<Result<(), DeliveryError>>,
 }
 
-/// Where a message goes, for the sentence that it was not taken.
+/// A message's destination, kept for the error text of a negative confirm.
 #[derive(Debug)]
 struct Address {
     exchange: ShortString,
@@ -43,27 +43,27 @@ struct Address {
 
 impl Ticket {
     fn settle(self, outcome: Result<(), DeliveryError>) {
-        // Nobody may want to know.
+        // The receiver may have been dropped.
         let _ = self.settle.send(outcome);
     }
 }
 
-/// Publishes on one channel. Shared by the outlet, which starts messages, and a task, which settles them: a message is
-/// handed to lapin where it is made, because moving it to another thread first costs more than all the rest here.
+/// Publishes on one channel. Shared by the outlet, which starts messages, and a task, which settles them. Messages are
+/// handed to lapin on the caller's thread, because moving them to another thread costs more than everything else here.
 pub(crate) struct Publisher<W>(Mutex<Work<W>>);
 
-/// How long a publisher waits for confirms.
+/// The confirm timeout of a publisher.
 pub(crate) struct Patience {
-    /// So long without any.
+    /// The longest time without any confirm.
     pub(crate) limit: Duration,
-    /// Whether the broker has said that it takes nothing for now: then it owes nothing.
+    /// Whether the broker has blocked publishing. The timeout is suspended meanwhile.
     pub(crate) blocked: watch::Receiver<bool>,
 }
 
-/// How often a publisher looks within its patience whether anything has moved.
+/// The number of progress checks per confirm timeout.
 const LOOKS: u32 = 8;
 
-/// Ends when the message is written to the socket. Its first poll hands the frames to lapin.
+/// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
 pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<PublisherConfirm> {
     let Publish { exchange, routing_key, properties, body } = publish;
     channel.basic_publish(exchange, routing_key, MANDATORY, &body, properties).await
@@ -97,7 +97,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
         }))
     }
 
-    /// Hands a message to lapin. In order, when called in order.
+    /// Hands a message to lapin. Messages are published in call order.
     pub(crate) fn start(&self, message_id: String, publish: Publish) -> Settled {
         let (settle, settled) = oneshot::channel();
         let mut work = self.work();
@@ -107,24 +107,24 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
         settled
     }
 
-    /// Nothing more will be started.
+    /// Signals that no more messages will be started.
     pub(crate) fn finish(&self) {
         let mut work = self.work();
         work.outlet_lives = false;
         work.flight.wake();
     }
 
-    /// Settles until the outlet is gone and everything is settled, the connection is lost, or no confirm comes: then with the
-    /// reason.
+    /// Settles messages until the outlet is dropped and everything is settled. On a lost connection or a confirm
+    /// timeout, fails the remaining messages with that reason.
     pub(crate) async fn run(self: Arc<Self>, mut lost: watch::Receiver<Option<String>>, patience: Patience) {
         let mut moved = 0;
         let limit = patience.limit;
         let no_confirm = self.no_confirm(patience);
         tokio::pin!(no_confirm);
         loop {
-            // However fast confirms come, other tasks get their turn.
+            // Yield to other tasks even when confirms arrive continuously.
             tokio::task::coop::consume_budget().await;
-            // What was seen in one round is decided after the next, even when that sees nothing.
+            // Confirms seen in one round are decided after the next, so run that round without waiting.
             if moved == 0 {
                 tokio::select! {
                     biased;
@@ -141,14 +141,14 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
         }
     }
 
-    /// Ends when messages have waited for so long, and nothing has moved. A broker that has said that it takes nothing has its
-    /// time anew when it does again.
+    /// Resolves when messages have been in flight for `limit` without progress. The timeout restarts when the broker
+    /// unblocks the connection.
     async fn no_confirm(&self, Patience { limit, mut blocked }: Patience) {
         let mut seen = self.work().moves;
         let mut quiet = 0;
         while quiet < LOOKS {
             if *blocked.borrow_and_update() {
-                // Without an end when the connection is gone: the publisher hears of that elsewhere.
+                // If the connection is gone, never resolve: `run` detects the loss itself.
                 if blocked.wait_for(|blocked| !blocked).await.is_err() {
                     return std::future::pending().await;
                 }
@@ -172,25 +172,26 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
     }
 }
 
-/// What is under way.
+/// The mutable state of a publisher.
 struct Work<W> {
     write: fn(Arc<Channel>, Publish) -> W,
     flight: Flight<Channel, W, PublisherConfirm, Ticket>,
-    /// Messages that wait for the answer to the channel's first one. When the broker closes the channel over that one,
-    /// as it does when the exchange is missing, nothing of them has been handed to lapin; lapin would go on writing to
-    /// the closed channel, and for that the broker closes the connection and fails all routes. While the ledger is cautious,
-    /// each message is such a scout.
+    /// Messages held back until the channel's first message is answered. If the broker closes the channel over that
+    /// one, for example because the exchange is missing, lapin would keep writing to the closed channel, and the broker
+    /// would then close the connection and fail all routes. While `ledger.cautious` is above zero, every message is
+    /// published alone like this.
     behind_scout: VecDeque<(Publish, Ticket)>,
     attribution: Attribution<Ticket>,
     ledger: Ledger,
     last_address: Option<Arc<Address>>,
     outlet_lives: bool,
-    /// How often a message was written or confirmed, or started while there was none.
+    /// A progress counter for the confirm timeout. Incremented when a message is written, confirmed, or started while
+    /// idle.
     moves: usize,
 }
 
 impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
-    /// Most messages of a route go where the one before went: copying that for each would be for nothing.
+    /// Returns the message's address, reusing the previous allocation if it is the same, as it is for most routes.
     fn address_of(&mut self, publish: &Publish) -> Arc<Address> {
         let Publish { exchange, routing_key, .. } = publish;
         let is_same = |last: &&Arc<Address>| last.exchange == *exchange && last.routing_key == *routing_key;
@@ -218,9 +219,9 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
     fn start(&mut self, publish: Publish, ticket: Ticket) {
         let Self { write, flight, attribution, ledger, .. } = self;
         if let Some((ticket, answer)) = flight.start(|channel| write(channel, publish), ticket) {
-            // It met a channel that was closed before.
+            // The channel was already closed.
             ledger.observe(attribution, ticket, answer, usize::MAX);
-            // What failed at once may wait for its explanation.
+            // Force a round: the failed message may be waiting for the close reason.
             flight.wake();
         }
     }
@@ -238,7 +239,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
         {
             self.start(publish, ticket);
         }
-        // With nothing in flight, no better explanation will come.
+        // With nothing in flight, no more specific close reason will arrive.
         if self.ledger.epitaph.is_some() || self.flight.is_empty() {
             self.ledger.explain(self.behind_scout.drain(..).map(|(_, ticket)| ticket));
         }
@@ -249,7 +250,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
         self.flight.is_empty() && self.behind_scout.is_empty()
     }
 
-    /// The broker has answered nothing for that long.
+    /// Abandons the channel after a confirm timeout.
     fn give_up_silent(&mut self, limit: Duration) {
         let reason = format!(
             "the broker has neither confirmed nor refused anything for {} s; a quorum queue may have no leader",
@@ -258,16 +259,16 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
         if self.ledger.epitaph.is_none() {
             let route = self.ledger.route.as_str();
             self.ledger.routes.failed(route);
-            tracing::warn!(event = "outlet_failed", route, reason, "the channel is given up");
+            tracing::warn!(event = "outlet_failed", route, reason, "confirm timeout; abandoning the channel");
         }
         self.give_up(reason);
     }
 
     fn give_up(&mut self, reason: String) {
-        // Over a message, the broker may have closed the channel first and then the connection.
+        // The broker may have closed the channel over a message before it closed the connection; prefer that reason.
         self.round();
         self.ledger.epitaph.get_or_insert(reason);
-        // Confirms that have come count.
+        // Process the confirms that have already arrived.
         self.round();
         self.round();
         let Self { flight, attribution, ledger, .. } = self;
@@ -279,25 +280,27 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
 struct Ledger {
     route: String,
     routes: Arc<Routes>,
-    /// The broker has answered to a message, whatever it said: it takes messages for this exchange from this user.
+    /// Whether the broker has confirmed any message, positively or negatively. That shows that this user may publish to
+    /// the exchange.
     answered: bool,
-    /// So many more messages are published singly: one of them may be what the last channel was closed over.
+    /// The number of messages still to publish one at a time, because one of them may have closed the previous channel.
     cautious: usize,
-    /// A message was taken: what fails from here on is not the same trouble again.
+    /// Whether a message was confirmed on this channel, which resets the route's backoff.
     succeeded: bool,
-    /// Why the channel is of no use any more, once it is.
+    /// The reason why the channel is unusable; `None` while it is open.
     epitaph: Option<String>,
-    /// Messages that met a closed channel before it was known why it is closed.
+    /// Messages that failed on a closed channel before the close reason was known.
     unexplained: Vec<Ticket>,
 }
 
 impl Ledger {
-    /// Whether messages may follow each other without waiting.
+    /// Returns whether messages may be pipelined without waiting for each confirm.
     const fn is_confident(&self) -> bool {
         self.answered && self.cautious == 0
     }
 
-    /// So many were in flight when the answer came.
+    /// Processes the broker's answer for one message. `in_flight` is the number of messages that were in flight when it
+    /// arrived.
     fn observe(
         &mut self,
         attribution: &mut Attribution<Ticket>,
@@ -309,7 +312,7 @@ impl Ledger {
             Ok(Confirmation::Ack(returned)) => (true, returned),
             Ok(Confirmation::Nack(returned)) => (false, returned),
             Ok(Confirmation::NotRequested) => {
-                return ticket.settle(Err(DeliveryError::retry("the channel gives no confirms")));
+                return ticket.settle(Err(DeliveryError::retry("the channel is not in confirm mode")));
             }
             Err(error) => return self.fail(ticket, &error, in_flight),
         };
@@ -331,16 +334,16 @@ impl Ledger {
             Verdict::NotTaken => {
                 let (exchange, routing_key) = (ticket.address.exchange.as_str(), ticket.address.routing_key.as_str());
                 Err(DeliveryError::retry(format!(
-                    "negative confirm: the broker did not take the message, exchange {exchange:?}, routing key \
-                     {routing_key:?}"
+                    "negative confirm: the broker did not accept the message, exchange {exchange:?}, routing \
+                     key {routing_key:?}"
                 )))
             }
         };
         ticket.settle(outcome);
     }
 
-    /// The channel or the whole connection is gone. Every message in flight fails with the same error: it is told and
-    /// counted once. A message that is to blame for it is refused.
+    /// Handles the loss of the channel or connection. All in-flight messages fail with the same error, which is logged
+    /// and counted once. A message identified as the cause is refused instead of retried.
     fn fail(&mut self, ticket: Ticket, error: &lapin::Error, in_flight: usize) {
         if self.epitaph.is_none() && !is_aftermath(error) {
             let reason = describe(error);

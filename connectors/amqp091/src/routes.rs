@@ -4,56 +4,58 @@ use std::time::Duration;
 
 use connector_api::reconnect;
 
-/// Which routes keep failing although the connection is there: a missing exchange, missing rights. Their next outlet
-/// opens later each time, so that such a route costs the broker a channel every ten seconds and not a thousand a second.
+/// The channel failure history of each route.
 ///
-/// And which message makes the broker close the channel of a route. It takes all others with it that are in flight, whose
-/// confirms are lost: so those are published singly the next time, until the one is found that closes the channel alone.
+/// A route can keep failing while the connection is up, for example on a missing exchange or permission. Its outlets
+/// are reopened with a backoff of up to ten seconds, to spare the broker.
+///
+/// The history also identifies a message that makes the broker close the channel. Closing loses the confirms of all
+/// in-flight messages, so these are republished one at a time until the culprit is found.
 #[derive(Debug, Default)]
 pub(crate) struct Routes(Mutex<HashMap<String, Record>>);
 
 #[derive(Debug, Default)]
 struct Record {
-    /// Channels lost in a row.
+    /// The number of consecutive channel failures.
     failures: u32,
-    /// So many messages are to be published singly.
+    /// The number of messages to publish one at a time.
     cautious: usize,
-    /// The last message that closed the channel alone.
+    /// The id of the last message that closed the channel while it was the only one in flight.
     suspect: Option<String>,
 }
 
 impl Routes {
-    /// An outlet of the route lost its channel.
+    /// Records that the route lost a channel.
     pub(crate) fn failed(&self, route: &str) {
         let mut records = self.records();
         let record = records.entry(route.to_owned()).or_default();
         record.failures = record.failures.saturating_add(1);
     }
 
-    /// Failures before count no more: a message of the route got through.
+    /// Resets the route's backoff after a success.
     pub(crate) fn forgive(&self, route: &str) {
         if let Some(record) = self.records().get_mut(route) {
             record.failures = 0;
         }
     }
 
-    /// Nothing before counts any more: the route begins, and its configuration may be another one now.
+    /// Clears the route's history when it starts, since its configuration may have changed.
     pub(crate) fn begin(&self, route: &str) {
         self.records().remove(route);
     }
 
-    /// How long its next outlet should wait.
+    /// Returns the delay before the route's next outlet or inlet is opened.
     pub(crate) fn pause(&self, route: &str) -> Option<Duration> {
         self.records().get(route).map(|record| record.failures).filter(|failures| *failures > 0).map(reconnect::delay)
     }
 
-    /// How many messages its next outlet publishes singly.
+    /// Returns how many messages the route's next outlet must publish one at a time.
     pub(crate) fn cautious(&self, route: &str) -> usize {
         self.records().get(route).map_or(0, |record| record.cautious)
     }
 
-    /// The broker has closed the channel over one of so many messages in flight; the first of them is given. Whether it is that
-    /// one, by itself, for the second time.
+    /// Records that the broker closed the channel over one of `in_flight` messages, of which `message_id` is the first.
+    /// Returns `true` if that message has now closed the channel on its own twice in a row.
     pub(crate) fn is_guilty(&self, route: &str, in_flight: usize, message_id: &str) -> bool {
         let mut records = self.records();
         let record = records.entry(route.to_owned()).or_default();
