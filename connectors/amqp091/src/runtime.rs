@@ -1,4 +1,4 @@
-//! What lapin runs on: tokio, with streams that are [`Screened`] and [`Corked`].
+//! The async runtime given to lapin: tokio, with streams that are [`Screened`] and [`Corked`].
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -14,10 +14,10 @@ use crate::backlog::Backlog;
 use crate::cork::{Cork, Corked};
 use crate::screen::Screened;
 
-/// A connection before it is screened, with TLS or without.
+/// The underlying TCP or TLS stream.
 pub(crate) type BareStream = AsyncTcpStream<<Tokio as Reactor>::TcpStream>;
 
-/// The runtime that it was made in.
+/// An adapter for the tokio runtime in which it was created.
 #[derive(Clone, Debug)]
 pub(crate) struct ScreeningTokio(Tokio);
 
@@ -26,7 +26,7 @@ impl ScreeningTokio {
         Self(Tokio::current())
     }
 
-    /// For making a [`BareStream`].
+    /// Returns the plain runtime, for creating a [`BareStream`].
     pub(crate) const fn bare(&self) -> &Tokio {
         &self.0
     }
@@ -54,7 +54,7 @@ impl Reactor for ScreeningTokio {
     type TcpStream = Screened<Corked<BareStream>>;
     type Sleep = <Tokio as Reactor>::Sleep;
 
-    /// Is for sockets of another make, which lapin has none of.
+    /// Unsupported: only needed for externally created sockets, which lapin does not use.
     fn register<H: Read + Write + Send + 'static>(
         &self,
         _socket: H,

@@ -1,16 +1,15 @@
-//! What the broker sends, made harmless before lapin reads it.
+//! Sanitizes frames from the broker before lapin parses them.
 //!
-//! lapin reads header tables by recursion without a bound, in a thread with the usual 2 MiB of stack: a message whose
-//! headers are lists in lists, a few hundred deep, ends the whole process, and does so again after each restart, because
-//! it is still in its queue. A short string that is not UTF-8 ends the connection, again and again likewise. RabbitMQ
-//! carries both, so that anyone who may publish can send them.
+//! lapin parses header tables with unbounded recursion on a 2 MiB stack. Headers nested a few hundred levels deep abort
+//! the process, and again after each restart, because the message is still queued. Likewise, a short string that is not
+//! UTF-8 closes the connection repeatedly. RabbitMQ passes both through, so any publisher can send them.
 //!
-//! [`Screened`] stands between socket and lapin and passes on what it reads. Frames that carry what a sender chose, content
-//! headers and `basic.deliver`, it looks at as a whole. It changes bytes in place and no length:
+//! [`Screened`] sits between the socket and lapin. It buffers and inspects the frames that carry sender-controlled
+//! data, content headers and `basic.deliver`, and patches them in place without changing any length:
 //!
-//! * a table or list that is too deep or holds too much becomes a byte array, which has the same form: a length and
-//!   bytes;
-//! * bytes of a short string that are not UTF-8 become question marks.
+//! * A table or list that is too deep or has too many values becomes a byte array, which has the same layout: a length
+//!   and bytes.
+//! * Bytes of a short string that are not UTF-8 become question marks.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -29,27 +28,27 @@ const FRAME_HEADER: u8 = 2;
 const FRAME_START: usize = 1 + 2 + 4;
 const FRAME_END: usize = 1;
 
-/// Longer frames of these types are not waited for: no broker agrees on so large a `frame_max`.
+/// The size limit for method and header frames. No broker negotiates a `frame_max` this large.
 const LARGEST_SCREENED: usize = 0x100_0000;
 
-/// How much is read at once.
+/// The size of one socket read.
 const READ: usize = 0x4000;
 
 /// Class and method of `basic.deliver`.
 const BASIC_DELIVER: [u8; 4] = [0, 60, 0, 60];
 
-/// A stream whose reading side is screened.
+/// A stream whose incoming frames are sanitized.
 #[derive(Debug)]
 pub(crate) struct Screened<S> {
     stream: S,
     buffer: Vec<u8>,
-    /// So much of the buffer has been read from the stream.
+    /// The end of the bytes read from the stream.
     filled: usize,
-    /// So much has been read by lapin.
+    /// The end of the bytes handed to lapin.
     taken: usize,
-    /// So much may be.
+    /// The end of the bytes that are sanitized and may be handed to lapin.
     cleared: usize,
-    /// So many bytes of a frame that needs no look are still to come.
+    /// The remaining bytes of the current frame, which need no further inspection.
     passing: usize,
     /// The last method was a delivery, whose content header follows.
     is_delivery: bool,
@@ -61,7 +60,7 @@ impl<S> Screened<S> {
         Self { stream, buffer: Vec::new(), filled: 0, taken: 0, cleared: 0, passing: 0, is_delivery: false, backlog }
     }
 
-    /// Clears as many bytes as it can.
+    /// Sanitizes as many of the buffered bytes as possible.
     fn clear(&mut self) -> io::Result<()> {
         loop {
             let passed = self.passing.min(self.filled - self.cleared);
@@ -74,7 +73,7 @@ impl<S> Screened<S> {
             };
             let size = u32::from_be_bytes([a, b, c, d]) as usize;
             if kind != FRAME_METHOD && kind != FRAME_HEADER {
-                // A body, a heartbeat, or what a broker says that wants another protocol.
+                // A body frame, a heartbeat, or the protocol header of a broker that wants another protocol version.
                 self.passing = FRAME_START + size + FRAME_END;
                 continue;
             }
@@ -89,7 +88,7 @@ impl<S> Screened<S> {
             let Some(payload) = rest.get_mut(..size) else { return Ok(()) };
             self.passing = whole;
             if kind == FRAME_HEADER {
-                let unclear = || unreadable("a content header that can't be read");
+                let unclear = || unreadable("a malformed content header");
                 screen_content_header(payload).ok_or_else(unclear)?;
                 if self.is_delivery {
                     // The body size follows class and weight.
@@ -104,7 +103,7 @@ impl<S> Screened<S> {
                     drop(self.buffer.splice(self.cleared..self.cleared + whole, frames));
                 }
             } else if let Some((&mut BASIC_DELIVER, arguments)) = payload.split_first_chunk_mut() {
-                screen_deliver(arguments).ok_or_else(|| unreadable("a delivery that can't be read"))?;
+                screen_deliver(arguments).ok_or_else(|| unreadable("a malformed basic.deliver frame"))?;
                 self.is_delivery = true;
             } else {
                 self.is_delivery = false;
@@ -112,7 +111,7 @@ impl<S> Screened<S> {
         }
     }
 
-    /// Makes room behind what is filled.
+    /// Compacts the buffer and makes space for the next read.
     fn make_room(&mut self) {
         self.buffer.copy_within(self.taken..self.filled, 0);
         self.filled -= self.taken;
@@ -173,7 +172,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Screened<S> {
     }
 }
 
-/// Arguments of `basic.deliver`. `None` when they can't be read; so with all that follow.
+/// Sanitizes the arguments of `basic.deliver`. Returns `None` if they are malformed, as do the functions below.
 fn screen_deliver(arguments: &mut [u8]) -> Option<()> {
     let rest = screen_short_string(arguments)?; // consumer tag
     let rest = rest.get_mut(8 + 1..)?; // delivery tag, redelivered
@@ -182,12 +181,12 @@ fn screen_deliver(arguments: &mut [u8]) -> Option<()> {
     Some(())
 }
 
-/// Payload of a content header frame.
+/// Sanitizes the payload of a content header frame.
 fn screen_content_header(payload: &mut [u8]) -> Option<()> {
     let rest = payload.get_mut(2 + 2 + 8..)?; // class, weight, body size
     let (flags, mut rest) = rest.split_first_chunk_mut::<2>()?;
     let flags = u16::from_be_bytes(*flags);
-    // From the highest flag to the lowest that has a meaning.
+    // Properties follow in the order of their flags, from bit 15 down to bit 2.
     for bit in (2..16).rev().filter(|bit| flags & (1 << bit) != 0) {
         rest = match bit {
             13 => {
@@ -203,11 +202,12 @@ fn screen_content_header(payload: &mut [u8]) -> Option<()> {
     Some(())
 }
 
-/// The entries of the outermost table.
+/// Sanitizes the entries of the outermost header table.
 fn screen_headers(mut rest: &mut [u8]) -> Option<()> {
     /// Tag and length of a byte array.
     const BYTE_ARRAY_START: usize = 1 + 4;
-    // When all are used up, what is left is one byte array, or too short for one and then a few values.
+    // Once the value budget is spent, the rest of the table becomes one byte array. Reserve a few values for a rest too
+    // short for that.
     let mut left = MAX_VALUES - BYTE_ARRAY_START;
     while !rest.is_empty() {
         rest = screen_short_string(rest)?;
@@ -231,7 +231,7 @@ enum Trouble {
     Unreadable,
 }
 
-/// One value in a table or list that is `depth` deep, of which so many are `left`. Returns what follows it.
+/// Sanitizes one value at nesting level `depth` and returns the bytes after it. `left` is the remaining value budget.
 fn screen_value<'a>(bytes: &'a mut [u8], depth: usize, left: &mut usize) -> Result<&'a mut [u8], Trouble> {
     *left = left.checked_sub(1).ok_or(Trouble::TooMany)?;
     let (tag, rest) = bytes.split_first_mut().ok_or(Trouble::Unreadable)?;
@@ -274,7 +274,7 @@ fn screen_inner(mut rest: &mut [u8], has_names: bool, depth: usize, left: &mut u
     Ok(())
 }
 
-/// Returns what follows it.
+/// Replaces invalid UTF-8 in a short string and returns the bytes after it.
 fn screen_short_string(bytes: &mut [u8]) -> Option<&mut [u8]> {
     let (length, rest) = bytes.split_first_mut()?;
     let (mut text, rest) = rest.split_at_mut_checked(usize::from(*length))?;
@@ -288,7 +288,7 @@ fn screen_short_string(bytes: &mut [u8]) -> Option<&mut [u8]> {
     Some(rest)
 }
 
-/// What a length of four bytes stands before, and what follows that.
+/// Splits off a field with a four-byte length prefix. Returns its content and the bytes after it.
 fn split_long(bytes: &mut [u8]) -> Option<(&mut [u8], &mut [u8])> {
     let (length, rest) = bytes.split_first_chunk_mut::<4>()?;
     rest.split_at_mut_checked(u32::from_be_bytes(*length) as usize)
@@ -324,7 +324,7 @@ mod tests {
         (0..depth).fold(vec![b'V'], |value, _| [vec![b'A'], long(&value)].concat())
     }
 
-    /// Reads so many bytes at a time, from a stream that gives so many at a time.
+    /// Screens `input` from a stream that yields `give` bytes at a time, reading `take` bytes at a time.
     fn through(input: &[u8], give: usize, take: usize) -> io::Result<Vec<u8>> {
         let pieces = input.chunks(give).map(io::Cursor::new);
         let stream = pieces.fold(Box::new(io::empty()) as Box<dyn io::Read>, |before, next| {
@@ -361,7 +361,7 @@ mod tests {
         for (give, take) in [(usize::MAX, 100_000), (1, 1), (3, 7), (100, 1), (7, 1000)] {
             assert_eq!(through(&input, give, take).unwrap(), input, "{give} {take}");
         }
-        // What a broker answers that wants another protocol.
+        // The reply of a broker that wants another protocol version.
         assert_eq!(screened(b"AMQP\0\0\x09\x01"), b"AMQP\0\0\x09\x01");
     }
 

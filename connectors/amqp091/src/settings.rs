@@ -5,14 +5,14 @@ use connector_api::{BrokerConfig, Credentials, SharedCredentials};
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the connections of a connector are made by.
+/// The connection settings of a connector.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// The connector's name in the configuration.
     pub(crate) name: String,
-    /// The connections that consume, and short ones that only look, add their purpose to its connection name.
+    /// The broker's settings. Consuming and probing connections append their purpose to the connection name.
     pub(crate) broker: BrokerConfig<Arc<SharedCredentials>>,
-    /// How long one attempt to connect and log in may take, unless the URI says so.
+    /// Timeout for one attempt to connect and log in, unless the URI sets its own.
     pub(crate) connect_timeout: Duration,
 }
 

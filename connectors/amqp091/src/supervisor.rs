@@ -1,4 +1,4 @@
-//! The task that keeps the connection: connects, watches, reports, and connects again.
+//! The task that supervises a connection: it connects, monitors, reports the status and reconnects.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,19 +17,20 @@ use crate::lane::Purpose;
 use crate::link::Link;
 use crate::settings::Settings;
 
-/// How long the broker may take to answer the goodbye.
+/// Timeout for closing a connection gracefully.
 pub(crate) const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
-/// lapin reports the loss of a connection by an event, except where the broker closes it without an error.
+/// The interval for polling the connection state: lapin sends no event when the broker closes a connection without an
+/// error.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
 
-/// What the supervisor shows to the others.
+/// The connection state that the supervisor shares with the connection's users.
 #[derive(Debug)]
 pub(crate) struct Board {
     pub(crate) status: watch::Sender<Status>,
-    /// The connection, while there is one.
+    /// The current connection; `None` while disconnected.
     pub(crate) link: watch::Sender<Option<Arc<Link>>>,
-    /// The limit over which the broker has closed the last connection.
+    /// The channel limit over which the broker closed the previous connection, if any.
     pub(crate) limit: Mutex<Option<ChannelLimit>>,
 }
 
@@ -43,11 +44,11 @@ pub(crate) struct Supervisor {
     pub(crate) purpose: Purpose,
     pub(crate) settings: Arc<Settings>,
     pub(crate) board: Arc<Board>,
-    /// Its sender says when to stop by being dropped.
+    /// The supervisor stops when the sender is dropped.
     pub(crate) stop: watch::Receiver<()>,
 }
 
-/// Why the supervisor stops watching a connection.
+/// The reason why the supervisor stopped monitoring a connection.
 enum End {
     Lost(String),
     Stop,
@@ -59,7 +60,7 @@ impl Supervisor {
         let mut failures = 0;
         while let Some(mut link) = self.connect(reason.take(), &mut failures).await {
             let limit = self.board.limit().clone();
-            // A route that waits for a channel asks for one again and again, each time on a new connection.
+            // A route that waits for a channel retries on a new connection each time; do not log those connections.
             let is_news = limit.as_ref().is_none_or(|limit| limit.most > 0);
             link.channels = Channels::within(limit);
             let link = Arc::new(link);
@@ -90,7 +91,7 @@ impl Supervisor {
         tracing::info!(event = "connector_closed", connector, purpose, "connector closed");
     }
 
-    /// Tries the addresses in turn until one works; `None` when it is time to stop.
+    /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
     async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<Link> {
         self.show(Status::Connecting { attempt: 0, reason });
         let settings = self.settings.as_ref();
@@ -106,8 +107,8 @@ impl Supervisor {
         }
     }
 
-    /// Reports on the connection until it ends. A connection that is lost before it was steady counts as a failure, so
-    /// that a broker that takes connections and drops them again is not besieged.
+    /// Monitors the connection until it ends. A connection lost within `reconnect::STEADY` counts as a failed attempt,
+    /// so that the backoff also applies to a broker that accepts connections and then drops them.
     async fn watch(&mut self, link: &Link, failures: &mut u32) -> End {
         let connection = &link.connection;
         let mut events = Box::pin(connection.events_listener());
@@ -123,7 +124,7 @@ impl Supervisor {
                 event = events.next() => match event {
                     Some(Event::ConnectionBlocked(why)) => self.show_blocked(link, why),
                     Some(Event::ConnectionUnblocked) => self.show_unblocked(link),
-                    // A channel's error is such an event too: the connection's own state decides.
+                    // Channel errors raise this event too, so check the connection's state.
                     Some(Event::Error(error)) if !connection.status().connected() => return End::Lost(describe(&error)),
                     _ => {}
                 },
@@ -135,7 +136,7 @@ impl Supervisor {
                 }
             }
             if !connection.status().connected() {
-                // Its event may be on the way.
+                // The error event may not have arrived yet.
                 let error = async {
                     loop {
                         match events.next().await {
@@ -146,7 +147,7 @@ impl Supervisor {
                     }
                 };
                 let why = timeout(LOOK_AFTER, error).await.ok().flatten();
-                return End::Lost(why.unwrap_or_else(|| "the broker closed it".to_owned()));
+                return End::Lost(why.unwrap_or_else(|| "closed by the broker".to_owned()));
             }
         }
     }
@@ -177,7 +178,7 @@ impl Supervisor {
             purpose,
             peer,
             reason,
-            "the broker takes nothing for now"
+            "the broker has blocked publishing"
         );
         self.show(Status::Blocked { peer: peer.to_owned(), reason });
     }
@@ -186,7 +187,7 @@ impl Supervisor {
         link.blocked.send_replace(false);
         let peer = link.peer.as_str();
         let (connector, purpose) = self.subject();
-        tracing::info!(event = "connector_unblocked", connector, purpose, peer, "the broker takes messages again");
+        tracing::info!(event = "connector_unblocked", connector, purpose, peer, "the broker has unblocked publishing");
         self.show(Status::Up { peer: peer.to_owned() });
     }
 
@@ -195,7 +196,7 @@ impl Supervisor {
         tracing::warn!(event = "connector_down", connector, purpose, peer, reason, "connection lost");
     }
 
-    /// A reason that was told already is only worth a word to those who look closely.
+    /// Logs a failed attempt; at debug level if the same reason was already logged.
     fn log_retry(&self, failed: &Attempt) {
         let Attempt { number: attempt, reason, is_news } = failed;
         let (connector, purpose) = self.subject();
@@ -206,7 +207,7 @@ impl Supervisor {
         }
     }
 
-    /// What the log names: the connector, and which of its connections.
+    /// Returns the connector name and the connection's purpose, for log fields.
     fn subject(&self) -> (&str, &str) {
         (&self.settings.name, self.purpose.word())
     }

@@ -7,8 +7,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::error::ConnectError;
 
-/// Reads the certificates and makes of them what rustls needs. With an authority of one's own, only that one is
-/// trusted.
+/// Reads the certificate files and builds the rustls connector. If `ca_file` is set, only its certificates are trusted.
 pub(crate) async fn connector(files: &TlsFiles) -> Result<RustlsConnector, ConnectError> {
     let mut roots = RustlsConnectorConfig::default();
     match &files.ca_file {

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use crate::error::describe;
 use crate::places::{look, refuses_access};
 
-/// Why a route's topology is incomplete.
+/// An error while declaring a route's topology.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DeclareError {
     #[error("{0}")]
@@ -24,19 +24,19 @@ pub(crate) enum DeclareError {
 
 fn remedy(error: &lapin::Error) -> &'static str {
     if refuses_access(error) {
-        "; give the bridge's user the permissions configure, write and read for it, or create it yourself"
+        "; grant the bridge's user the configure, write and read permissions for it, or create it yourself"
     } else {
         ""
     }
 }
 
-/// Declares for one route, on a connection that carries no messages.
+/// Declares one route's topology, on a connection that carries no messages.
 pub(crate) struct Declarer<'a> {
     connection: &'a Connection,
     route: &'a str,
     /// Held while a queue is created, so that routes which share one create it once.
     creating: &'a Mutex<()>,
-    /// `None` after an error, for which the broker closes the channel.
+    /// `None` after an error, because the broker closes the channel.
     channel: Option<Channel>,
 }
 
@@ -45,8 +45,11 @@ impl<'a> Declarer<'a> {
         Self { connection, route, creating, channel: None }
     }
 
-    /// Every step can be repeated, so several bridges may do this at once, and an interrupted attempt is completed by the next.
-    /// Returns the refusal of a binding between objects that existed: that binding may well exist too.
+    /// Creates the queue, its dead-letter queue, its exchange and its binding if they are missing. Every step is
+    /// idempotent, so several bridges may declare at once, and a retry completes an interrupted attempt.
+    ///
+    /// Returns `Ok(Some(_))` if access to bind an existing queue and exchange was refused: the binding may already
+    /// exist.
     pub(crate) async fn declare(&mut self, queue: &QueueDeclaration) -> Result<Option<DeclareError>, DeclareError> {
         let (place, creating) = (Place::Queue(queue.name.clone()), self.creating);
         let is_missing = self.is_missing(&place).await?;
@@ -90,7 +93,8 @@ impl<'a> Declarer<'a> {
             }
             Err(error) => match soft_error(&error) {
                 Some(AMQPSoftError::NOTFOUND) => Ok(true),
-                // A user who may not look may not create either. A locked queue is another connection's exclusive one.
+                // A user who may not check may not create either. A locked queue is another connection's exclusive
+                // queue.
                 Some(AMQPSoftError::ACCESSREFUSED | AMQPSoftError::RESOURCELOCKED) => Ok(false),
                 _ => Err(DeclareError::Refused { what: place.to_string(), error }),
             },
@@ -99,7 +103,8 @@ impl<'a> Declarer<'a> {
 
     async fn create_queue(&mut self, name: &str, mut arguments: FieldTable) -> Result<(), DeclareError> {
         if !arguments.contains_key("x-dead-letter-exchange") {
-            // RabbitMQ 4 would drop a message that was looked at and returned 20 times. -1 means "no limit" only since 4.0.
+            // RabbitMQ 4 would drop a message that was delivered and requeued 20 times. -1 means "no limit" only since
+            // 4.0.
             arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
         }
         arguments.insert("x-queue-type".into(), text("quorum"));
@@ -121,7 +126,7 @@ impl<'a> Declarer<'a> {
         self.created(channel, &place, outcome).map(|()| true)
     }
 
-    /// AMQP can't ask for a binding. Adding one that exists has no effect.
+    /// Binds the queue. AMQP cannot query bindings, but adding an existing one has no effect.
     async fn bind(&mut self, queue: &str, exchange: &str, key: &str) -> Result<(), DeclareError> {
         let channel = self.channel().await?;
         let (options, arguments) = (QueueBindOptions::default(), FieldTable::default());
@@ -142,7 +147,13 @@ impl<'a> Declarer<'a> {
             Place::Exchange(name) => (Some(name.as_str()), None),
             Place::Queue(name) => (None, Some(name.as_str())),
         };
-        tracing::info!(event = "declared", route = self.route, exchange, queue, "created in the broker");
+        tracing::info!(
+            event = "declared",
+            route = self.route,
+            exchange,
+            queue,
+            "exchange or queue created in the broker"
+        );
         Ok(())
     }
 

@@ -3,48 +3,48 @@ use std::time::Duration;
 
 use crate::BrokerUri;
 
-/// How to reach a broker or its cluster: the settings that all connectors to brokers share.
+/// The connection settings for a broker or cluster, shared by all connectors.
 ///
-/// `U` is where its addresses are. A connector wants the addresses themselves. What an operator has written may name a file
-/// instead, which [`with_uris`](Self::with_uris) reads.
+/// `U` is the source of the URIs. A connector needs the URIs themselves, but the configuration may name a file instead,
+/// which [`with_uris`](Self::with_uris) resolves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerConfig<U = Vec<BrokerUri>> {
-    /// Where it is, and who we are there. The nodes of a cluster are tried in turn.
+    /// The broker's addresses, with credentials. The nodes of a cluster are tried in turn.
     pub uris: U,
     /// Certificates, for `amqps` URIs.
     pub tls: TlsFiles,
-    /// How often either side shows that it is alive, in whole seconds from 1 to 65535; a peer that is silent for twice as long
-    /// is gone. A URI's own `heartbeat` goes before it, and the broker may insist on a shorter one.
+    /// The heartbeat interval, in whole seconds from 1 to 65535. A peer that is silent for two intervals counts as
+    /// lost. A URI's own `heartbeat` takes precedence, and the broker may negotiate a shorter one.
     pub heartbeat: Duration,
-    /// How long the broker may confirm nothing of a route that waits for confirms, unless it has said that it takes nothing
-    /// for now. Then the route's channel is given up, and what waits is delivered anew: a quorum queue without a leader, say,
-    /// neither confirms nor refuses anything, however long one waits.
+    /// How long a route waits without any confirm before its channel is abandoned and the pending messages are
+    /// published again. Suspended while the broker blocks publishing. Needed because a quorum queue without a leader,
+    /// for example, never answers.
     pub confirm_timeout: Duration,
-    /// The name shown in the broker's list of connections; the host's operators look for it there.
+    /// The name shown in the broker's list of connections.
     pub connection_name: String,
 }
 
-/// Certificates of a TLS connection, in PEM files. They are read at each attempt to connect, so that renewed ones are taken
-/// without a restart.
+/// The PEM files for a TLS connection. They are read on each connection attempt, so renewed certificates need no
+/// restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Authorities that the broker's certificate may come from; the system's when absent.
+    /// The CA certificates that verify the broker's certificate. Defaults to the system's trust store.
     pub ca_file: Option<PathBuf>,
-    /// Our certificate and its key, when the broker asks for one.
+    /// The client certificate and key, for brokers that require one.
     pub client: Option<ClientCertificate>,
 }
 
-/// A certificate with its key.
+/// A client certificate and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// The certificate, with those between it and its authority.
+    /// The certificate, followed by any intermediate certificates.
     pub cert_file: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key_file: PathBuf,
 }
 
 impl<U> BrokerConfig<U> {
-    /// With the usual values for all but the addresses.
+    /// Creates a configuration with defaults for everything except the URIs.
     pub fn new(uris: U) -> Self {
         Self {
             uris,
@@ -55,7 +55,7 @@ impl<U> BrokerConfig<U> {
         }
     }
 
-    /// The same with the addresses that are made of these.
+    /// Returns a copy whose URIs are produced by `read`.
     pub fn with_uris<V, E>(&self, read: impl FnOnce(&U) -> Result<V, E>) -> Result<BrokerConfig<V>, E> {
         let Self { uris, tls, heartbeat, confirm_timeout, connection_name } = self;
         Ok(BrokerConfig {

@@ -1,10 +1,10 @@
-//! Checks of the contract, for any connector.
+//! Conformance checks for any connector.
 //!
-//! A connector's tests implement [`Rig`] and write [`conformance_tests!`](crate::conformance_tests) once; every check
-//! then is a test of its own. A check panics when the connector breaks its promise.
+//! A connector's tests implement [`Rig`] and invoke [`conformance_tests!`](crate::conformance_tests) once, which makes
+//! each check a separate test. A check panics when the connector violates the contract.
 #![allow(clippy::panic, clippy::expect_used, reason = "a check fails by panicking")]
-#![allow(clippy::missing_panics_doc, reason = "the module's documentation says so once")]
-#![allow(clippy::disallowed_methods, reason = "it runs beside real peers, in real time")]
+#![allow(clippy::missing_panics_doc, reason = "stated once in the module documentation")]
+#![allow(clippy::disallowed_methods, reason = "the checks run against real brokers, in real time")]
 
 mod arrived;
 mod inlets;
@@ -22,63 +22,63 @@ use crate::{
     Address, Body, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Settlement, Status, Value,
 };
 
-/// How long a check waits for what must happen. Generous: builds may be running beside it.
+/// Timeout for an expected event. Generous, because the machine may be busy.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// How long a check watches that something does not happen.
+/// How long a check waits to verify that something does not happen.
 const GLANCE: Duration = Duration::from_millis(300);
 
-/// Upper bound of [`Connector::close`]: the few seconds that it may take, and what a busy machine adds to them.
+/// Timeout for [`Connector::close`]: the few seconds that it may take, plus a margin for a busy machine.
 const CLOSE_BOUND: Duration = Duration::from_secs(30);
 
-/// A foreign system under test and the levers on it. Each check uses a rig of its own.
+/// A broker under test, with controls for fault injection. Each check gets its own.
 pub trait Rig: Send + Sync {
-    /// A connector to the system, not started.
+    /// Creates a connector to the broker, without starting it.
     fn connector(&self) -> Box<dyn Connector>;
 
-    /// A fresh address that keeps what arrives.
+    /// Creates an address that stores the messages it receives.
     fn destination(&self) -> impl Future<Output = Address> + Send;
 
-    /// An address for which the system has no place.
+    /// Returns an address that the broker cannot route.
     fn unroutable(&self) -> impl Future<Output = Address> + Send;
 
-    /// An address whose messages the system confirms negatively.
+    /// Returns an address whose messages the broker confirms negatively.
     fn refusing(&self) -> impl Future<Output = Address> + Send;
 
-    /// A fresh queue for an inlet. [`arrived`](Self::arrived) takes out what waits in it, at its entrance, and its dead
-    /// letters.
+    /// Creates a queue for an inlet. [`arrived`](Self::arrived) drains the queue and its dead letters, by the addresses
+    /// in the result.
     fn source(&self) -> impl Future<Output = Source> + Send;
 
     /// Deletes the queue of a source.
     fn delete(&self, queue: &str) -> impl Future<Output = ()> + Send;
 
-    /// Takes out what has arrived at an address, in order.
+    /// Removes and returns the messages at an address, in order.
     fn arrived(&self, address: &Address) -> impl Future<Output = Vec<Arrived>> + Send;
 
-    /// Breaks the connection and lets no new one come about.
+    /// Breaks the connection and refuses new ones.
     fn disconnect(&self) -> impl Future<Output = ()> + Send;
 
-    /// Makes the system stop answering while connections stay open. [`disconnect`](Self::disconnect) when the
-    /// difference can't be made.
+    /// Makes the broker stop answering while connections stay open. Use [`disconnect`](Self::disconnect) if that is not
+    /// possible.
     fn freeze(&self) -> impl Future<Output = ()> + Send;
 
     /// Undoes [`disconnect`](Self::disconnect) and [`freeze`](Self::freeze).
     fn reconnect(&self) -> impl Future<Output = ()> + Send;
 
-    /// Makes the system take nothing and say so.
+    /// Makes the broker block publishing and notify its clients.
     fn block(&self) -> impl Future<Output = ()> + Send;
 
     /// Undoes [`block`](Self::block).
     fn unblock(&self) -> impl Future<Output = ()> + Send;
 
-    /// What must not be seen in any status, error or debug output, such as the password.
+    /// Returns the strings, such as the password, that must not appear in any status, error or debug output.
     fn secrets(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// Makes a test of every check. `$rig` is an `async fn(check: &str) -> impl Rig` that makes the rig for the check of that
-/// name. The crate needs tokio with `macros` and `rt-multi-thread`.
+/// Generates one test per check. `$rig` is an `async fn(check: &str) -> impl Rig` that creates the broker for the named
+/// check. The calling crate needs tokio with `macros` and `rt-multi-thread`.
 #[macro_export]
 macro_rules! conformance_tests {
     ($rig:path) => {
@@ -128,7 +128,7 @@ macro_rules! conformance_tests {
     };
 }
 
-/// A settlement that resolves well means that the message is there, complete, at that moment.
+/// Checks that a message is complete in the broker by the time its settlement succeeds.
 pub async fn confirms_what_has_arrived<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -141,7 +141,7 @@ pub async fn confirms_what_has_arrived<R: Rig>(rig: &R) {
     }
 }
 
-/// Within and across bursts of any size.
+/// Checks that order is kept within and across bursts of any size.
 pub async fn keeps_the_order_of_the_calls<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -156,7 +156,7 @@ pub async fn keeps_the_order_of_the_calls<R: Rig>(rig: &R) {
     assert_eq!(numbers(&rig.arrived(&address).await), (0..next).collect::<Vec<_>>());
 }
 
-/// All properties, all kinds of headers, bodies from none to larger than one frame.
+/// Checks all properties, all header types, and bodies from empty to larger than one frame.
 pub async fn carries_every_property_unchanged<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -172,7 +172,7 @@ pub async fn carries_every_property_unchanged<R: Rig>(rig: &R) {
     }
 }
 
-/// Even though the system takes responsibility for its neighbours, and even where it also confirms what it returns.
+/// Checks that exactly the unroutable messages of a mixed burst fail, even if the broker also confirms what it returns.
 pub async fn tells_unroutable_messages_from_those_around_them<R: Rig>(rig: &R) {
     const TOTAL: usize = 4000;
     const BURST: usize = 200;
@@ -199,7 +199,7 @@ pub async fn tells_unroutable_messages_from_those_around_them<R: Rig>(rig: &R) {
     assert_eq!(numbers(&rig.arrived(&there).await), expected, "the others have arrived, once");
 }
 
-/// And the outlet goes on.
+/// Checks that a negative confirm yields a retry and leaves the outlet usable.
 pub async fn retries_after_a_negative_confirm<R: Rig>(rig: &R) {
     let (connector, there, full) = (rig.connector(), rig.destination().await, rig.refusing().await);
     let mut outlet = open(&*connector).await;
@@ -212,11 +212,11 @@ pub async fn retries_after_a_negative_confirm<R: Rig>(rig: &R) {
         }
     }
     assert_eq!(numbers(&rig.arrived(&there).await), [1, 2, 4, 5, 7, 8]);
-    settle_one(&mut *outlet, numbered(&there, 10)).await.expect("the outlet goes on");
+    settle_one(&mut *outlet, numbered(&there, 10)).await.expect("the outlet is still usable");
 }
 
-/// What is open resolves, what was confirmed has arrived, the old outlet only says retry, a new one works, and what is
-/// delivered again keeps the order.
+/// Checks that after a broken connection all settlements resolve, confirmed messages have arrived, the old outlet only
+/// yields retries, and republishing on a new outlet keeps the order.
 pub async fn loses_nothing_when_the_connection_breaks<R: Rig>(rig: &R) {
     const TOTAL: usize = 3000;
     let (connector, address) = (rig.connector(), rig.destination().await);
@@ -235,7 +235,7 @@ pub async fn loses_nothing_when_the_connection_breaks<R: Rig>(rig: &R) {
         assert!(is_retry(&outcomes[*number]), "message {number}: {:?}", outcomes[*number]);
     }
     assert!(!open_ones.is_empty(), "nothing after the break can have been confirmed");
-    assert!(is_retry(&settle_one(&mut *outlet, numbered(&address, TOTAL)).await), "the old outlet is of no use");
+    assert!(is_retry(&settle_one(&mut *outlet, numbered(&address, TOTAL)).await), "the old outlet only yields retries");
 
     rig.reconnect().await;
     let mut outlet = open(&*connector).await;
@@ -248,11 +248,11 @@ pub async fn loses_nothing_when_the_connection_breaks<R: Rig>(rig: &R) {
         .filter(|number| !std::mem::replace(&mut seen[*number], true))
         .collect();
     let missing: Vec<_> = confirmed.iter().filter(|number| !seen[**number]).collect();
-    assert!(missing.is_empty(), "confirmed and not there: {missing:?}");
-    assert_eq!(first_arrivals, (0..TOTAL).collect::<Vec<_>>(), "all there, in order");
+    assert!(missing.is_empty(), "confirmed but missing: {missing:?}");
+    assert_eq!(first_arrivals, (0..TOTAL).collect::<Vec<_>>(), "all messages arrived, in order");
 }
 
-/// Not only when the connection is closed.
+/// Checks that settlements resolve when the broker stops answering without closing the connection.
 pub async fn resolves_everything_when_the_system_freezes<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -263,10 +263,12 @@ pub async fn resolves_everything_when_the_system_freezes<R: Rig>(rig: &R) {
     }
     await_status(&*connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
     rig.reconnect().await;
-    settle_one(&mut *open(&*connector).await, numbered(&address, 50)).await.expect("works after the thaw");
+    settle_one(&mut *open(&*connector).await, numbered(&address, 50))
+        .await
+        .expect("publishing works after the broker resumes");
 }
 
-/// An absent system is a state, not an error.
+/// Checks that an unreachable broker is reported as a status, not an error, and that outlets wait for it.
 pub async fn waits_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
     let address = rig.destination().await;
     rig.disconnect().await;
@@ -275,22 +277,22 @@ pub async fn waits_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
     check_silence(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
         let waiting = timeout(GLANCE, connector.outlet(options())).await;
-        assert!(waiting.is_err(), "no outlet without a system; giving up waiting does no harm");
+        assert!(waiting.is_err(), "no outlet opens without a broker, and cancelling the wait is harmless");
     }
     let waiting = connector.outlet(options());
     rig.reconnect().await;
-    let mut outlet = timeout(PATIENCE, waiting).await.expect("an outlet once the system is there");
+    let mut outlet = timeout(PATIENCE, waiting).await.expect("an outlet opens once the broker is reachable");
     let status = await_status(&*connector, |status| matches!(status, Status::Up { .. })).await;
     check_silence(rig, &format!("{status:?} {connector:?}"));
     settle_one(&mut *outlet, numbered(&address, 0)).await.expect("confirmed");
 }
 
-/// Blocked is a state that is seen, not an error: nothing resolves until it ends, and then everything resolves well.
+/// Checks that a blocked broker is reported as a status, and that settlements wait until it unblocks and then succeed.
 pub async fn shows_that_it_is_blocked<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     rig.block().await;
-    // A system may say that it is blocked only to those who send.
+    // A broker may notify only connections that publish.
     let mut settlements = outlet.deliver(vec![numbered(&address, 0)]).await;
     await_status(&*connector, |status| matches!(status, Status::Blocked { reason, .. } if !reason.is_empty())).await;
     settlements.extend(outlet.deliver((1..50).map(|number| numbered(&address, number)).collect()).await);
@@ -302,7 +304,7 @@ pub async fn shows_that_it_is_blocked<R: Rig>(rig: &R) {
     assert_eq!(numbers(&rig.arrived(&address).await), (0..50).collect::<Vec<_>>());
 }
 
-/// Nobody has to want to know.
+/// Checks that dropping a settlement affects neither its message nor other settlements.
 pub async fn forgives_dropped_settlements<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -313,12 +315,12 @@ pub async fn forgives_dropped_settlements<R: Rig>(rig: &R) {
         .into_iter()
         .step_by(2)
         .collect();
-    assert!(settle(every_other).await.iter().all(Result::is_ok), "those that are wanted resolve");
-    settle_one(&mut *outlet, numbered(&address, 40)).await.expect("the outlet goes on");
+    assert!(settle(every_other).await.iter().all(Result::is_ok), "the remaining settlements succeed");
+    settle_one(&mut *outlet, numbered(&address, 40)).await.expect("the outlet is still usable");
     assert_eq!(numbers(&rig.arrived(&address).await), (0..=40).collect::<Vec<_>>());
 }
 
-/// Dropping the outlet takes nothing back.
+/// Checks that messages already handed over are still published and settled after the outlet is dropped.
 pub async fn settles_after_the_outlet_is_gone<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -328,7 +330,7 @@ pub async fn settles_after_the_outlet_is_gone<R: Rig>(rig: &R) {
     assert_eq!(numbers(&rig.arrived(&address).await).len(), 100);
 }
 
-/// Each route has its own.
+/// Checks that failures on one outlet do not affect other outlets.
 pub async fn opens_outlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
     let (connector, left, right, nowhere) =
         (rig.connector(), rig.destination().await, rig.destination().await, rig.unroutable().await);
@@ -348,7 +350,7 @@ pub async fn opens_outlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
     }
 }
 
-/// And what was open is settled; afterwards nothing opens any more.
+/// Checks that closing finishes in time, resolves all settlements, and prevents new outlets.
 pub async fn closes_in_bounded_time<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -357,43 +359,47 @@ pub async fn closes_in_bounded_time<R: Rig>(rig: &R) {
     for outcome in settle(open_ones).await {
         assert!(outcome.is_ok() || is_retry(&outcome), "{outcome:?}");
     }
-    assert!(is_retry(&settle_one(&mut *outlet, numbered(&address, 100)).await), "closed for good");
+    assert!(
+        is_retry(&settle_one(&mut *outlet, numbered(&address, 100)).await),
+        "an outlet of a closed connector only yields retries"
+    );
     assert!(timeout(GLANCE, connector.outlet(options())).await.is_err(), "no outlet after closing");
     close(&*connector).await;
 }
 
-/// A peer that does not answer is left behind.
+/// Checks that closing finishes in time even if the broker does not answer.
 pub async fn closes_in_bounded_time_when_the_system_is_frozen<R: Rig>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     rig.freeze().await;
     let open_ones = outlet.deliver((0..100).map(|number| numbered(&address, number)).collect()).await;
     close(&*connector).await;
-    assert!(settle(open_ones).await.iter().all(is_retry), "what is open is settled");
+    assert!(settle(open_ones).await.iter().all(is_retry), "all pending settlements resolve as retries");
     rig.reconnect().await;
 }
 
-/// Good when the system is there; when it is not, one sentence without credentials, in the time allowed.
+/// Checks that a probe succeeds if the broker is reachable, and otherwise fails in time with a one-line error without
+/// credentials.
 pub async fn probes_once_with_a_sentence<R: Rig>(rig: &R) {
     let connector = rig.connector();
-    connector.probe(PATIENCE).await.expect("the system is there");
+    connector.probe(PATIENCE).await.expect("the broker is reachable");
     rig.disconnect().await;
-    let sentence = connector.probe(PATIENCE).await.expect_err("the system is not there");
+    let sentence = connector.probe(PATIENCE).await.expect_err("the broker is unreachable");
     assert!(sentence.len() > 10 && !sentence.contains('\n'), "{sentence}");
     check_silence(rig, &sentence);
     rig.reconnect().await;
     rig.freeze().await;
     let (mut shortest, allowed) = (PATIENCE, Duration::from_secs(1));
-    // The machine may stand still during one of them.
+    // Take the best of three, because the machine may stall during an attempt.
     for _ in 0..3 {
         let started = Instant::now();
-        connector.probe(allowed).await.expect_err("the system does not answer");
+        connector.probe(allowed).await.expect_err("the broker does not answer");
         shortest = shortest.min(started.elapsed());
         if shortest < allowed * 3 {
             break;
         }
     }
-    assert!(shortest < allowed * 3, "took {shortest:?} at least");
+    assert!(shortest < allowed * 3, "the fastest probe took {shortest:?}");
     rig.reconnect().await;
 }
 
@@ -401,12 +407,12 @@ fn options() -> OutletOptions {
     OutletOptions { route: "conformance".to_owned(), max_in_flight: 4096 }
 }
 
-/// Takes out what arrives at an address until there are so many: the system may be moving them there still.
+/// Drains an address until `count` messages have arrived, since the broker may still be moving them there.
 async fn collect<R: Rig>(rig: &R, address: &Address, count: usize) -> Vec<Arrived> {
     let deadline = Instant::now() + PATIENCE;
     let mut arrived = rig.arrived(address).await;
     while arrived.len() < count {
-        assert!(Instant::now() < deadline, "only {} of {count} messages are there", arrived.len());
+        assert!(Instant::now() < deadline, "only {} of {count} messages arrived", arrived.len());
         sleep(GLANCE / 10).await;
         arrived.extend(rig.arrived(address).await);
     }
@@ -418,7 +424,7 @@ async fn open(connector: &dyn Connector) -> Box<dyn Outlet> {
 }
 
 async fn close(connector: &dyn Connector) {
-    timeout(CLOSE_BOUND, connector.close()).await.expect("closing is bounded");
+    timeout(CLOSE_BOUND, connector.close()).await.expect("the connector closes in time");
     assert_eq!(*connector.status().borrow(), Status::Closed);
 }
 
@@ -441,7 +447,10 @@ async fn await_status(connector: &dyn Connector, wanted: impl Fn(&Status) -> boo
 }
 
 async fn await_any_status(mut status: watch::Receiver<Status>, wanted: impl Fn(&Status) -> bool) -> Status {
-    let found = timeout(PATIENCE, status.wait_for(wanted)).await.ok().map(|found| found.expect("it lives").clone());
+    let found = timeout(PATIENCE, status.wait_for(wanted))
+        .await
+        .ok()
+        .map(|found| found.expect("the status sender is alive").clone());
     found.unwrap_or_else(|| panic!("the status stays {:?}", *status.borrow()))
 }
 
@@ -451,7 +460,7 @@ fn check_silence<R: Rig>(rig: &R, text: &str) {
     }
 }
 
-/// A plain message that is told by its number: for a connector's own tests too.
+/// Returns a simple test message identified by `number`. Also for use in a connector's own tests.
 pub fn numbered(address: &Address, number: usize) -> Message {
     let mut headers = Headers::new();
     headers.set("msmq-label", Value::Text(format!("message {number}")));
@@ -470,10 +479,10 @@ pub fn numbered(address: &Address, number: usize) -> Message {
     }
 }
 
-/// The numbers of [`numbered`] messages.
+/// Returns the numbers of [`numbered`] messages.
 pub fn numbers(arrived: &[Arrived]) -> Vec<usize> {
     let number = |one: &Arrived| one.message_id.as_deref()?.rsplit_once('\\')?.1.parse().ok();
-    arrived.iter().map(|one| number(one).expect("a message of the check's own")).collect()
+    arrived.iter().map(|one| number(one).expect("a message created by `numbered`")).collect()
 }
 
 fn assorted(address: &Address) -> Vec<Message> {

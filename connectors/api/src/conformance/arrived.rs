@@ -1,4 +1,4 @@
-//! A message in the foreign system, for comparing.
+//! A comparable form of a message in the broker.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{Headers, Incoming, Message, Value};
 
-/// A message as it arrived in the foreign system.
+/// A message as it arrived in the broker.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Arrived {
     /// See [`Message::message_id`].
@@ -50,9 +50,9 @@ pub enum ArrivedValue {
     Float(f64),
     /// See [`Value::Decimal`].
     Decimal {
-        /// How many digits stand after the point.
+        /// The number of digits after the decimal point.
         scale: u8,
-        /// All digits.
+        /// The value without the decimal point.
         unscaled: u32,
     },
     /// See [`Value::Timestamp`].
