@@ -1,4 +1,4 @@
-//! What routes expect of the directory: names that it has to know, and keys that it has to have.
+//! Checks that the names and keys that routes refer to exist in the directory.
 
 mod no_sender;
 
@@ -15,7 +15,8 @@ use crate::directory::{Machine, PathName, User};
 use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
 
-/// What the routes name and the directory does not have. The bridge runs all the same: both may change.
+/// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may
+/// change while the bridge runs.
 pub(super) fn inspect(config: &Settings, snapshot: &Snapshot) -> Vec<Problem> {
     let references = References { config, snapshot };
     let of_routes = config.routes.iter().flat_map(|route| references.of_route(route));
@@ -53,7 +54,8 @@ pub(crate) fn of_foreign_computer(
         }
         None if computer.guid.is_none() => {
             format!(
-                "the directory has no machine {name}; add it with mqbridge directory add-machine, or write guid here"
+                "the directory has no machine {name}; add it with mqbridge directory add-machine, or set guid \
+                 here"
             )
         }
         None => return None,
@@ -62,7 +64,7 @@ pub(crate) fn of_foreign_computer(
     Some(Problem { severity: Severity::Warning, file, line: None, key, text })
 }
 
-/// Who may send by the lists of the directory, for the routes whose queues it has, a line each.
+/// Returns one line for each route whose queue has an access list in the directory, listing the permitted senders.
 pub(super) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     for route in config.routes.iter().filter(|route| route.from.in_directory) {
@@ -70,10 +72,10 @@ pub(super) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
         let Some(access) = snapshot.queue_by_path(&path).and_then(|queue| queue.access.as_ref()) else { continue };
         let both = match route.from.senders {
             Senders::Everyone => "",
-            Senders::Listed(_) => "; the route's own list must let them in, too",
+            Senders::Listed(_) => "; the route's own list must admit them too",
         };
         // Writing to a string does not fail.
-        let _ = writeln!(text, "directory: {path} of route {} takes messages from {access}{both}", route.name);
+        let _ = writeln!(text, "directory: {path} of route {} accepts messages from {access}{both}", route.name);
     }
     text
 }
@@ -105,7 +107,8 @@ impl References<'_> {
         found
     }
 
-    /// A SID need not be in the directory: unsigned messages are let in by it alone.
+    /// Checks a `senders` entry. A SID need not be in the directory, because unsigned messages are admitted by SID
+    /// alone.
     fn of_sender(&self, sender: &str) -> Option<String> {
         if sender.parse::<Sid>().is_ok() {
             return None;
@@ -114,7 +117,7 @@ impl References<'_> {
             WhoseName::Known => None,
             WhoseName::UserWithoutDomain(sid) => Some(format!("{} is a user; write \"{sid}\"", Quoted(sender))),
             WhoseName::Nobodys { hint } => {
-                Some(format!("nobody in the directory is in a group {}{hint}", Quoted(sender)))
+                Some(format!("no user in the directory is in a group {}{hint}", Quoted(sender)))
             }
         }
     }
@@ -144,14 +147,14 @@ impl References<'_> {
         let text = match self.machine_of(name) {
             Some(machine) => format!("{}; the route will wait for one", machine.key_for(cipher).err()?),
             None => format!(
-                "the directory has no machine of {name} (by its name, not by an address), and so no key for it; the \
-                 route will wait for one"
+                "the directory has no machine for {name} (machines are found by name, not by address), and so \
+                 no key for it; the route will wait for one"
             ),
         };
         Some(route_warning(self.config, &route.name, "security.encrypt", text))
     }
 
-    /// As the bridge finds it when it encrypts.
+    /// Looks up the destination's machine in the same way as the bridge does for encryption.
     fn machine_of(&self, name: &FormatName) -> Option<&Machine> {
         let machine = match name {
             FormatName::Direct(direct) => self.snapshot.machine_by_name(&direct.address),
@@ -165,19 +168,21 @@ impl References<'_> {
     }
 }
 
-/// RFC 7518 4.3 forbids what such a route does. It goes on, for its receiver has no other key.
+/// Returns a warning for a key shorter than RFC 7518 4.3 allows. The route still uses it, because the receiver has no
+/// other.
 fn short_for_jwe(machine: &str, key: &PublicKey) -> String {
     let (bits, least) = (key.bits(), PublicKey::MIN_JWE_BITS);
     format!(
-        "the key of machine {} has {bits} bits, and that of a JWE {least} at least; many libraries open none with it",
+        "the key of machine {} has {bits} bits, but JWE requires at least {least}; many libraries refuse to \
+         decrypt with it",
         Quoted(machine)
     )
 }
 
-/// A warning about a key of a route's file.
+/// Creates a warning for a configuration key in a route's file.
 pub fn route_warning(config: &Config, route: &str, key: &str, text: String) -> Problem {
     let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == route);
-    // The first one is the main file, which may be called anything.
+    // Skip the main file, which may have the same name as a route.
     let file = config.source_files.iter().skip(1).find(is_it).cloned().unwrap_or_default();
     Problem { severity: Severity::Warning, file, line: None, key: Some(key.to_owned()), text }
 }

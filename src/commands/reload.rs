@@ -16,7 +16,7 @@ use crate::config::{self, LogLevel};
 /// Arguments of `reload`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ReloadArgs {
-    /// Which configuration: it says where the running bridge is asked, which reads the file that it was started with.
+    /// The `--config` option. It only locates the control socket; the bridge reloads the file that it was started with.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Print one JSON object
@@ -31,16 +31,16 @@ fn level() -> impl TypedValueParser<Value = LogLevel> {
     PossibleValuesParser::new(LogLevel::WORDS.map(|(word, _)| word)).try_map(|word| word.parse::<LogLevel>())
 }
 
-/// `reload`.
+/// Runs `mqbridge reload`.
 pub async fn run(args: &ReloadArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let path = &args.config.config;
-    // The running bridge says what is wrong with the rest of it.
+    // Only the socket path is needed here; the running bridge reports other errors.
     let Some(socket) = config::control_socket(path, surroundings.environment) else {
         let problems = config::Settings::load(path, surroundings.environment).err().unwrap_or_default();
         show(&problems, surroundings.err);
         let _ = writeln!(
             surroundings.err,
-            "mqbridge: {} does not say where the running bridge can be asked; nothing was taken",
+            "mqbridge: cannot determine the control socket from {}; nothing was reloaded",
             path.display()
         );
         return Exit::Configuration;
@@ -69,7 +69,7 @@ async fn change_level(
 ) -> Result<Exit, AskError> {
     let word = level.word();
     ask(socket, Request::LogLevel { level: word.to_owned() }).await?;
-    let text = format!("the log shows {word} until the next reload\n");
+    let text = format!("the log level is {word} until the next reload\n");
     Said::new(text, json!({ "log_level": word })).print(json, surroundings.out);
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! `mqbridge route explain`: what the configuration means for a message.
+//! `mqbridge route explain`: shows how the configuration would handle a message.
 
 mod import;
 
@@ -35,12 +35,12 @@ pub use self::import::ImportArgs;
 /// Arguments of `route`.
 #[derive(Args, Clone, Debug)]
 pub struct RouteArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: RouteCommand,
 }
 
-/// What can be done with routes.
+/// Subcommands of `route`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RouteCommand {
     /// Show where a message to a queue would go, with which headers, and why
@@ -56,8 +56,8 @@ pub enum RouteCommand {
 
     /// Write a route file for each queue of a Windows machine, and print a checklist
     ///
-    /// The script windows/inventory.ps1 writes the file on that machine. Comments with DECIDE mark what you have to settle before
-    /// you copy a route to the bridge. No file is overwritten. Exits with 1 if a queue was left out.
+    /// The script windows/inventory.ps1 writes the input file on that machine. Comments with DECIDE mark what you have
+    /// to decide before you copy a route to the bridge. No file is overwritten. Exits with 1 if a queue was left out.
     #[command(after_help = "Examples:\n  mqbridge route import inventory.json --dry-run\n  \
         mqbridge route import inventory.json --queue orders --queue invoices --into drafts")]
     Import(ImportArgs),
@@ -66,7 +66,7 @@ pub enum RouteCommand {
 /// Arguments of `route explain`.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The queue, or several with commas between them
@@ -75,7 +75,7 @@ pub struct ExplainArgs {
     /// The label
     #[arg(long, value_name = "TEXT", value_parser = label)]
     pub label: Option<String>,
-    /// The number for the application
+    /// The application-specific number
     #[arg(long, value_name = "NUMBER", default_value = "0", value_parser = number)]
     pub app_specific: u32,
     /// The body type as a number, such as 8 (text) or 0x1011 (bytes)
@@ -87,13 +87,13 @@ pub struct ExplainArgs {
     /// The GUID of the sending queue manager
     #[arg(long, value_name = "GUID")]
     pub sender_machine: Option<Guid>,
-    /// The queue for the answer
+    /// The response queue
     #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
     pub response_queue: Option<FormatName>,
     /// The delivery mode. By default the one that the route requires
     #[arg(long, value_enum)]
     pub delivery: Option<Delivery>,
-    /// The address of this machine that the sender connects to. In the name of a queue it then means this machine
+    /// The local address that the sender connects to. A queue name with this address then refers to this machine
     #[arg(long, value_name = "ADDRESS")]
     pub called: Option<IpAddr>,
     /// Print one JSON object
@@ -101,7 +101,7 @@ pub struct ExplainArgs {
     pub json: bool,
 }
 
-/// Format names or path names.
+/// The queues given on the command line, as format names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names(pub Vec<FormatName>);
 
@@ -116,8 +116,8 @@ impl FromStr for Names {
     }
 }
 
-/// `computer\queue` (MS-MQMQ 2.1.1) means what `DIRECT=OS:computer\queue` means. Without a computer it is a queue of this one,
-/// as in `from.queue`.
+/// Parses `computer\queue` (MS-MQMQ 2.1.1) as `DIRECT=OS:computer\queue`. Without a computer, the queue is local, as in
+/// `from.queue`.
 fn path_name(text: &str) -> Result<FormatName, String> {
     const THIS_MACHINE: &str = ".";
     let (machine, queue) = match text.split_once('\\') {
@@ -131,7 +131,7 @@ fn path_name(text: &str) -> Result<FormatName, String> {
     Ok(FormatName::Direct(DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue }))
 }
 
-/// `route`.
+/// Runs `mqbridge route`.
 pub async fn run(args: RouteArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let args = match args.command {
         RouteCommand::Explain(args) => args,
@@ -199,23 +199,23 @@ async fn explain(
     Ok((elements, notes))
 }
 
-/// What only a bridge that runs or has run knows.
+/// Queue state that is known only to a running bridge or its state directory.
 struct Queues {
-    /// Who this queue manager is.
+    /// The GUID of this queue manager.
     own: Guid,
-    /// The numbers of its queues, and what the directory has shown of them.
+    /// The private queue numbers, and the queue GUIDs learned from the directory.
     stored: StoredNames,
-    /// How many messages wait in queues that no route has, as the running bridge says.
+    /// Message counts of the queues that have no route, as reported by the running bridge.
     forsaken: BTreeMap<String, u64>,
 }
 
-/// As the running bridge says, else as its files do. Numbers follow from the order in which the queues were made, which only
-/// the store knows.
+/// Reads the queue state from the running bridge, or else from its files. Queue numbers depend on creation order, which
+/// only the store records.
 async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, String> {
     let state_dir = &config.queue_manager.state_dir;
     if let Ok(report) = ask_status(&config.admin.socket).await {
         let own =
-            report.queue_manager.guid.parse().map_err(|_| "the running bridge does not say who it is".to_owned())?;
+            report.queue_manager.guid.parse().map_err(|_| "the running bridge reported an invalid GUID".to_owned())?;
         notes.extend(difference(config, &report));
         let is_forsaken = |queue: &&QueueStatus| queue.has_no_route() && queue.messages > 0;
         let forsaken = report.queues.iter().filter(is_forsaken);
@@ -227,7 +227,7 @@ async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, Stri
     let own = match identity {
         Ok(identity) => identity.guid,
         Err(error) => {
-            notes.push(format!("names with the GUID of this queue manager can't be told yet: {error}"));
+            notes.push(format!("names with the GUID of this queue manager can't be resolved yet: {error}"));
             Guid::NULL
         }
     };
@@ -245,23 +245,23 @@ fn or_note(read: Result<StoredNames, impl Display>, notes: &mut Vec<String>) -> 
     })
 }
 
-/// Where messages wait in a queue that has no route any more, that is what its operator has to know, and not which other queue
-/// has a name like it.
+/// If the unknown queue lost its route but still holds messages, reports that instead of suggesting a similar queue
+/// name.
 fn tell_of_forsaken(element: &mut Element, queue: &str, forsaken: &BTreeMap<String, u64>) {
     if let Some(Outcome::Refused { outcome, why, .. }) = &mut element.example
         && outcome == Terms::UNKNOWN_QUEUE.reason
         && let Some(messages) = forsaken.get(&queue.to_lowercase())
     {
         *why = format!(
-            "no route has the queue {} any more, and what came before waits in it (messages: {messages}): a route with \
-             from.queue = '{queue}' takes it on, \"mqbridge queue move\" puts it into another queue",
+            "no route has the queue {} any more, but earlier messages wait in it (messages: {messages}): add a \
+             route with from.queue = '{queue}' to forward them, or move them with \"mqbridge queue move\"",
             element.format_name
         );
         element.because.clone_from(why);
     }
 }
 
-/// The bridge that runs may have been started with other files.
+/// Returns a note if the running bridge has different routes than the configuration files.
 fn difference(config: &Config, report: &StatusReport) -> Option<String> {
     let files: Vec<_> = config.routes.iter().map(|route| route.name.as_str()).collect();
     let running: Vec<_> = report.routes.iter().map(|route| route.name.as_str()).collect();
@@ -276,7 +276,10 @@ fn difference(config: &Config, report: &StatusReport) -> Option<String> {
         (true, false) => format!("it still has {gone}"),
         (false, false) => format!("it does not have {new}, and still has {gone}"),
     };
-    Some(format!("the running bridge has other routes than the files: {said}; \"mqbridge reload\" takes them over"))
+    Some(format!(
+        "the routes of the running bridge differ from the files: {said}; run \"mqbridge reload\" to apply the \
+         files"
+    ))
 }
 
 fn in_words(elements: &[Element], notes: &[String]) -> String {
@@ -293,7 +296,7 @@ fn in_words(elements: &[Element], notes: &[String]) -> String {
 fn element_in_words(element: &Element) -> String {
     let mut text = String::new();
     let verdict = match element.verdict {
-        Verdict::Taken => "taken",
+        Verdict::Taken => "accepted",
         Verdict::LeadsElsewhere => "leads to another machine",
         Verdict::Refused if matches!(element.example, Some(Outcome::Held { .. })) => "undecided",
         Verdict::Refused => "refused",
@@ -310,14 +313,14 @@ fn element_in_words(element: &Element) -> String {
         };
         let _ = writeln!(text, "route {}: {}", route.name, route.queue);
         if !route.format_names.is_empty() {
-            let _ = writeln!(text, "  also called {}", route.format_names.join(", "));
+            let _ = writeln!(text, "  also named {}", route.format_names.join(", "));
         }
         let _ = writeln!(text, "  to {}, {place} \"{}\", {}", route.connector, route.routing_key, route.mode);
         for line in &route.placeholders {
             let _ = writeln!(text, "    {}: {}", line.what, line.is);
         }
     }
-    lines(&mut text, "takes", &element.admits);
+    lines(&mut text, "accepts", &element.admits);
     if let Some(outcome) = &element.example {
         outcome_in_words(&mut text, outcome, element.route.as_ref().is_some_and(|route| route.is_address));
     }
@@ -365,7 +368,7 @@ fn outcome_in_words(text: &mut String, outcome: &Outcome, is_address: bool) {
         Outcome::Refused { class, outcome, why } => {
             say(&format_args!("such a message is refused: {class} ({outcome})\n  {why}"));
         }
-        Outcome::SetAside { why } => say(&format_args!("such a message is taken and set aside\n  {why}")),
+        Outcome::SetAside { why } => say(&format_args!("such a message is accepted and set aside\n  {why}")),
         Outcome::Held { why } => say(&format_args!("such a message stays with its sender for now\n  {why}")),
         Outcome::Published { exchange, routing_key, properties, headers } => {
             if is_address {

@@ -14,7 +14,7 @@ use crate::telemetry::log::{self, JOURNAL_SOCKET};
 /// Arguments of `run`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct RunArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Fail if the state directory holds no identity or no store, instead of creating them
@@ -25,7 +25,7 @@ pub struct RunArgs {
     pub require_state: bool,
 }
 
-/// `run`. `shielded` says whether the memory is kept from others.
+/// Runs `mqbridge run`. `shielded` is the result of disabling core dumps and debugger access.
 pub(super) fn run(
     args: &RunArgs,
     built_in: &BuiltIn,
@@ -47,13 +47,13 @@ pub(super) fn run(
     if let Err(error) = shielded {
         tracing::warn!(
             event = "memory_unshielded", reason = %error,
-            "core dumps and debuggers of the same user can't be kept out: private keys may get into them"
+            "cannot disable core dumps and debugger access; they may expose private keys"
         );
     }
     let state = if args.require_state { daemon::require_state(&config) } else { Ok(()) };
     let outcome = state.and_then(|()| process.run_with(config, &log, built_in.make_connector));
     if let Err(error) = &outcome {
-        tracing::error!(event = "failed", reason = %error, "mqbridge can't run");
+        tracing::error!(event = "failed", reason = %error, "mqbridge failed");
     }
     log.flush();
     match outcome {

@@ -1,4 +1,4 @@
-//! What commands print: in words, or as JSON.
+//! Command output, as text or as JSON.
 
 use std::fmt::{Display, Write as _};
 use std::io::Write;
@@ -9,36 +9,36 @@ use serde_json::{Map, Value, json};
 use super::surroundings::{Exit, Surroundings};
 use crate::config::problem::breaks_lines;
 
-/// What a command says when it has done something: in words, or as the object of `--json`.
+/// The result of a command, as text and as the object that `--json` prints.
 pub struct Said {
-    /// In words, with a line feed at the end.
+    /// The text form, ending with a line feed.
     pub text: String,
-    /// The same for programs.
+    /// The JSON form.
     pub json: Value,
 }
 
 impl Said {
-    /// Both forms.
+    /// Creates the output from its text and JSON forms.
     pub fn new(text: impl Into<String>, json: Value) -> Self {
         Self { text: text.into(), json }
     }
 
-    /// Says it.
+    /// Prints the JSON form if `as_json` is set, otherwise the text.
     pub fn print(&self, as_json: bool, out: &mut dyn Write) {
-        // A reader that is gone has seen enough.
+        // A closed pipe is not an error.
         let _ = if as_json { print_json(&self.json, out) } else { out.write_all(self.text.as_bytes()) };
     }
 }
 
-/// Prints an object as all commands do.
+/// Prints a value as indented JSON.
 pub fn print_json(value: &impl Serialize, out: &mut dyn Write) -> std::io::Result<()> {
     writeln!(out, "{}", serde_json::to_string_pretty(value).unwrap_or_default())
 }
 
-/// One line of a command that prints a stream of objects.
+/// Formats a value as one line of JSON, for commands that print a stream of objects.
 pub(super) fn json_line(value: &impl Serialize) -> String {
     let mut line = String::new();
-    // JSON allows some control characters in strings. A terminal would obey them.
+    // JSON allows some control characters in strings, which a terminal would interpret.
     for character in serde_json::to_string(value).unwrap_or_default().chars() {
         if breaks_lines(character) {
             let _ = write!(line, "\\u{:04x}", u32::from(character));
@@ -49,8 +49,8 @@ pub(super) fn json_line(value: &impl Serialize) -> String {
     line + "\n"
 }
 
-/// Has a command that says in lines what it does say the same as an object: `done`, and the lines as `said`. `more` comes
-/// before them, with what the command adds to it.
+/// Runs a command that prints lines, and prints one JSON object instead: the fields of `more` (which the command may
+/// extend), `done`, and the lines as `said`.
 pub async fn said_as_json<'w>(
     mut more: Map<String, Value>,
     surroundings: &mut Surroundings<'w>,
@@ -70,12 +70,12 @@ pub async fn said_as_json<'w>(
     exit
 }
 
-/// Such as "1 message" and "2 messages".
+/// Formats a count with its noun, such as "1 message" or "2 messages".
 pub(super) fn counted<N: Copy + Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
     if number == N::from(1) { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
-/// A time in its largest unit.
+/// Formats a duration in its largest unit.
 pub(super) fn span(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds} s"),

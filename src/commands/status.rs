@@ -18,7 +18,7 @@ use crate::directory::cached::CacheCounts;
 /// Arguments of `status`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct StatusArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Print one JSON object
@@ -29,7 +29,7 @@ pub struct StatusArgs {
     pub keys: bool,
 }
 
-/// `status`.
+/// Runs `mqbridge status`.
 pub async fn run(args: &StatusArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let socket = match control_socket(&args.config.config, surroundings) {
         Ok(socket) => socket,
@@ -38,7 +38,7 @@ pub async fn run(args: &StatusArgs, surroundings: &mut Surroundings<'_>) -> Exit
     match ask_full_status(&socket).await {
         Ok(status) => {
             let (out, report) = (&mut *surroundings.out, &status.report);
-            // A reader that is gone has seen enough.
+            // A closed pipe is not an error.
             let _ = match (args.json, args.keys) {
                 (true, true) => print_json(&report.key_cache, out),
                 (true, false) => print_json(&status, out),
@@ -63,7 +63,7 @@ macro_rules! write_escaped {
     };
 }
 
-/// Empty without problems, so that the output for a healthy bridge begins with its name.
+/// Formats the problems. Empty if there are none, so that the output for a healthy bridge begins with its name.
 fn render_problems(problems: &[Problem]) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
@@ -81,7 +81,7 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
     if problems.is_empty() { Ok(()) } else { writeln!(out) }
 }
 
-/// The report as a table for a terminal.
+/// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
@@ -89,7 +89,7 @@ pub fn render(report: &StatusReport) -> String {
     out
 }
 
-/// How encrypted bodies are opened, for a terminal.
+/// Formats the private keys and key cache statistics for a terminal.
 pub fn render_keys(status: &KeyCacheStatus) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
@@ -112,7 +112,8 @@ fn write_keys(status: &KeyCacheStatus, out: &mut String) -> std::fmt::Result {
     writeln!(out, "  holds {keys} of {machines}; removed {evictions}")?;
     writeln!(
         out,
-        "  opened bodies: {hits} with a cached key, {misses} with RSA, {joined} with the result of another body"
+        "  decrypted bodies: {hits} with a cached key, {misses} with RSA, {joined} with the result of another \
+         body"
     )?;
     writeln!(out, "  {} took {rsa_ms} ms in total", counted(*rsa_operations, "RSA operation"))
 }
@@ -171,7 +172,7 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     }
     write_outgoing(report, out)?;
     writeln!(out, "\nqueues")?;
-    // What waits for other machines is among the destinations.
+    // Omit empty outgoing queues, which are already listed under destinations.
     let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
     for queue in report.queues.iter().filter(is_shown) {
         let forsaken = if queue.has_no_route() { "  no route has this queue" } else { "" };
@@ -229,7 +230,7 @@ fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     for route in &report.return_routes {
         write_escaped!(
             out,
-            "  {:<20} {:<11} {} {} -> {}: {} taken, {} refused",
+            "  {:<20} {:<11} {} {} -> {}: {} accepted, {} refused",
             route.name,
             route.state,
             route.connector,

@@ -1,5 +1,5 @@
-//! The file of `queue export`: lines of JSON. The first says what it is, the last proves that it is whole, and between
-//! them is a record a line.
+//! The file format of `queue export`: JSON lines. The first line is a header, each following line is a message record,
+//! and the last line is a trailer with a checksum.
 //!
 //! ```text
 //! {"format":"mqbridge queue export","version":1,"queue":"private$\\orders;failed","queue_manager":"…","exported_at":"…"}
@@ -22,20 +22,20 @@ use crate::admin::socket::MAX_LINE;
 const FORMAT: &str = "mqbridge queue export";
 const VERSION: u32 = 1;
 
-/// The first line.
+/// The header line of an export file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Head {
     format: String,
     version: u32,
-    /// The queue that the messages were in.
+    /// The queue that was exported.
     pub(super) queue: String,
-    /// The queue manager that had it.
+    /// The queue manager that owns that queue.
     pub(super) queue_manager: String,
-    /// When (RFC 3339).
+    /// Time of the export (RFC 3339).
     pub(super) exported_at: String,
 }
 
-/// The last line.
+/// The trailer line of an export file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Tail {
     messages: u64,
@@ -43,7 +43,7 @@ struct Tail {
     sha256: String,
 }
 
-/// A file that is being written. Until [`Writer::finish`] nothing has its name.
+/// Writes an export file under a temporary name until [`Writer::finish`] is called.
 pub(super) struct Writer {
     path: PathBuf,
     beside: PathBuf,
@@ -55,13 +55,13 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Begins a file, readable by its owner only. One that is there is not replaced.
+    /// Starts a file that only its owner can read. Fails if `path` exists.
     pub(super) fn create(path: &Path, queue: String, queue_manager: String, now: String) -> io::Result<Self> {
         let Some(name) = path.file_name() else {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it has no name"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"));
         };
         if path.exists() {
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "it is there already, and is not replaced"));
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the file already exists and is not replaced"));
         }
         let beside = path.with_file_name(format!(".{}.{}.part", name.to_string_lossy(), std::process::id()));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
@@ -79,7 +79,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Adds a record as the bridge has sent it, after checking it.
+    /// Validates and appends a record received from the bridge.
     pub(super) fn add(&mut self, record: &Value) -> io::Result<()> {
         let line = record.to_string();
         let checked = record::read(line.as_bytes()).map_err(|why| io::Error::other(format!("a record {why}")))?;
@@ -96,13 +96,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Completes the file and gives it its name once it is on disk. Returns the number of messages and their bytes.
+    /// Writes the trailer, syncs the file and gives it its final name. Returns the message and byte counts.
     pub(super) fn finish(mut self) -> io::Result<(u64, u64)> {
         let tail = Tail { messages: self.messages, bytes: self.bytes, sha256: hex(&self.hash.clone().finalize()) };
         writeln!(self.file, "{}", serde_json::to_string(&tail)?)?;
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
-        // Unlike a rename, a link never replaces what has come meanwhile.
+        // Unlike a rename, a link never replaces a file that was created in the meantime.
         fs::hard_link(&self.beside, &self.path)?;
         fs::remove_file(&self.beside)?;
         self.finished = true;
@@ -115,13 +115,13 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.finished {
-            // What stays says by its name that it is no export.
+            // If removal fails, the `.part` suffix shows that the file is incomplete.
             let _ = fs::remove_file(&self.beside);
         }
     }
 }
 
-/// A file that was read and found whole.
+/// An export file whose records and checksum have been verified.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) head: Head,
@@ -129,10 +129,10 @@ pub(super) struct Checked {
     file: BufReader<File>,
 }
 
-/// Reads a whole file before anything is made of it.
+/// Verifies a whole export file before any of it is imported.
 ///
 /// # Errors
-/// A sentence's end that says what is wrong, and in which line.
+/// What is wrong and in which line, worded to follow the file's name.
 pub(super) fn check(path: &Path) -> Result<Checked, String> {
     let file = File::open(path).map_err(|error| format!("can't be read: {error}"))?;
     let mut file = BufReader::new(file);
@@ -148,13 +148,13 @@ pub(super) fn check(path: &Path) -> Result<Checked, String> {
         return Err(no_export());
     }
     if head.version != VERSION {
-        return Err(format!("is of version {}; this mqbridge reads version {VERSION}", head.version));
+        return Err(format!("has format version {}; this mqbridge reads version {VERSION}", head.version));
     }
     hash.update(&line);
     let (mut messages, mut bytes) = (0, 0);
     let tail = loop {
         if !next(&mut file, &mut line)? {
-            return Err(format!("is cut short behind line {}: the line with its checksum is missing", messages + 1));
+            return Err(format!("is truncated after line {}: the checksum line is missing", messages + 1));
         }
         if let Ok(tail) = serde_json::from_slice::<Tail>(&line) {
             break tail;
@@ -165,17 +165,17 @@ pub(super) fn check(path: &Path) -> Result<Checked, String> {
         bytes += record.frame.len() as u64;
     };
     if tail.sha256 != hex(&hash.finalize()) || (tail.messages, tail.bytes) != (messages, bytes) {
-        return Err("is damaged: it is not what its last line says it is".to_owned());
+        return Err("is damaged: its content does not match the checksum line".to_owned());
     }
     if next(&mut file, &mut line)? {
-        return Err("is damaged: something follows its last line".to_owned());
+        return Err("is damaged: data follows the checksum line".to_owned());
     }
     file.rewind().map_err(|error| format!("can't be read again: {error}"))?;
     Ok(Checked { head, messages, file })
 }
 
 impl Checked {
-    /// The records, a line each, once more from the file.
+    /// Reads the file again and yields one line for each record.
     pub(super) fn records(mut self) -> impl Iterator<Item = Result<Vec<u8>, String>> {
         let mut left = self.messages + 1;
         std::iter::from_fn(move || {
@@ -183,7 +183,7 @@ impl Checked {
             left = left.checked_sub(1)?;
             match next(&mut self.file, &mut line) {
                 Ok(true) => Some(Ok(line)),
-                Ok(false) => Some(Err("has become shorter".to_owned())),
+                Ok(false) => Some(Err("was truncated while it was being read".to_owned())),
                 Err(why) => Some(Err(why)),
             }
         })
@@ -191,7 +191,7 @@ impl Checked {
     }
 }
 
-/// Reads a line with its end; whether there is one.
+/// Reads one line, including its line break. Returns `false` at the end of the file.
 fn next(file: &mut impl BufRead, line: &mut Vec<u8>) -> Result<bool, String> {
     line.clear();
     let read = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line);
@@ -264,7 +264,7 @@ mod tests {
             assert!(check(&path).is_err() || place == whole.len() - 1, "cut at {place}");
         }
         fs::write(&path, [&whole[..], b"{}\n"].concat()).unwrap();
-        assert!(check(&path).unwrap_err().contains("something follows"));
+        assert!(check(&path).unwrap_err().contains("data follows"));
         fs::write(&path, String::from_utf8(whole).unwrap().replace("\"version\":1", "\"version\":2")).unwrap();
         assert!(check(&path).unwrap_err().contains("version 2"));
     }

@@ -22,12 +22,12 @@ use crate::bridge::{Condition, Imported, QueueStatus, Tally};
 /// Arguments of `queue`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct QueueArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: QueueCommand,
 }
 
-/// What can be done with the internal queues.
+/// Subcommands of `queue`, which work on the bridge's internal queues.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum QueueCommand {
     /// List the queues, with dead letters and journals, and how much they hold
@@ -50,7 +50,8 @@ pub enum QueueCommand {
     Move(MoveArgs),
     /// Delete all messages of a queue
     ///
-    /// Senders get `NACK_Q_PURGED` if they asked for acknowledgments. Nobody is told about dead letters and journal copies.
+    /// Senders get `NACK_Q_PURGED` if they asked for acknowledgments. No acknowledgments are sent for dead letters and
+    /// journal copies.
     #[command(after_help = "Example:\n  mqbridge queue purge 'private$\\orders;journal' --yes")]
     Purge(PurgeArgs),
     /// Copy all messages of a queue to a file
@@ -58,15 +59,15 @@ pub enum QueueCommand {
     Export(QueueFileArgs),
     /// Put the messages of an exported file into a queue
     ///
-    /// The command checks the whole file first, and imports nothing if it is damaged. Messages that are already in the queue are
-    /// there twice afterwards. The command says how many. It also takes messages from an exchange for refused messages: a file of
-    /// their bodies, or the JSON list of the broker's management API.
+    /// The command checks the whole file first, and imports nothing if it is damaged. Messages that are already in the
+    /// queue are duplicated, and the command reports how many. It also accepts messages from an exchange for refused
+    /// messages: a file of their bodies, or the JSON list of the broker's management API.
     #[command(after_help = "Example:\n  mqbridge queue import 'private$\\orders' orders.jsonl")]
     Import(QueueFileArgs),
 }
 
 impl QueueCommand {
-    /// Which configuration.
+    /// Returns the subcommand's `--config` option.
     pub const fn config(&self) -> &ConfigArgs {
         match self {
             Self::List(args) => &args.config,
@@ -81,7 +82,7 @@ impl QueueCommand {
 /// Arguments of `queue peek`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct PeekArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The queue, as "queue list" names it
@@ -101,7 +102,7 @@ pub struct PeekArgs {
 /// Arguments of `queue move`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct MoveArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The queue that holds the messages
@@ -131,7 +132,7 @@ pub struct MoveArgs {
 /// Arguments of `queue purge`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct PurgeArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The queue, as "queue list" names it
@@ -148,13 +149,13 @@ pub struct PurgeArgs {
 /// Arguments of `queue export` and `queue import`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct QueueFileArgs {
-    /// Which configuration.
+    /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
     /// The queue, as "queue list" names it
     #[arg(value_name = "QUEUE")]
     pub queue: String,
-    /// The file
+    /// The file to write or read
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Print one JSON object
@@ -162,7 +163,7 @@ pub struct QueueFileArgs {
     pub json: bool,
 }
 
-/// `queue`.
+/// Runs `mqbridge queue`.
 pub async fn run(args: QueueArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let socket = match control_socket(&args.command.config().config, surroundings) {
         Ok(socket) => socket,
@@ -183,7 +184,7 @@ pub async fn run(args: QueueArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     }
 }
 
-/// How it ended, or a sentence that says why not well.
+/// The exit code of a subcommand, or its error message.
 type Done = Result<Exit, String>;
 
 async fn list(socket: &Path, json: bool, surroundings: &mut Surroundings<'_>) -> Done {
@@ -224,9 +225,9 @@ async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut Surroundings<'_>
         print(surroundings, if is_first { "[]\n" } else { "\n]\n" });
     }
     if left > 0 {
-        // Not among what programs read.
+        // Write to standard error, so that programs can parse standard output.
         let (what, queue) = (counted(left, "message"), &args.queue);
-        let _ = writeln!(surroundings.err, "mqbridge: {what} more in {queue}; --limit says how many are shown");
+        let _ = writeln!(surroundings.err, "mqbridge: {what} more in {queue}; use --limit to show more");
     }
     Ok(Exit::Done)
 }
@@ -262,15 +263,15 @@ async fn purge(socket: &Path, args: PurgeArgs, surroundings: &mut Surroundings<'
     Ok(report(&tally, surroundings))
 }
 
-/// Asks whoever sits there, and gives how many messages that is about.
+/// Asks the user to confirm the purge. Returns the number of messages in the queue, if known.
 async fn confirmed(socket: &Path, queue: &str, surroundings: &mut Surroundings<'_>) -> Result<Option<u64>, String> {
     if !io::stdin().is_terminal() {
-        return Err("purge deletes messages: add --yes where the command can't ask".to_owned());
+        return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
     }
     let found = queues(socket).await?.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue));
     let total = found.map(|found| found.messages);
     let what = total.map_or_else(|| "all messages".to_owned(), |total| counted(total, "message"));
-    let _ = write!(surroundings.err, "remove {what} from {queue} for good? [y/N] ");
+    let _ = write!(surroundings.err, "permanently remove {what} from {queue}? [y/N] ");
     let _ = surroundings.err.flush();
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).map_err(|error| error.to_string())?;
@@ -315,12 +316,12 @@ async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundi
     Ok(report(&tally, surroundings))
 }
 
-/// A file for `queue import` that was found whole.
+/// A validated input file for `queue import`.
 struct Importable {
-    /// Of an export.
+    /// The header, if the file was written by `queue export`.
     head: Option<export_file::Head>,
     messages: u64,
-    /// A record in each.
+    /// One record per line.
     lines: Box<dyn Iterator<Item = Result<Vec<u8>, String>> + Send>,
 }
 
@@ -389,7 +390,7 @@ async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundi
     Ok(report(&tally, surroundings))
 }
 
-/// What has an end and says on the way how far it has come.
+/// Sends a long-running request, shows its progress and returns its final result.
 async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: Progress) -> Result<T, String> {
     let mut conversation = Conversation::begin(socket, request).await.map_err(|error| in_words(&error))?;
     let end = loop {
@@ -406,13 +407,12 @@ async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: P
     understood(end?, &conversation)
 }
 
-/// Says what was left, and whether that is a failure.
+/// Reports the messages that were skipped, and returns the exit code.
 fn report(tally: &Tally, surroundings: &mut Surroundings<'_>) -> Exit {
     let Tally { unfit, unfit_reason, unreadable, stopped, .. } = tally;
     if *unfit > 0 {
         let why = unfit_reason.as_deref().unwrap_or_default();
-        let _ =
-            writeln!(surroundings.err, "{} left where they are; the first because {why}", counted(*unfit, "message"));
+        let _ = writeln!(surroundings.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
     }
     if *unreadable > 0 {
         let _ = writeln!(
@@ -439,6 +439,6 @@ fn in_words(error: &AskError) -> String {
 }
 
 fn print(surroundings: &mut Surroundings<'_>, text: &str) {
-    // A reader that is gone has seen enough.
+    // A closed pipe is not an error.
     let _ = surroundings.out.write_all(text.as_bytes());
 }

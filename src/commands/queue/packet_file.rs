@@ -1,5 +1,5 @@
-//! Files with messages from a refusal exchange: their bodies one after the other, or the JSON list that RabbitMQ's management
-//! API gives for a queue.
+//! Reads messages that were saved from a refusal exchange: concatenated bodies, or the JSON list that RabbitMQ's
+//! management API returns for a queue.
 
 use std::fs::File;
 use std::io::Read;
@@ -12,9 +12,9 @@ use serde::Deserialize;
 use crate::bridge::Record;
 use crate::mqqb::wire::{Frame, FrameCutter, UserMessage};
 
-/// The whole file is in memory.
+/// Maximum file size, because the whole file is read into memory.
 const MOST_MIB: u64 = 256;
-/// Bytes that tell the form.
+/// Number of leading bytes used to detect the format.
 const BEGINNING: u64 = 256;
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
@@ -32,10 +32,10 @@ enum PayloadEncoding {
     String,
 }
 
-/// The messages of a file, as if they came `now`; `None` for a file of another kind.
+/// Returns the file's messages with `now` as their arrival time, or `None` if the file has another format.
 ///
 /// # Errors
-/// A sentence's end that says what is wrong.
+/// What is wrong, worded to follow the file's name.
 pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, String> {
     let unread = |error| format!("can't be read: {error}");
     let file = File::open(path).map_err(unread)?;
@@ -56,7 +56,7 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, String>
     }
     let record = |(index, frame): (usize, Frame)| {
         UserMessage::decode(&frame).map_err(|why| damaged(index, why))?;
-        // Anybody may have published it: nothing is proven of its sender.
+        // Any broker client may have published the packet, so its sender is not marked as verified.
         Ok(Record {
             priority: frame.base().priority(),
             received_at: now,
@@ -82,7 +82,7 @@ fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, String> {
     let mut frames = Vec::new();
     while !rest.is_empty() {
         let frame = cutter.cut(&mut rest).map_err(|why| damaged(frames.len(), why))?;
-        frames.push(frame.ok_or_else(|| damaged(frames.len(), "it is cut short"))?);
+        frames.push(frame.ok_or_else(|| damaged(frames.len(), "it is truncated"))?);
         // Some consumers end each body with a line break.
         let breaks = rest.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
         rest = rest.split_off(breaks);
@@ -106,5 +106,5 @@ fn listed(text: &[u8]) -> Result<Vec<Frame>, String> {
 }
 
 fn damaged(index: usize, why: impl std::fmt::Display) -> String {
-    format!("is damaged: message {} is not a whole MSMQ message ({why})", index + 1)
+    format!("is damaged: message {} is not a complete MSMQ message ({why})", index + 1)
 }

@@ -1,4 +1,4 @@
-//! Queues and messages as lines for a terminal.
+//! Formats queues and messages for a terminal.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
 use crate::commands::said::span;
 use crate::config::problem::Visible;
 
-/// `queue list` for people.
+/// Formats the table of `queue list`.
 pub(super) fn list(queues: &[QueueStatus]) -> String {
     let width = queues.iter().map(|queue| queue.name.chars().count()).max().unwrap_or(0).clamp(30, 80);
     let mut out = String::new();
@@ -22,7 +22,7 @@ pub(super) fn list(queues: &[QueueStatus]) -> String {
 }
 
 impl Shown {
-    /// For people. A packet is written as a dump, which `mqbridge decode` reads.
+    /// Formats a peeked message. An undecodable packet is written as a hex dump that `mqbridge decode` can read.
     pub(super) fn to_text(&self) -> String {
         let mut out = row(&self.row);
         out.extend(self.readable_body.as_ref().map(body));
@@ -43,7 +43,7 @@ impl Shown {
 
 fn body(body: &ReadableBody) -> String {
     let mut out = match (&body.unread, &body.form) {
-        (Some(why), _) => format!("    body unread: {}\n", Visible(why)),
+        (Some(why), _) => format!("    body not decoded: {}\n", Visible(why)),
         (None, Some(form)) => format!("    body ({form}):\n"),
         (None, None) => "    body:\n".to_owned(),
     };
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(serde_json::from_value::<Shown>(json).unwrap().row, shown.row);
     }
 
-    /// Imported ones say what somebody has written into a file.
+    /// The fields of an imported message come from a file and can contain anything.
     #[test]
     fn no_text_of_a_message_can_forge_a_line() {
         let message = PeekRow {

@@ -1,4 +1,4 @@
-//! Recognises repeated messages, and keeps transactional ones in order.
+//! Detects duplicate messages and keeps transactional ones in order.
 
 use std::num::NonZeroUsize;
 
@@ -7,10 +7,10 @@ use lru::LruCache;
 use crate::mqqb::sequence::{IncomingSequence, Place, Turn};
 use crate::mqqb::wire::{Guid, UserMessage};
 
-/// Message ids and sequences that are remembered, each. A few megabytes.
+/// Capacity of each cache (message ids and sequences), a few megabytes in total.
 const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(u16::MAX as usize);
 
-/// What has been received since the start.
+/// The message ids and transactional sequences received since the start.
 pub(super) struct History {
     ids: LruCache<(Guid, u32), ()>,
     sequences: LruCache<Guid, IncomingSequence>,
@@ -21,7 +21,8 @@ impl History {
         Self { ids: LruCache::new(REMEMBERED), sequences: LruCache::new(REMEMBERED) }
     }
 
-    /// Records a message if its turn is [`Turn::Now`]. For a transactional one, also returns how far its sequence is.
+    /// Records a message if it is next in order ([`Turn::Now`]). For a transactional one, also returns the state of its
+    /// sequence.
     pub(super) fn admit(&mut self, message: &UserMessage) -> (Turn, Option<IncomingSequence>) {
         // One key of fixed size for sender and destination.
         let destination = message.destination_text().unwrap_or_default().to_lowercase();

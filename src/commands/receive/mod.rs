@@ -40,7 +40,7 @@ use crate::security::Keyring;
 #[command(after_help = "Examples:\n  mqbridge receive\n  mqbridge receive --count 1 --key billing.pem\n  \
                         mqbridge receive --listen 0.0.0.0:1801 --json | jq -r .body")]
 pub(super) struct ReceiveArgs {
-    /// The IP address and TCP port to listen on. Port 0 takes a free one
+    /// The IP address and TCP port to listen on. Port 0 selects a free one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:1802")]
     listen: SocketAddr,
     /// Exit after this many messages. Later ones stay with their senders
@@ -58,7 +58,7 @@ pub(super) struct ReceiveArgs {
 }
 
 const MAX_SESSIONS: usize = 64;
-/// How long a sender may take to make room for an acknowledgment.
+/// How long to wait for space in the session's send window for an acknowledgment.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait at the end for senders to confirm final acknowledgments.
 const LINGER: Duration = Duration::from_secs(2);
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &ReceiveArgs, surroundings: &mut Surroundings<'_>)
         Ok(key) => key.as_ref().map(Keyring::new),
         Err(why) => return complain(surroundings, &why),
     };
-    // Sessions log why they fail, for example when a sender calls another GUID. They run on this thread.
+    // Sessions log why they fail, for example when a sender addresses another GUID. They run on this thread.
     let warnings = tracing_subscriber::fmt().with_writer(io::stderr).with_max_level(tracing::Level::WARN);
     let _warnings = tracing::subscriber::set_default(warnings.with_target(false).without_time().finish());
     match listen(args, Looking { bodies: true, keys }, surroundings).await {
@@ -174,9 +174,9 @@ struct Receiver {
     history: History,
     acks: ConsumedAcks,
     sessions: Sessions,
-    /// Hears when a sender has confirmed a recoverable acknowledgment.
+    /// Notified when a sender confirms a recoverable acknowledgment.
     confirm: mpsc::UnboundedSender<u64>,
-    /// The last sender that did not take an acknowledgment in time. It is not waited for again.
+    /// The last sender that did not accept an acknowledgment in time. It is not waited for again.
     stalled: Option<Peer>,
     received: u64,
 }
@@ -217,7 +217,7 @@ impl Receiver {
         acks.extend(sequence.map(|sequence| self.acks.transactional(arrival, sequence)).unwrap_or_default());
         for ack in acks {
             if !self.send(&ack, arrival.peer).await && self.stalled.replace(arrival.peer) != Some(arrival.peer) {
-                let _ = writeln!(surroundings.err, "{} does not take acknowledgment messages", arrival.peer);
+                let _ = writeln!(surroundings.err, "{} does not accept acknowledgment messages", arrival.peer);
             }
         }
         Ok(())

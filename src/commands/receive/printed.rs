@@ -13,7 +13,7 @@ use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId};
 use crate::net::Arrival;
 use crate::security::Cipher;
 
-/// The field names are those of `--json`.
+/// A received message prepared for output. The field names are those of `--json`.
 #[derive(Serialize)]
 pub(super) struct Printed {
     message_id: String,
@@ -28,7 +28,7 @@ pub(super) struct Printed {
     response_queue: Option<String>,
     admin_queue: Option<String>,
     sender_id: Option<String>,
-    /// As `decode` has it; `None` if the message is not signed.
+    /// The signature check in the format of `decode`; `None` if the message is not signed.
     signature_check: Option<Value>,
     encryption: Option<Encryption>,
     body_type: u32,
@@ -40,7 +40,7 @@ pub(super) struct Printed {
 struct Encryption {
     cipher: &'static str,
     decrypted: bool,
-    /// Why it is not decrypted.
+    /// Why the body was not decrypted.
     why: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Printed {
         let (body, why) = match opened {
             Some(Ok(clear)) => (PrintedBody::clear(clear.plaintext(), properties.body_type), None),
             Some(Err(why)) => (PrintedBody::ciphertext(&properties.body), Some(why)),
-            None => (PrintedBody::ciphertext(&properties.body), Some("--key names the private key".to_owned())),
+            None => (PrintedBody::ciphertext(&properties.body), Some("use --key to give the private key".to_owned())),
         };
         let cipher = Cipher::from_calg(properties.encryption_algorithm).map_or("unknown", Cipher::name);
         let correlation = MessageId::from_wire(properties.correlation_id);

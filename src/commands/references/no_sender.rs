@@ -6,7 +6,7 @@ use crate::directory::file::{Snapshot, groups};
 use crate::mqqb::wire::SenderId;
 use crate::security::{AccessList, Groups, Trustee};
 
-/// The key and the text of a warning, if the route admits nothing. `path` is the route's queue.
+/// Returns the configuration key and text of a warning if the route admits no sender. `path` is the route's queue.
 pub(super) fn warning(route: &Route, path: &PathName, snapshot: &Snapshot) -> Option<(&'static str, String)> {
     let from = &route.from;
     let of_directory =

@@ -1,4 +1,4 @@
-//! Sends over the native protocol like any queue manager, without a running bridge.
+//! Sends messages over the native MSMQ protocol, without a running bridge.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,75 +20,75 @@ use crate::security::{
     Signer,
 };
 
-/// What to send, and where.
+/// The messages to send, and their destination.
 #[derive(Clone, Debug)]
 pub struct SendRequest {
     /// The destination queue.
     pub to: FormatName,
-    /// The machine to connect to, when the destination does not say it or something else is between.
+    /// The host to connect to, if the destination names none or a proxy is in between.
     pub host: Option<String>,
-    /// Its port; 1801 by default.
+    /// The TCP port; 1801 by default.
     pub port: u16,
-    /// The first message's label.
+    /// The message label.
     pub label: Option<String>,
-    /// The body.
+    /// The message body.
     pub body: Bytes,
-    /// The body's type.
+    /// The MSMQ body type.
     pub body_type: u32,
-    /// How they are delivered.
+    /// The delivery mode.
     pub delivery: Mode,
-    /// 0 to 7.
+    /// The priority, 0 to 7.
     pub priority: u8,
-    /// The message it answers.
+    /// The id of the message that this one answers.
     pub correlation_id: Option<MessageId>,
-    /// Where replies go.
+    /// The queue for replies.
     pub response_queue: Option<FormatName>,
-    /// Where acknowledgments go.
+    /// The queue for acknowledgment messages.
     pub admin_queue: Option<FormatName>,
-    /// The application's number.
+    /// The application-specific number.
     pub app_specific: u32,
-    /// Seconds to reach the queue; `None` for ever.
+    /// Time to reach the queue, in seconds; `None` for no limit.
     pub time_to_reach_queue: Option<u32>,
-    /// Seconds to be received; `None` for ever.
+    /// Time to be received, in seconds; `None` for no limit.
     pub time_to_be_received: Option<u32>,
-    /// The extension.
+    /// The extension property.
     pub extension: Bytes,
-    /// The user who sends it, put in before it is signed.
+    /// The SID of the sending user, set before signing.
     pub sender: Option<Sid>,
-    /// What it is signed with.
+    /// The key and certificate to sign with.
     pub sign: Option<Credentials>,
-    /// What its body is encrypted with, and for whom.
+    /// The cipher and the receiver's public key, to encrypt the body.
     pub encrypt: Option<(Cipher, PublicKey)>,
-    /// How many messages of this kind.
+    /// The number of copies to send.
     pub count: u32,
-    /// For everything together.
+    /// Timeout for the whole operation.
     pub timeout: Duration,
-    /// The sending queue manager: any identifier will do that no other machine has.
+    /// The GUID of the sending queue manager: any GUID that no other machine uses.
     pub source: Guid,
 }
 
-/// How messages are delivered, and so what is waited for.
+/// The delivery mode, which determines the acknowledgment to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Received.
+    /// Wait until the receiver has the message in memory.
     Express,
-    /// On disk.
+    /// Wait until the receiver has the message on disk.
     Recoverable,
-    /// On disk, exactly once and in order.
+    /// Wait until the receiver has the message on disk, exactly once and in order.
     Transactional {
-        /// Whether what becomes of each message is waited for, too.
+        /// Whether to also wait for each message's final acknowledgment.
         wait_final: bool,
     },
 }
 
-/// What was sent.
+/// The result of a successful send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// The first message.
+    /// The id of the first message.
     pub first: MessageId,
-    /// How many.
+    /// The number of messages sent.
     pub count: u32,
-    /// The queue manager that took them.
+    /// The queue manager that acknowledged them.
     pub taken_by: Guid,
 }
 
@@ -96,77 +96,78 @@ pub struct Sent {
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The destination can't be reached by this protocol.
-    #[error("{name} can't be sent to over TCP 1801; {expected}")]
+    #[error("cannot send to {name} over TCP 1801; {expected}")]
     Destination {
-        /// The destination.
+        /// The destination's format name.
         name: String,
-        /// What can.
+        /// A hint at the names that are supported.
         expected: &'static str,
     },
-    /// A queue that can't be named in a message.
+    /// The queue's format name can't be encoded in a message.
     #[error("{0} can't be named as a response or administration queue")]
     Queue(String),
-    /// The message does not fit the protocol.
+    /// The message violates the protocol's format or limits.
     #[error("the message can't be built: {0}")]
     Message(#[from] Malformed),
     /// The label is too long.
     #[error("the label has {0} characters; {max} are allowed", max = MessageProperties::MAX_LABEL_UNITS)]
     Label(usize),
-    /// It can't be signed.
+    /// Signing failed.
     #[error("the message can't be signed: {0}")]
     Sign(#[from] CannotSign),
-    /// It can't be encrypted.
+    /// Encryption failed.
     #[error("the body can't be encrypted: {0}")]
     Seal(#[from] CannotSeal),
-    /// No session, or it ended.
+    /// The session could not be established, or it ended.
     #[error(transparent)]
     Dial(#[from] DialError),
-    /// The session ended before all that were to be sent had had their turn.
+    /// The session ended before all messages were acknowledged.
     #[error("{acknowledged} of {count} messages were acknowledged; {why}")]
     CutOff {
-        /// How many were.
+        /// The number of acknowledged messages.
         acknowledged: u32,
-        /// Out of how many.
+        /// The number of messages to send.
         count: u32,
-        /// How it ended.
+        /// Why the session ended.
         why: DialError,
     },
-    /// The receiver says that a message was refused, or lost later.
+    /// The receiver reported that a message was refused or later lost.
     #[error("{id} was not delivered: {class}, {}", .class.meaning())]
     Refused {
-        /// The message.
+        /// The id of the message.
         id: MessageId,
-        /// What it says.
+        /// The class of the negative acknowledgment.
         class: MessageClass,
     },
-    /// The session has acknowledged all messages, and what was waited for beside that has not come.
+    /// The session acknowledged all messages, but an order or final acknowledgment did not arrive in time.
     #[error(
-        "the receiver has the messages, but not all order and final acknowledgments came in {0:?}; perhaps it sends them to another \
-         address"
+        "the receiver has the messages, but not all order and final acknowledgments arrived within {0:?}; it \
+         may be sending them to another address"
     )]
     NoFinalWord(Duration),
-    /// Not in time.
+    /// Not all messages were acknowledged in time.
     #[error("only {acknowledged} of {count} messages were acknowledged in {timeout:?}")]
     Timeout {
-        /// How many were.
+        /// The number of acknowledged messages.
         acknowledged: u32,
-        /// Out of how many.
+        /// The number of messages to send.
         count: u32,
-        /// The time.
+        /// The timeout that expired.
         timeout: Duration,
     },
 }
 
-/// For the last acknowledgments to be written.
+/// How long to wait for the last acknowledgments to be written when the session closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends and waits for the acknowledgments: an express message was received then, a recoverable one is on disk, a
-/// transactional one had its turn.
+/// Sends the messages and waits until they are acknowledged: express ones as received, recoverable ones as stored,
+/// transactional ones as accepted in order.
 pub async fn send(request: &SendRequest, clock: Clock) -> Result<Sent, SendError> {
     deliver(request, clock).await.map(|(sent, _)| sent)
 }
 
-/// The same, and whether all messages are known to have reached their queue. Otherwise they are there, or were refused.
+/// Like `send`, but also returns whether all messages are known to be in their queue. If not, some may have been
+/// refused.
 pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent, bool), SendError> {
     let mut sender = None;
     let outcome = tokio::time::timeout(request.timeout, converse(request, clock, &mut sender)).await;
@@ -175,7 +176,7 @@ pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, sender.close()).await;
     }
     match outcome {
-        // Where nothing can be reached, and of a single message, that says it all.
+        // Add the counts only if an established session ended while sending several messages.
         Ok(Err(SendError::Dial(
             why @ (DialError::Lost(_) | DialError::PeerClosed | DialError::Session(_) | DialError::Malformed(_)),
         ))) if request.count > 1 => Err(SendError::CutOff { acknowledged, count: request.count, why }),
@@ -185,7 +186,7 @@ pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent
     }
 }
 
-/// Leaves the sender in `slot`, where its count outlives a timeout.
+/// Connects and sends. Leaves the sender in `slot`, so that its count can be read after a timeout.
 async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>) -> Result<(Sent, bool), SendError> {
     let addresses = resolve(request).await?;
     let settings = SessionSettings {
@@ -196,7 +197,10 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     let failed = |error| match error {
         SenderError::Session(error) => SendError::Dial(error),
         SenderError::Message(error) => SendError::Message(error),
-        _ => SendError::Destination { name: request.to.to_string(), expected: "names without a suffix can" },
+        _ => SendError::Destination {
+            name: request.to.to_string(),
+            expected: "only names without a suffix are supported",
+        },
     };
     let sender = slot.insert(Sender::connect_with(clock, &request.to, &addresses, settings).await.map_err(failed)?);
     let message = build(request, sender.message())?;
@@ -230,23 +234,23 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     Ok((Sent { first, count: request.count, taken_by: session.remote() }, have_arrived))
 }
 
-/// A queue of the sender itself. Acknowledgment messages for it come on the session that the messages went by.
+/// Returns a private queue of the sender itself. Acknowledgment messages for it arrive on the sending session.
 pub(super) const fn own_queue(source: Guid) -> FormatName {
     FormatName::Private { machine: source, id: 1, suffix: None }
 }
 
-/// Messages that the receiver has, and has not yet put into their queue.
+/// Tracks the messages whose arrival in the destination queue is not yet acknowledged.
 struct Arrivals {
     waiting: BTreeSet<u32>,
-    /// For the next answer.
+    /// Timeout for the next acknowledgment.
     patience: Duration,
 }
 
 impl Arrivals {
     const PATIENCE: Duration = Duration::from_secs(5);
 
-    /// Says whether all have reached their queue. A receiver that withholds refusals says nothing of those, and one that does not
-    /// find the way back says nothing at all.
+    /// Returns whether all messages reached their queue. A receiver stays silent if it withholds refusals or can't
+    /// reach the sender.
     async fn wait(&mut self, dialed: &mut Dialed) -> Result<bool, SendError> {
         while !self.waiting.is_empty() {
             let Ok(received) = tokio::time::timeout(self.patience, dialed.received()).await else { return Ok(false) };
@@ -265,16 +269,16 @@ impl Arrivals {
     }
 }
 
-/// The sequence of one run: a fresh one, of a queue manager that was never there before.
+/// The transactional sequence of one run. It is always new, because each run uses a new queue manager GUID.
 struct Sequence {
     id: TxSequenceId,
     first: MessageId,
     count: u32,
     wait_final: bool,
     is_in_order: bool,
-    /// Messages of which it is known what became of them.
+    /// Sequence numbers of the messages that have a final acknowledgment.
     settled: BTreeSet<u32>,
-    /// The first that came to nothing.
+    /// The error for the first message that was not delivered.
     refused: Option<SendError>,
 }
 
@@ -295,14 +299,15 @@ impl Sequence {
         };
         header.set_transaction_index(number);
         if self.wait_final {
-            // Either this or the flag of `build` may be what the receiver goes by (A-35).
+            // The receiver may check either this flag or the one that `build` sets (A-35).
             header.flags |= TransactionHeader::FINAL_ACK;
         }
         message.delivery = DeliveryMode::Transactional(header);
     }
 
-    /// Waits for the order acknowledgment of the last message, and for the final one of each when those are wanted. Also
-    /// when one has come to nothing: what is not taken here would wait at the other side for a machine that never comes.
+    /// Waits for the order acknowledgment of the last message and, if requested, for all final acknowledgments. Keeps
+    /// reading after a refusal, because unread acknowledgments would stay queued at the receiver for a sender that
+    /// never returns.
     async fn wait(&mut self, dialed: &mut Dialed) -> Result<(), SendError> {
         while !self.is_done() {
             for message in dialed.received().await? {
@@ -344,11 +349,11 @@ async fn resolve(request: &SendRequest) -> Result<Vec<SocketAddr>, SendError> {
     let unreachable = |expected| SendError::Destination { name: request.to.to_string(), expected };
     let named = match &request.to {
         FormatName::Direct(direct) if matches!(direct.protocol, Protocol::Os | Protocol::Tcp) => Some(&direct.address),
-        FormatName::Direct(_) => return Err(unreachable("DIRECT=OS: and DIRECT=TCP: names can")),
+        FormatName::Direct(_) => return Err(unreachable("only DIRECT=OS: and DIRECT=TCP: names are supported")),
         FormatName::Private { .. } | FormatName::Public { .. } => None,
-        _ => return Err(unreachable("DIRECT=, PRIVATE= and PUBLIC= names can")),
+        _ => return Err(unreachable("only DIRECT=, PRIVATE= and PUBLIC= names are supported")),
     };
-    let host = request.host.as_ref().or(named).ok_or_else(|| unreachable("say with --host which machine has it"))?;
+    let host = request.host.as_ref().or(named).ok_or_else(|| unreachable("name its machine with --host"))?;
     let (host, port) = split_port(host).unwrap_or((host.as_str(), request.port));
     // "." is this machine in MSMQ's names.
     let host = if host == "." { "localhost" } else { host.trim_matches(['[', ']']) };
@@ -368,13 +373,13 @@ fn split_port(address: &str) -> Option<(&str, u16)> {
 
 fn build(request: &SendRequest, mut message: UserMessage) -> Result<UserMessage, SendError> {
     message.base.flags = u16::from(request.priority.min(7));
-    // A transactional message gets its place when it is sent, and nothing overtakes it.
+    // A transactional message gets its sequence number when it is sent, and always has priority 0.
     message.delivery =
         if request.delivery == Mode::Express { DeliveryMode::Express } else { DeliveryMode::Recoverable };
     if let Mode::Transactional { wait_final } = request.delivery {
         message.base.flags = 0;
         if wait_final {
-            // Signatures cover it, so it is set before there is one.
+            // The signature covers this flag, so set it before signing.
             message.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
         }
     }
@@ -384,7 +389,7 @@ fn build(request: &SendRequest, mut message: UserMessage) -> Result<UserMessage,
     message.user.admin = queue_field(request.admin_queue.as_ref())?;
     let properties = &mut message.properties;
     properties.ack_request = match &request.admin_queue {
-        // Nobody is there any more when the message is read.
+        // Ask only for arrival acknowledgments: this process has exited by the time the message is read.
         Some(queue) if *queue == own_queue(request.source) => {
             AckRequest(AckRequest::POSITIVE_ARRIVAL | AckRequest::NEGATIVE_ARRIVAL)
         }
@@ -410,9 +415,9 @@ fn build(request: &SendRequest, mut message: UserMessage) -> Result<UserMessage,
     Ok(message)
 }
 
-/// Signs and encrypts: once for all copies, since no signature covers the number of a message.
+/// Signs and encrypts the message once for all copies, since the signature does not cover the message number.
 fn protect(message: &mut UserMessage, request: &SendRequest) -> Result<(), SendError> {
-    /// Bits of the shortest key that the enhanced provider has.
+    /// Minimum key size of the enhanced provider, in bits.
     const ENHANCED: usize = 1024;
     let random = &mut rand::rng();
     if let Some(sender) = &request.sender {

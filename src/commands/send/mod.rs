@@ -22,7 +22,7 @@ use crate::mqqb::wire::{FormatName, Guid, MessageClass, MessageId, Sid};
 use crate::net::Clock;
 use crate::security::{Cipher, PublicKey};
 
-/// `send --body-as`: the words of `to.body`.
+/// Values of `send --body-as`, named as in `to.body`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BodyAs {
     /// The bytes as they are
@@ -70,8 +70,8 @@ pub struct SendArgs {
     #[arg(long, value_enum, value_name = "FORM", conflicts_with = "body_type")]
     pub body_as: Option<BodyAs>,
 
-    /// The delivery mode. With transactional, also use --wait-final: otherwise final acknowledgments may wait at the receiver for a
-    /// sender that has gone
+    /// The delivery mode. With transactional, also use --wait-final: otherwise final acknowledgments may stay queued at
+    /// the receiver after this command exits
     #[arg(long, value_enum, default_value_t = Delivery::Recoverable)]
     pub delivery: Delivery,
 
@@ -87,7 +87,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "ID", value_parser = MessageId::from_str)]
     pub correlation_id: Option<MessageId>,
 
-    /// The queue for the answer
+    /// The response queue
     #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
     pub response_queue: Option<FormatName>,
 
@@ -95,7 +95,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "FORMATNAME", value_parser = FormatName::from_str)]
     pub admin_queue: Option<FormatName>,
 
-    /// A number for the application
+    /// The application-specific number
     #[arg(long, value_name = "NUMBER", default_value = "0", value_parser = number)]
     pub app_specific: u32,
 
@@ -137,7 +137,7 @@ pub struct SendArgs {
     pub json: bool,
 }
 
-/// `--delivery`.
+/// Values of `--delivery`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Delivery {
     /// Kept in memory. Lost if a machine on the way stops.
@@ -148,12 +148,12 @@ pub enum Delivery {
     Transactional,
 }
 
-/// `--sign`.
+/// The value of `--sign`: the files to sign with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignWith {
     /// The private key.
     pub key: PathBuf,
-    /// The certificate with its public half.
+    /// The certificate for that key.
     pub certificate: PathBuf,
 }
 
@@ -170,7 +170,7 @@ impl FromStr for SignWith {
     }
 }
 
-/// `--encrypt`.
+/// The value of `--encrypt`: a cipher and the receiver's key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptWith {
     /// The cipher.
@@ -191,12 +191,12 @@ impl FromStr for EncryptWith {
     }
 }
 
-/// How long a message is of use.
+/// A message's time limit, as in `--time-to-reach-queue`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
-    /// For so long.
+    /// The message expires after this time.
     For(Duration),
-    /// For ever.
+    /// The message never expires.
     Infinite,
 }
 
@@ -208,7 +208,7 @@ impl FromStr for Lifetime {
     }
 }
 
-/// Labels have at most 249 UTF-16 code units and a NUL (A-39).
+/// Parses a label, which has at most 249 UTF-16 code units and a NUL (A-39).
 pub(super) fn label(text: &str) -> Result<String, String> {
     const MAX_UNITS: usize = 249;
     match text.encode_utf16().count() {
@@ -217,14 +217,14 @@ pub(super) fn label(text: &str) -> Result<String, String> {
     }
 }
 
-/// Decimal, or hexadecimal after `0x`.
+/// Parses a decimal number, or a hexadecimal one after `0x`.
 pub(super) fn number(text: &str) -> Result<u32, String> {
     let hexadecimal = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     let number = hexadecimal.map_or_else(|| text.parse(), |digits| u32::from_str_radix(digits, 16));
     number.map_err(|_| "a number of 32 bits is expected, decimal or hexadecimal with 0x".to_owned())
 }
 
-/// `send`.
+/// Runs `mqbridge send`.
 pub async fn run(args: SendArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let (as_json, waits, is_transactional) = (args.json, args.wait_final, args.delivery == Delivery::Transactional);
     if waits && !is_transactional && args.admin_queue.is_some() {
@@ -286,17 +286,17 @@ fn readers_of_stdin(args: &SendArgs) -> usize {
     files.chain(signing).filter(|file| *file == Path::new("-")).count()
 }
 
-/// What there is to say when an acknowledgment message was asked for and none came.
+/// Returns the error message for a requested arrival acknowledgment that did not come.
 fn silence(taken_by: Guid, what: &str, to: &FormatName) -> String {
     format!(
-        "queue manager {taken_by} has received {what}, but does not confirm the arrival in the queue.\n\
-         If it is a bridge, it has refused the message. The reason is in its log (message_refused), or run there:\n  \
-         mqbridge route explain '{to}'\n\
-         If it is a Windows machine, it may not know where to send the confirmation: look into the queue."
+        "queue manager {taken_by} has received {what}, but does not confirm the arrival in the queue.\nIf it is \
+         a bridge, it has refused the message. The reason is in its log (message_refused), or run there:\n  \
+         mqbridge route explain '{to}'\nIf it is a Windows machine, it may not know where to send the \
+         confirmation: check the queue."
     )
 }
 
-/// What the arguments ask for, with the files that they name.
+/// Builds the request from the arguments and the files that they name.
 fn request(args: SendArgs) -> Result<SendRequest, String> {
     let source = Guid::from_random(rand::random());
     let (delivery, asks_itself) = match args.delivery {
@@ -351,7 +351,7 @@ fn read_body(args: &SendArgs) -> Result<Bytes, String> {
     }
 }
 
-/// A text as readers of this body type expect it (MS-MQMQ 2.2.18.1.5, the types of OLE).
+/// Encodes text as readers of the body type expect it (MS-MQMQ 2.2.18.1.5, the OLE types).
 fn encoded(text: &str, body_type: u32) -> Result<Bytes, String> {
     const BSTR: u32 = 8;
     const LPSTR: u32 = 30;
@@ -365,24 +365,24 @@ fn encoded(text: &str, body_type: u32) -> Result<Bytes, String> {
     }
 }
 
-/// What `--sign` names.
+/// Loads the key and certificate of `--sign`.
 fn credentials(args: &SendArgs) -> Result<Option<Credentials>, String> {
     let Some(SignWith { key: key_file, certificate: file }) = &args.sign else { return Ok(None) };
     let (key, certificate) = (files::private_key(key_file)?, files::certificate(file)?);
     if certificate.key() != key.public() {
-        return Err(format!("{} is the certificate of another key than {}", file.display(), key_file.display()));
+        return Err(format!("the certificate {} does not match the key {}", file.display(), key_file.display()));
     }
     Ok(Some(Credentials { key, certificate }))
 }
 
-/// What `--encrypt` names.
+/// Loads the cipher and public key of `--encrypt`.
 fn receiver(args: &SendArgs) -> Result<Option<(Cipher, PublicKey)>, String> {
     let Some(EncryptWith { cipher, key: file }) = &args.encrypt else { return Ok(None) };
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     Ok(Some((*cipher, receiver_key::read(file, *cipher).map_err(|why| format!("{name} {why}"))?)))
 }
 
-/// Whole seconds, rounded up; a time beyond what the protocol can say is no limit.
+/// Converts to whole seconds, rounded up. A time too long for the protocol means no limit.
 fn seconds(lifetime: Lifetime) -> Option<u32> {
     match lifetime {
         Lifetime::Infinite => None,

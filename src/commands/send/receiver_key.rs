@@ -10,12 +10,12 @@ use zeroize::Zeroizing;
 use crate::commands::files;
 use crate::security::{Cipher, KeyError, PrivateKey, Provider, PublicKey};
 
-/// Far more than `mqbridge id` prints.
+/// Maximum file size, far more than `mqbridge id` prints.
 const MAX_BYTES: u64 = 1 << 20;
 const BEGIN: &str = "-----BEGIN PUBLIC KEY-----";
 const END: &str = "-----END PUBLIC KEY-----";
 
-/// The second half of a sentence about the file.
+/// Why a key file is unusable. The text is worded to follow the file's name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeyFileError {
     #[error("can't be read: {0}")]
@@ -24,7 +24,7 @@ pub(super) enum KeyFileError {
     TooLarge,
     #[error("is empty")]
     Empty,
-    #[error("is of no use: {0}")]
+    #[error("is not usable: {0}")]
     Key(#[from] KeyError),
     #[error("is not the output of \"mqbridge id --json\": {0}")]
     Json(#[from] serde_json::Error),
@@ -34,7 +34,7 @@ pub(super) enum KeyFileError {
     NoProvider(Provider, Cipher),
 }
 
-/// The part of `id --json` and `key show --json` that matters here.
+/// The public keys in the output of `id --json` and `key show --json`.
 #[derive(Deserialize)]
 struct Card {
     #[serde(alias = "published")]
@@ -77,7 +77,8 @@ pub(super) fn read(path: &Path, cipher: Cipher) -> Result<PublicKey, KeyFileErro
     Ok(PublicKey::from_pem(&key.ok_or(KeyFileError::NoProvider(provider, cipher))?.pem)?)
 }
 
-/// The PEM blocks of a text, each with the providers from a heading such as `public key for base and enhanced, RSA …`.
+/// Returns the PEM blocks of a text, each with the providers from a heading such as `public key for base and enhanced,
+/// RSA …`.
 fn listed_in(text: &str) -> Vec<ListedKey> {
     let (mut keys, mut providers, mut pem) = (Vec::new(), Vec::new(), None::<String>);
     // PowerShell may pad lines to the width of its console.

@@ -24,7 +24,7 @@ const FORMAT: u32 = 1;
 const MANIFEST: &str = "mqbridge-backup.json";
 const STORE: &str = "state/store.redb";
 const BLOCK: u64 = 512;
-/// Far more than any member but the store has.
+/// Maximum size of any member except the store, far more than is needed.
 const MAX_MEMBER: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl Owner {
     }
 }
 
-/// Where a backup comes from.
+/// Metadata about the bridge and the time at which a backup was made.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) version: String,
@@ -63,9 +63,9 @@ struct Manifest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Location {
-    /// Relative to the state directory.
+    /// A file of the state directory, by relative path.
     State(PathBuf),
-    /// Absolute.
+    /// A configuration file, by absolute path.
     Config(PathBuf),
 }
 
@@ -145,7 +145,7 @@ pub(super) fn write<T>(
     builder.finish().map(|()| result)
 }
 
-/// Whether a file begins like a backup.
+/// Returns whether a file starts with the manifest of a backup.
 pub(super) fn is_backup(path: &Path) -> bool {
     let mut start = [0; MANIFEST.len()];
     path.is_file()
@@ -153,7 +153,7 @@ pub(super) fn is_backup(path: &Path) -> bool {
         && start == *MANIFEST.as_bytes()
 }
 
-/// A backup whose members, but for the store, have been checked.
+/// An opened backup. All members except the store have been verified.
 pub(super) struct Backup {
     pub(super) origin: Origin,
     pub(super) members: Vec<Member>,
@@ -223,7 +223,7 @@ fn digest(contents: &[u8]) -> String {
     Sha256::digest(contents).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-/// The absolute path without `..`. Symbolic links stay, because the configuration names them.
+/// Returns the absolute path without `..`. Symbolic links are kept, because the configuration refers to them.
 pub(super) fn normalized(path: &Path) -> Result<PathBuf, Failure> {
     let mut normal = PathBuf::new();
     for part in std::path::absolute(path).map_err(Failure::of("locate", path))?.components() {

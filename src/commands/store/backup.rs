@@ -31,7 +31,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     }
     let state_dir = &config.queue_manager.state_dir;
     let members = {
-        // Keys and certificate are of one moment.
+        // Hold the lock, so that keys and certificate are consistent.
         let _alone = Alone::wait(state_dir, Alone::BRIDGE)?;
         read_members(&config, &args.config.config, surroundings)?
     };
@@ -72,7 +72,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     Ok((Said::new(text, json), Exit::Done))
 }
 
-/// Everything but the store.
+/// Reads all files to back up, except the store.
 fn read_members(config: &Config, main: &Path, surroundings: &Surroundings<'_>) -> Result<Vec<Member>, Failure> {
     let mut paths = config.source_files.clone();
     paths.extend(config.named_files.iter().map(|file| file.path.clone()));
@@ -104,7 +104,7 @@ fn read_members(config: &Config, main: &Path, surroundings: &Surroundings<'_>) -
     locations.into_values().map(read).collect()
 }
 
-/// The backup under a hidden name. Dropped, it is removed.
+/// A backup that is being written under a hidden name. Dropping it removes the file.
 struct Unfinished {
     file: File,
     path: PathBuf,

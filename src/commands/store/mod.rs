@@ -40,7 +40,7 @@ enum StoreCommand {
     /// Where a file differs from the backup, it stays, and the backup's version is written beside it as NAME.from-backup.
     #[command(after_help = "Example:\n  mqbridge store restore /var/backups/mqbridge.tar")]
     Restore(FileArgs),
-    /// Check every page and message of the store, and name the queues that damage affects
+    /// Check every page and message of the store, and list the damaged queues
     ///
     /// The bridge may be running. The command changes nothing. Exits with 0 if the store is intact, and with 1 if not.
     #[command(after_help = "Examples:\n  mqbridge store verify\n  mqbridge store verify --json | jq .lost")]
@@ -48,14 +48,14 @@ enum StoreCommand {
     /// Rebuild a damaged store from all messages with a valid checksum
     ///
     /// The bridge must be stopped, and the volume needs space for a second store. The old file is kept as
-    /// store.redb.damaged-TIME. The command reports what is lost and what may repeat.
+    /// store.redb.damaged-TIME. The command reports what is lost and what may be delivered twice.
     #[command(after_help = "Example:\n  mqbridge store salvage")]
     Salvage(JsonArgs),
 }
 
 #[derive(Args, Debug)]
 struct FileArgs {
-    /// The backup
+    /// The backup file
     file: PathBuf,
     #[command(flatten)]
     common: JsonArgs,
@@ -71,7 +71,7 @@ enum Failure {
     Identity(#[from] crate::identity::IdentityError),
     #[error("cannot {action} {}: {source}", path.display())]
     File { action: &'static str, path: PathBuf, source: std::io::Error },
-    /// A sentence with its remedy.
+    /// The command was refused; the text says why and what to do.
     #[error("{0}")]
     Refused(String),
 }
@@ -105,7 +105,8 @@ pub(super) async fn run(args: StoreArgs, surroundings: &mut Surroundings<'_>) ->
     }
 }
 
-/// Other faults of the configuration, such as an unset variable for a password, must not prevent a salvage or a restore.
+/// Finds the state paths even if the configuration has other errors, such as an unset password variable, so that these
+/// do not prevent a salvage or a restore.
 fn locate(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<StatePaths, Failure> {
     load(args, surroundings)
         .map(|config| StatePaths::of(&config))

@@ -1,4 +1,4 @@
-//! What is left to do after an import, under the headings of `docs/migrating.md`.
+//! The checklist of tasks that remain after an import, under the headings of `docs/migrating.md`.
 
 use std::path::Path;
 
@@ -39,7 +39,7 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
         }
     }
     let side_by_side = vec![
-        format!("Settle each DECIDE in {}, and copy the files to the bridge's routes", folder.display()),
+        format!("Resolve each DECIDE in {}, and copy the files to the bridge's routes", folder.display()),
         "Let the bridge's user in RabbitMQ create the exchanges and queues, or create them yourself".to_owned(),
         "Run mqbridge check --online, then mqbridge reload".to_owned(),
     ];
@@ -50,7 +50,7 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
         ("4. Cut over", cut_over),
         ("5. Know the way back", vec![format!("Keep the queues and readers on {machine} until the new ones work")]),
         ("6. Requests and replies", vec!["Leave response queues on Windows, and add a route back to them".to_owned()]),
-        ("7. Clean up", vec!["Delete each old queue when nobody has sent to it for a month".to_owned()]),
+        ("7. Clean up", vec!["Delete each old queue when it has received no message for a month".to_owned()]),
     ];
     let count = if queues.is_empty() { 1 } else { steps.len() };
     steps.into_iter().take(count).map(|(step, tasks)| Step { step, tasks }).collect()

@@ -1,4 +1,4 @@
-//! The file that `windows/inventory.ps1` writes, also after PowerShell or Notepad has saved it again.
+//! Parses the file that `windows/inventory.ps1` writes, even if PowerShell or Notepad has saved it again.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::commands::files;
 use crate::config::files::read_bytes;
 
-/// Some thousand queues, in UTF-16 and with PowerShell's deep indentation.
+/// Maximum file size: enough for several thousand queues in UTF-16 with PowerShell's deep indentation.
 const LARGEST: u64 = 32 << 20;
 
 #[derive(Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct Inventory {
     pub(super) queues: Vec<Queue>,
     #[serde(default, deserialize_with = "list")]
     pub(super) outgoing: Vec<Outgoing>,
-    /// What the script could not read.
+    /// Items that the script could not read.
     #[serde(default, deserialize_with = "list")]
     pub(super) problems: Vec<String>,
 }
@@ -60,7 +60,7 @@ pub(super) struct AccessEntry {
     /// `System.Security.AccessControl.AceType`.
     #[serde(rename = "type")]
     pub(super) kind: String,
-    /// Negative with its highest bit, as .NET has it.
+    /// The access mask. .NET writes it signed, so it is negative if the highest bit is set.
     pub(super) mask: i64,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Outgoing {
 }
 
 impl Inventory {
-    /// The error is the second half of a sentence about the file.
+    /// Reads an inventory file. The error is worded to follow the file's name.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let text = files::text(&read_bytes(path, LARGEST)?).ok_or("is neither UTF-8 nor UTF-16; save it as UTF-8")?;
         let other_file = |error: &dyn Display| format!("is not a file of inventory.ps1: {error}");

@@ -103,7 +103,7 @@ fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Resul
 
 fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
     let written = File::create_new(path)?.write_all(text.as_bytes());
-    // Half a file would keep the next attempt from writing a whole one.
+    // A partial file would block the next attempt.
     written.or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 

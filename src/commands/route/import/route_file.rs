@@ -1,4 +1,4 @@
-//! The route for one queue of an inventory.
+//! Generates the route file for one queue of an inventory.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,7 +15,7 @@ const NOBODY: &str = "S-1-0-0";
 const EVERYONE: &str = "S-1-1-0";
 const ANONYMOUS: &str = "S-1-5-7";
 
-/// A route name for each queue. Names that would be empty or alike get a checksum of the queue's path.
+/// Returns a route name for each queue. Empty or colliding names get a checksum of the queue's path.
 pub(super) fn names(queues: &[Queue]) -> Vec<String> {
     /// A route's name has at most 64 characters, checksum included.
     const LONGEST: usize = 55;
@@ -43,7 +43,7 @@ fn without_accents(name: &str) -> String {
     DecomposingNormalizerBorrowed::new_nfd().normalize(name).replace(is_accent, "").replace('ß', "ss")
 }
 
-/// The content of the file, or why the queue can have no route.
+/// Returns the content of the route file, or why the queue can't have a route.
 pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -> Result<String, String> {
     check_name(&queue.name).map_err(|why| format!("its name is not valid: {why}"))?;
     // Without a machine these would be read as a format name or as a framework's address.
@@ -52,7 +52,7 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
     parse_local(&path, None)?;
 
     let mut file = Lines::default();
-    file.comment(&format!("The queue {} of {machine}. Settle each DECIDE before you use this file.", queue.path()));
+    file.comment(&format!("The queue {} of {machine}. Resolve each DECIDE before you use this file.", queue.path()));
     file.line("\n# Creates the exchange, a quorum queue and its dead-letter queue in RabbitMQ if they are missing.");
     file.line("declare = true");
     file.line("\n[from]");
@@ -120,7 +120,7 @@ impl Lines {
         }
     }
 
-    /// Admits nobody where the access list is unknown or has exceptions.
+    /// Writes `senders`. Admits no sender if the access list is unknown or has deny or conditional entries.
     fn senders(&mut self, access: &[AccessEntry]) -> Result<(), String> {
         let (mut allowed, mut has_others) = (BTreeSet::new(), false);
         for AccessEntry { sid, name, kind, .. } in access.iter().filter(|entry| entry.mask & SENDING != 0) {
@@ -133,10 +133,13 @@ impl Lines {
             }
         }
         let senders = if has_others {
-            self.decide("A route can't deny a sender or set conditions. This list admits nobody: name who may send.");
+            self.decide(
+                "A route can't deny a sender or set conditions. This list admits no sender: add the permitted \
+                 ones.",
+            );
             vec![NOBODY]
         } else if allowed.is_empty() {
-            self.decide("The inventory shows no sender. This list admits nobody: name who may send.");
+            self.decide("The inventory shows no sender. This list admits no sender: add the permitted ones.");
             vec![NOBODY]
         } else if allowed.contains(EVERYONE) {
             if !allowed.contains(ANONYMOUS) {
