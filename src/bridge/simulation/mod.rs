@@ -3,7 +3,7 @@
 mod to_amqp;
 mod to_msmq;
 
-/// `count` seeds from 0, unless `cargo xtask soak` asks for others.
+/// Returns `count` seeds from 0, unless `cargo xtask soak` requests others.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("MQBRIDGE_FIRST_SEED", 0);
