@@ -175,7 +175,7 @@ impl Connector for Amqp091Connector {
             check_uris(&credentials.uris, &tls).map_err(|error| error.to_string())?;
             Ok(credentials)
         };
-        let log = move || tracing::info!(event = "credentials_reloaded", connector, "new credentials read");
+        let log = move || tracing::info!(event = "credentials_reloaded", connector, "credentials reloaded");
         self.settings.broker.uris.set_source(Box::new(checked), log);
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::reconnect::{self, Attempt};
 use crate::{BrokerUri, Secret};
 
-/// A file on a network volume may block for much longer.
+/// Timeout for reading the credentials; a file on a network volume may block indefinitely.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker's addresses and the secrets to log in with.
@@ -25,12 +25,12 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// From its parts.
+    /// Creates credentials from URIs and an optional separate password.
     pub const fn new(uris: Vec<BrokerUri>, password: Option<Secret>) -> Self {
         Self { uris, password }
     }
 
-    /// The URI for the same node and virtual host as `uri`, whose login may be outdated.
+    /// Returns the current URI for the same node and virtual host as `uri`, whose login may be outdated.
     pub fn uri_for(&self, uri: &BrokerUri) -> Option<&BrokerUri> {
         let peer = uri.to_string();
         self.uris.iter().find(|own| *own == uri).or_else(|| self.uris.iter().find(|own| own.to_string() == peer))
@@ -52,7 +52,7 @@ struct Reloader {
 }
 
 impl SharedCredentials {
-    /// They stay the same until there is a [source](Self::set_source).
+    /// Creates credentials that stay fixed until a [source](Self::set_source) is set.
     pub fn new(initial: Credentials) -> Self {
         Self { current: watch::Sender::new(Arc::new(initial)), reloader: OnceLock::new() }
     }
@@ -62,7 +62,7 @@ impl SharedCredentials {
         self.reloader.get_or_init(|| Arc::new(Mutex::new(Reloader { source, on_change: Box::new(on_change) })));
     }
 
-    /// The credentials for the next attempt.
+    /// Returns the credentials for the next connection attempt.
     pub fn current(&self) -> Arc<Credentials> {
         Arc::clone(&self.current.borrow())
     }

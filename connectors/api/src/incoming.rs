@@ -1,4 +1,4 @@
-//! What comes in from the foreign system.
+//! Messages received from a broker, and their settlement.
 
 use std::fmt;
 
@@ -6,56 +6,54 @@ use bytes::Bytes;
 
 use crate::{Address, Headers};
 
-/// A message as the foreign system hands it over. Nothing in it has been checked: whoever may send to the queue chose
-/// every property.
+/// A message as received from the broker. Untrusted: the publisher chose every property, and none is validated.
 #[derive(Clone, PartialEq)]
 pub struct Incoming {
-    /// Where it was sent to: the exchange and the routing key that its sender used, not the queue it was taken from.
+    /// The exchange and routing key that it was published with; not the queue it was consumed from.
     pub address: Address,
-    /// The key by which a consumer tells repeats, when the sender set one.
+    /// The id by which a consumer detects duplicates, if the sender set one.
     pub message_id: Option<String>,
-    /// The message it answers.
+    /// The id of the message that this one replies to.
     pub correlation_id: Option<String>,
-    /// The foreign address for replies.
+    /// The broker address for replies.
     pub reply_to: Option<String>,
     /// Seconds since 1970 (UTC).
     pub timestamp: Option<u64>,
-    /// 0 to 255; the foreign system's own range is smaller.
+    /// The priority, from 0 to 255. Brokers support a smaller range.
     pub priority: Option<u8>,
-    /// Survives a restart of the foreign system.
+    /// Whether the message survives a broker restart.
     pub durable: bool,
-    /// Milliseconds that it might stay in the foreign system, counted from its arrival there. `None` also for a text that
-    /// is no number.
+    /// The time to live in milliseconds, counted from its arrival at the broker. `None` if absent or not a number.
     pub expiration: Option<u64>,
     /// MIME type of the body.
     pub content_type: Option<String>,
-    /// What was done to the body, such as `gzip`.
+    /// The encoding applied to the body, such as `gzip`.
     pub content_encoding: Option<String>,
-    /// What kind of message it is, in the application's words (AMQP: `type`).
+    /// The application-defined message type (AMQP `type`).
     pub kind: Option<String>,
-    /// The application that sent it.
+    /// The application that sent the message.
     pub app_id: Option<String>,
-    /// The user who sent it. RabbitMQ checks it against the sender's login.
+    /// The user who sent the message. RabbitMQ checks it against the sender's login.
     pub user_id: Option<String>,
-    /// Everything else.
+    /// The application headers.
     pub headers: Headers,
-    /// It may have been delivered before, to this bridge or to another consumer.
+    /// Whether the message may have been delivered before, to this bridge or to another consumer.
     pub redelivered: bool,
     /// The body.
     pub body: Bytes,
 }
 
-/// Tables and lists in the headers of an [`Incoming`] message are nested at most this deep, so that what goes through
-/// them may do so by recursion. A deeper one is [`Value::Bytes`](crate::Value::Bytes): its entries as they came.
+/// The maximum nesting depth of tables and lists in the headers of an [`Incoming`] message, which makes recursion over
+/// them safe. A deeper one is passed on in encoded form as [`Value::Bytes`](crate::Value::Bytes).
 pub const MAX_DEPTH: usize = 16;
 
-/// The headers of an [`Incoming`] message have at most this many values, those in tables and lists included: a sender
-/// can't make one byte on the wire into forty in memory a hundred thousand times. The table or list that goes beyond is
-/// [`Value::Bytes`](crate::Value::Bytes), and so are those after it.
+/// The maximum number of values in the headers of an [`Incoming`] message, including nested ones. It bounds memory,
+/// because one byte on the wire can decode to forty. The table or list that exceeds the limit, and those after it, are
+/// passed on as [`Value::Bytes`](crate::Value::Bytes).
 pub const MAX_VALUES: usize = 4096;
 
 impl Incoming {
-    /// A durable message with that body and no property.
+    /// Creates a durable message with this body and no properties.
     pub const fn new(address: Address, body: Bytes) -> Self {
         Self {
             address,
@@ -78,7 +76,7 @@ impl Incoming {
     }
 }
 
-/// What finds the message in the foreign system; headers and body are counted, not printed.
+/// Prints the fields that identify the message, and only the sizes of headers and body.
 impl fmt::Debug for Incoming {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Incoming")
@@ -92,15 +90,15 @@ impl fmt::Debug for Incoming {
     }
 }
 
-/// A message, and the right to say what becomes of it. Until that is said the foreign system keeps the message for this
+/// A received message and the receipt that settles it. Until it is settled, the broker reserves the message for this
 /// bridge, and it counts against [`InletOptions::prefetch`](crate::InletOptions::prefetch).
 ///
-/// The two parts may go separate ways. Dropping the receipt puts the message back.
+/// The two parts can be moved separately. Dropping the receipt requeues the message.
 #[derive(Debug)]
 pub struct Delivery {
     /// The message.
     pub message: Incoming,
-    /// By which it is settled.
+    /// The handle that settles the message.
     pub receipt: Receipt,
 }
 
@@ -121,35 +119,36 @@ impl Delivery {
     }
 }
 
-/// Settles one delivery, once. In any order, from any thread, with or without a runtime; never blocks.
+/// Settles one delivery exactly once. Receipts may be used in any order and from any thread, with or without a runtime,
+/// and never block.
 ///
-/// Nobody answers to a settlement. When the inlet or its connection was lost before the foreign system heard of it, the
-/// system delivers the message again: even an accepted one, so that whoever accepts must know repeats.
+/// The broker does not confirm a settlement. If the inlet or its connection is lost before the settlement arrives, the
+/// broker redelivers even an accepted message, so the caller must detect duplicates.
 ///
-/// Dropped, it is [`requeue`](Self::requeue).
+/// Dropping a receipt is the same as [`requeue`](Self::requeue).
 pub struct Receipt(Option<Settle>);
 
 type Settle = Box<dyn FnOnce(Disposition) + Send + Sync>;
 
 impl Receipt {
-    /// For connectors: `settle` is called once. It must not block, and does nothing when the delivery is not this
-    /// inlet's any more.
+    /// Creates a receipt, for connector implementations. `settle` is called once; it must not block, and must do
+    /// nothing if the inlet no longer owns the delivery.
     pub fn new(settle: impl FnOnce(Disposition) + Send + Sync + 'static) -> Self {
         Self(Some(Box::new(settle)))
     }
 
-    /// The bridge has taken responsibility: the foreign system forgets the message.
+    /// Acknowledges the message: the bridge is now responsible for it, and the broker removes it.
     pub fn accept(self) {
         self.settle(Disposition::Accept);
     }
 
-    /// Nobody will ever take it: it goes to the dead letters of its queue, or is dropped where there are none. It does
-    /// not come again.
+    /// Rejects the message permanently. The broker dead-letters it, or drops it if the queue has no dead-letter target.
     pub fn refuse(self) {
         self.settle(Disposition::Refuse);
     }
 
-    /// Not now: it goes back, and comes again, marked [`redelivered`](Incoming::redelivered), perhaps at once.
+    /// Returns the message to the queue. It is delivered again, possibly at once, and marked
+    /// [`redelivered`](Incoming::redelivered).
     pub fn requeue(self) {
         self.settle(Disposition::Requeue);
     }
@@ -175,7 +174,7 @@ impl fmt::Debug for Receipt {
     }
 }
 
-/// What becomes of a delivery.
+/// The outcome with which a delivery is settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposition {
     /// See [`Receipt::accept`].

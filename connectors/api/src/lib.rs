@@ -1,14 +1,13 @@
-//! What a foreign message system looks like from the bridge.
+//! The contract between the bridge and its connectors to message brokers.
 //!
-//! A [`Connector`] is one configured system, such as a RabbitMQ cluster. An [`Outlet`] takes messages out of the
-//! bridge and answers for each one when the foreign system has taken responsibility for it. An [`Inlet`] brings messages
-//! in, and the foreign system keeps each one until the bridge has taken responsibility. Connectors know nothing of
-//! MSMQ: the bridge translates.
+//! A [`Connector`] is one configured broker, such as a RabbitMQ cluster. An [`Outlet`] publishes messages and reports
+//! for each one when the broker has accepted it. An [`Inlet`] consumes messages, and the broker keeps each one until
+//! the bridge has accepted it. Connectors know nothing about MSMQ: the bridge translates.
 //!
-//! [`memory`] is a foreign system in this process, with faults on demand, for tests of what stands before it.
-//! [`conformance`] checks any connector against this contract; `connectors/README.md` says how to write one.
+//! [`memory`] is an in-process broker with fault injection, for testing code that uses a connector. [`conformance`]
+//! checks any connector against this contract; `connectors/README.md` explains how to write one.
 //!
-//! Connectors to brokers share their addresses ([`BrokerUri`]), their settings ([`BrokerConfig`]), and when they try again
+//! Connectors share their URI type ([`BrokerUri`]), their settings ([`BrokerConfig`]) and their retry policy
 //! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password.
 
 mod broker;
@@ -36,19 +35,19 @@ pub use secret::Secret;
 pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
 
-/// One configured foreign system.
+/// A client for one configured broker or cluster.
 pub trait Connector: Send + Sync + fmt::Debug {
-    /// The name it has in the configuration.
+    /// Returns the connector's name in the configuration.
     fn name(&self) -> &str;
 
-    /// Starts whatever keeps the connection of the outlets alive, unless it has been started, and reports on it. Never
-    /// fails for an absent peer: that is a state, not an error. It says nothing of inlets, which have a connection of
-    /// their own where one that is [`Blocked`](Status::Blocked) for sending could hold up receiving.
+    /// Starts the outlets' connection if necessary and subscribes to its status. An unreachable broker is a status, not
+    /// an error. Inlets have their own connection wherever one that is [`Blocked`](Status::Blocked) for publishing
+    /// could also block consuming.
     fn status(&self) -> watch::Receiver<Status>;
 
-    /// The same for the connection of the inlets, which is made only when this or [`inlet`](Self::inlet) is called: a
-    /// bridge that takes nothing in costs the foreign system no second connection. Up says that the system is there,
-    /// not that a queue is: what is wrong with one queue is told by its inlet.
+    /// Starts the inlets' connection if necessary and subscribes to its status. Only this method and
+    /// [`inlet`](Self::inlet) open that connection, so a bridge that consumes nothing has none. `Up` refers to the
+    /// broker; problems with a queue are reported by its inlet.
     fn inlet_status(&self) -> watch::Receiver<Status>;
 
     /// Gives the connector a way to read its credentials again after a failed attempt to connect. Called at most once,
@@ -57,60 +56,57 @@ pub trait Connector: Send + Sync + fmt::Debug {
         drop(source);
     }
 
-    /// A route begins, or begins anew: its configuration may be another one, and how often outlets and inlets of its name
-    /// have failed before counts no more. A connector that lets nobody wait for that has nothing to do.
+    /// Notifies the connector that a route starts or restarts, possibly with a changed configuration. Resets the
+    /// route's failure history and backoff. Does nothing by default.
     fn begin(&self, route: &str) {
         let _ = route;
     }
 
-    /// Makes the connector create what is missing of `queues` before each outlet or inlet of the route opens, until the route
-    /// [begins](Self::begin) anew. Existing exchanges and queues stay as they are. While something can't be created the route
-    /// is [held up](Self::held_up). Returns `false`, as by default, if the connector can't create anything.
+    /// Makes the connector create the missing parts of `queues` before each outlet or inlet of the route opens, until
+    /// the route [restarts](Self::begin). Existing exchanges and queues are not changed. While something cannot be
+    /// created, the route is [held up](Self::held_up). Returns `false`, the default, if the connector cannot declare.
     fn declare(&self, route: &str, queues: Vec<QueueDeclaration>) -> bool {
         let _ = (route, queues);
         false
     }
 
-    /// Why a route waits for its outlet or inlet although the foreign system is there: it allows no further one, say. `None`
-    /// when it does not wait, or the status says why.
+    /// Returns why a route is waiting for its outlet or inlet although the broker is connected, for example a channel
+    /// limit. Returns `None` if it is not waiting, or if the status gives the reason.
     fn held_up(&self, route: &str) -> Option<String> {
         let _ = route;
         None
     }
 
-    /// Opens an outlet, waiting as long as the foreign system is not there; after [`close`](Self::close), for ever.
-    /// When outlets of the same route fail again and again before anything was settled well, it waits longer each
-    /// time, so that the caller may simply open the next one. Cancel safe. Starts the connection like
-    /// [`status`](Self::status).
+    /// Opens an outlet, waiting while the broker is unreachable; never resolves after [`close`](Self::close). Backs off
+    /// when outlets of the same route fail repeatedly without a successful settlement, so the caller can reopen
+    /// immediately. Starts the connection like [`status`](Self::status). Cancel safe.
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>>;
 
-    /// Opens an inlet, waiting as long as the foreign system is not there; after [`close`](Self::close), for ever. When
-    /// inlets of the same route fail again and again before a delivery was received, it waits longer each time, so that
-    /// the caller may simply open the next one. Cancel safe. Starts the connection like
-    /// [`inlet_status`](Self::inlet_status).
+    /// Opens an inlet, waiting while the broker is unreachable; never resolves after [`close`](Self::close). Backs off
+    /// when inlets of the same route fail repeatedly without a delivery, so the caller can reopen immediately. Starts
+    /// the connection like [`inlet_status`](Self::inlet_status). Cancel safe.
     ///
-    /// Whether the queue is there is not known yet when the inlet is: a missing one is the error of the first
-    /// [`receive`](Inlet::receive).
+    /// A missing queue is not reported here, but by the first [`receive`](Inlet::receive).
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>>;
 
-    /// Tries once to connect and log in, for `check --online`, and disconnects again. Does not touch the connections
-    /// that outlets and inlets use. The error is a sentence that names the peer, what it said, and the remedy.
+    /// Makes one attempt to connect and log in, then disconnects; used by `check --online`. Does not affect the
+    /// connections of outlets and inlets. The error is one line that names the peer, its reply and the remedy.
     fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>>;
 
-    /// [`probe`](Self::probe), and looks which places are there, declaring nothing. A sentence for each one that is
-    /// missing or can't be used, in their order; the error is that of `probe`.
+    /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
+    /// Returns a description of each missing or unusable one, in order. Fails like `probe`.
     fn missing<'a>(&'a self, wanted: &'a [Place], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>>;
 
-    /// [`probe`](Self::probe), and looks which of these queues are there and of a kind that no inlet can take from, declaring
-    /// nothing. A sentence for each one, in their order; the error is that of `probe`. An inlet of such a queue fails with the
-    /// same sentence. Where all kinds are alike there is nothing to look for.
+    /// Connects like [`probe`](Self::probe) and checks for existing queues whose type an inlet cannot consume from,
+    /// without declaring them. Returns a description of each, in order; an inlet on such a queue fails with the same
+    /// text. Fails like `probe`. By default reports nothing.
     fn unfit<'a>(&'a self, sources: &'a [String], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
         let _ = (sources, timeout);
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// For systems that take the routing key as a whole address: a sentence for each of these that can't be sent to, in their
-    /// order. The error is that of [`probe`](Self::probe).
+    /// Returns a description of each target that cannot be published to, in order. For brokers that use the routing key
+    /// as the whole address. Fails like [`probe`](Self::probe).
     fn unwritable<'a>(
         &'a self,
         targets: &'a [String],
@@ -120,135 +116,137 @@ pub trait Connector: Send + Sync + fmt::Debug {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// Lets go of the connections for good; what is still open settles as [`DeliveryError::Retry`], and inlets fail.
-    /// Bounded to a few seconds: a peer that does not answer is left behind. Dropping the connector does the same
-    /// without waiting.
+    /// Closes the connections permanently. Pending settlements resolve as [`DeliveryError::Retry`], and inlets fail.
+    /// Takes at most a few seconds, even if the broker does not answer. Dropping the connector does the same without
+    /// waiting.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// How an outlet is to be used.
+/// Options for opening an outlet.
 #[derive(Clone, Debug)]
 pub struct OutletOptions {
-    /// The route, for names and logs.
+    /// The route's name, for labels and logs.
     pub route: String,
-    /// At most this many messages are handed over and not yet settled: the caller's promise, by which the outlet may
-    /// size what it keeps.
+    /// The most unsettled messages that the caller will have at once. The outlet may size its buffers by it.
     pub max_in_flight: usize,
 }
 
-/// The way out for one route. Keeps order: messages reach the foreign system in the order of the calls.
+/// The publisher of one route. Messages reach the broker in call order.
 pub trait Outlet: Send {
-    /// Hands over a burst without waiting for its confirmation. The outer future resolves when the burst is on
-    /// its way, with one [`Settlement`] for each message, in the same order. It does not wait for room in the foreign
-    /// system: the window that [`OutletOptions::max_in_flight`] promises is the brake.
+    /// Publishes a burst without waiting for its confirms. Resolves when the burst is handed over, with one
+    /// [`Settlement`] per message, in the same order. It applies no backpressure: the caller must stay within
+    /// [`OutletOptions::max_in_flight`].
     ///
-    /// When the connection is lost every settlement that is still open resolves to [`DeliveryError::Retry`], and
-    /// so does everything handed over afterwards: the outlet is then of no use and a new one is to be opened. Some
-    /// messages that settle so may have arrived all the same; [`Message::message_id`] tells them.
+    /// When the connection is lost, all pending and later settlements resolve to [`DeliveryError::Retry`], and the
+    /// caller must open a new outlet. Some of those messages may have arrived anyway; consumers detect the duplicates
+    /// by [`Message::message_id`].
     ///
-    /// Dropping the outlet leaves its open settlements to resolve as if it were there.
+    /// Pending settlements still resolve after the outlet is dropped.
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>>;
 }
 
-/// Resolves when the foreign system has taken responsibility for a message, or has not. It needs no polling to make
-/// progress, and dropping it means only that nobody wants to know.
+/// The future outcome of one published message: whether the broker has accepted it. Publishing makes progress without
+/// it being polled, and dropping it does not cancel the message.
 pub type Settlement = BoxFuture<'static, Result<(), DeliveryError>>;
 
-/// Why the foreign system has not taken responsibility.
+/// The reason why the broker did not accept a published message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeliveryError {
-    /// Not the message's fault: connection lost, negative confirm. To be delivered again, later.
+    /// A transient failure, such as a lost connection or a negative confirm. The message should be published again
+    /// later.
     #[error("{reason}")]
     Retry {
-        /// In words, for the log.
+        /// A description for the log.
         reason: String,
     },
-    /// The foreign system has no place for the message: returned as unroutable.
+    /// The broker returned the message because it could not route it.
     #[error("returned as unroutable: {reason}")]
     Unroutable {
-        /// In words, with the reply code.
+        /// A description, including the reply code.
         reason: String,
     },
-    /// The message can't be put into the foreign system's form, however often it is tried.
+    /// A permanent failure: the message cannot be encoded for this broker, or the broker always rejects it.
     #[error("{reason}")]
     Refused {
-        /// In words.
+        /// A description for the log.
         reason: String,
     },
 }
 
 impl DeliveryError {
-    /// A [`Retry`](Self::Retry) for that reason.
+    /// Creates a [`Retry`](Self::Retry) error.
     pub fn retry(reason: impl Into<String>) -> Self {
         Self::Retry { reason: reason.into() }
     }
 }
 
-/// How an inlet is to be used.
+/// Options for opening an inlet.
 #[derive(Clone, Debug)]
 pub struct InletOptions {
-    /// The route, for names and logs.
+    /// The route's name, for labels and logs.
     pub route: String,
-    /// Where to take messages from: the queue.
+    /// The queue to consume from.
     pub address: String,
-    /// At most this many deliveries are handed over and not yet settled, so many are in memory at most. 0 counts as 1.
+    /// The maximum number of unsettled deliveries, which bounds memory. 0 is treated as 1.
     pub prefetch: u16,
 }
 
-/// The way in for one route. Deliveries come in the order of the queue, except those that come again.
+/// The consumer of one route. Deliveries arrive in queue order, except for redeliveries.
 pub trait Inlet: Send {
-    /// The next delivery; waits while there is none. Cancel safe.
+    /// Waits for the next delivery. Cancel safe.
     ///
-    /// An error means that this inlet is of no use any more, and is the answer to every later call too: open another.
-    /// Deliveries that were open then come again, and settling them does nothing.
+    /// An error is permanent: every later call returns it too, and the caller must open a new inlet. The broker
+    /// redelivers the unsettled deliveries, and settling them has no effect.
     ///
-    /// Dropping the inlet leaves its open deliveries to be settled as if it were there; what it had not handed over goes
-    /// back to the queue.
+    /// After the inlet is dropped, its unsettled deliveries can still be settled, and its prefetched messages return to
+    /// the queue.
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>>;
 
-    /// Whether every message that was delivered before has [`Incoming::redelivered`]. If not, any delivery may be a repeat.
+    /// Returns whether every redelivery has [`Incoming::redelivered`] set. If not, any delivery may be a duplicate.
     ///
-    /// Ask after each delivery: the answer can depend on the peer, which is unknown at first, and on the messages seen.
+    /// Call this after each delivery: the answer can depend on the peer, which is unknown at first, and on the messages
+    /// seen.
     fn marks_redeliveries(&self) -> bool {
         true
     }
 
-    /// Ends it as dropping does, and resolves when what was not handed over, and what was put back before, is in the queue
-    /// again: another inlet that is opened then gets it before what is behind it. While deliveries are open it may have to stay
-    /// with them, for the order; then it resolves at once, and the next inlet of this connector for the same queue gets it all
-    /// the same. So settle or drop all receipts after the last `receive`, before awaiting this. A foreign system that does
-    /// not answer is waited for without end.
+    /// Closes the inlet like dropping it, and resolves when its prefetched and requeued messages are back at the front
+    /// of the queue. Waits indefinitely for a broker that does not answer.
     ///
-    /// If no receipt is open, all earlier accepts and refusals have taken effect when it resolves, and the other messages are back
-    /// in their original order, also for another consumer.
+    /// While deliveries are unsettled, the connector may have to keep those messages to preserve their order. It then
+    /// resolves at once, and the connector's next inlet for the queue still receives them first. So settle or drop all
+    /// receipts after the last `receive` and before awaiting this.
+    ///
+    /// If no receipt is open, all earlier accepts and refusals have taken effect when it resolves, and the other
+    /// messages are back in their original order, also for another consumer.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
-/// Why an inlet is of no use any more: connection lost, queue missing or deleted, access refused.
+/// The permanent failure of an inlet: connection lost, queue missing or deleted, or access refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct InletError {
-    /// In the foreign system's words, where it gave any.
+    /// A description, with the broker's own text if it gave one.
     pub reason: String,
 }
 
 impl InletError {
-    /// For that reason.
+    /// Creates an error with this reason.
     pub fn new(reason: impl Into<String>) -> Self {
         Self { reason: reason.into() }
     }
 }
 
-/// A place in the foreign system that a route needs.
+/// An exchange or queue that a route needs in the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Place {
-    /// Messages are sent to it, by this name. The default one, whose name is empty, is always there.
+    /// An exchange, by name. The default exchange has the empty name and always exists.
     Exchange(String),
-    /// Messages wait in it, by this name.
+    /// A queue, by name.
     Queue(String),
 }
 
-/// As in a sentence.
+/// Formats as `exchange "name"` or `queue "name"`.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -258,34 +256,34 @@ impl fmt::Display for Place {
     }
 }
 
-/// How the foreign system is.
+/// The state of a connector's connection to its broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// Not connected yet, or not any more.
+    /// Not connected; trying to connect.
     Connecting {
-        /// Failed attempts since it was last connected.
+        /// The number of failed attempts since the last connection.
         attempt: u32,
-        /// Why the last one failed.
+        /// Why the last attempt failed, or why the connection was lost.
         reason: Option<String>,
     },
     /// Connected.
     Up {
-        /// Where to, without credentials.
+        /// The broker's URI, without credentials.
         peer: String,
     },
-    /// Connected, but the foreign system takes nothing for now (`connection.blocked`).
+    /// Connected, but the broker has blocked publishing (`connection.blocked`).
     Blocked {
-        /// Where to, without credentials.
+        /// The broker's URI, without credentials.
         peer: String,
-        /// What it said.
+        /// The reason that the broker gave.
         reason: String,
     },
-    /// Closed for good by [`Connector::close`].
+    /// Closed permanently by [`Connector::close`].
     Closed,
 }
 
 impl Status {
-    /// Whether there is a connection, blocked or not.
+    /// Returns whether there is a connection, blocked or not.
     pub const fn is_connected(&self) -> bool {
         matches!(self, Self::Up { .. } | Self::Blocked { .. })
     }

@@ -1,4 +1,4 @@
-//! A foreign system in this process, with faults on demand.
+//! An in-process broker with fault injection, for tests.
 
 mod queues;
 
@@ -16,34 +16,34 @@ use crate::{
     Address, Connector, DeliveryError, Inlet, InletOptions, Message, Outlet, OutletOptions, Place, Settlement, Status,
 };
 
-/// Where a [`MemoryConnector`] says it is connected to.
+/// The peer name that a [`MemoryConnector`] reports.
 pub const PEER: &str = "memory";
 
-/// A foreign system that keeps what it is sent in memory. Clones are the same system.
+/// An in-memory broker. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct MemorySystem(Arc<Shared>);
 
-/// What the system does with messages for an address.
+/// The in-memory broker's response to messages published to an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Treatment {
-    /// Takes and confirms them.
+    /// Stores and confirms the messages.
     #[default]
     Accept,
-    /// Confirms them negatively, as a full queue does.
+    /// Confirms the messages negatively, as a full queue does.
     Nack,
-    /// Has no place for them.
+    /// Returns the messages as unroutable.
     Unroutable,
-    /// Can't put them into its form.
+    /// Refuses the messages permanently.
     Refuse,
 }
 
 impl MemorySystem {
-    /// A system that is there and accepts everything.
+    /// Creates a broker that is reachable and accepts everything.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A connector to it.
+    /// Creates a connector to this broker.
     pub fn connector(&self, name: impl Into<String>) -> MemoryConnector {
         let mut state = self.0.state();
         state.next_line += 1;
@@ -53,12 +53,12 @@ impl MemorySystem {
         MemoryConnector { name: name.into(), system: self.clone(), line }
     }
 
-    /// All messages that have arrived, in their order.
+    /// Returns all messages that have arrived, in order.
     pub fn arrived(&self) -> Vec<Message> {
         self.0.state().arrived.clone()
     }
 
-    /// Takes out the messages that have arrived for an address, in their order.
+    /// Removes and returns the messages that have arrived for an address, in order.
     pub fn take(&self, address: &Address) -> Vec<Message> {
         let mut state = self.0.state();
         let (taken, kept) = std::mem::take(&mut state.arrived).into_iter().partition(|one| one.address == *address);
@@ -66,28 +66,28 @@ impl MemorySystem {
         taken
     }
 
-    /// From now on messages for this address meet this treatment.
+    /// Sets the response to all further messages for this address.
     pub fn treat(&self, address: Address, treatment: Treatment) {
         self.0.state().treatments.insert((address.exchange, address.routing_key), treatment);
     }
 
-    /// Breaks all connections, and lets no new ones come about until [`reconnect`](Self::reconnect).
+    /// Breaks all connections and refuses new ones until [`reconnect`](Self::reconnect).
     pub fn disconnect(&self, reason: impl Into<String>) {
         let mut state = self.0.state();
         state.absent = Some(reason.into());
-        // Their settlements resolve when the senders are dropped.
+        // Dropping the senders resolves the pending settlements.
         state.held.clear();
         state.queues.recover(|_| true);
         state.announce();
     }
 
-    /// Breaks all connections; new ones come about at once.
+    /// Breaks all connections and accepts new ones immediately.
     pub fn drop_connections(&self, reason: impl Into<String>) {
         self.disconnect(reason);
         self.reconnect();
     }
 
-    /// Is there again.
+    /// Makes the broker reachable again.
     pub fn reconnect(&self) {
         let mut state = self.0.state();
         state.absent = None;
@@ -95,14 +95,14 @@ impl MemorySystem {
         state.announce();
     }
 
-    /// Takes nothing until [`unblock`](Self::unblock): what is handed over waits.
+    /// Blocks publishing until [`unblock`](Self::unblock). Published messages wait meanwhile.
     pub fn block(&self, reason: impl Into<String>) {
         let mut state = self.0.state();
         state.blocked = Some(reason.into());
         state.announce();
     }
 
-    /// Takes messages again, those that waited first.
+    /// Resumes publishing, starting with the messages that waited.
     pub fn unblock(&self) {
         let mut state = self.0.state();
         state.blocked = None;
@@ -113,7 +113,7 @@ impl MemorySystem {
         self.0.wake_inlets();
     }
 
-    /// Confirms come this long after the message has arrived.
+    /// Delays each confirm by this long after the message has arrived.
     pub fn confirm_after(&self, delay: Duration) {
         self.0.state().delay = delay;
     }
@@ -138,7 +138,7 @@ impl Connector for MemoryConnector {
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
         let mut link = self.line.link.subscribe();
         async move {
-            // The sender lives in `self`: this waits and does not fail.
+            // `self` owns the sender, so this cannot fail.
             let generation = link.wait_for(Option::is_some).await.map_or(None, |generation| *generation);
             let system = self.system.clone();
             Box::new(MemoryOutlet { route: options.route, system, link, generation }) as Box<dyn Outlet>
@@ -146,7 +146,7 @@ impl Connector for MemoryConnector {
         .boxed()
     }
 
-    /// One line is enough: being blocked holds up nothing but sending.
+    /// Inlets share the outlets' connection, because blocking affects only publishing here.
     fn inlet_status(&self) -> watch::Receiver<Status> {
         self.status()
     }
@@ -178,7 +178,7 @@ impl Connector for MemoryConnector {
         async move {
             self.probe(timeout).await?;
             let state = self.system.0.state();
-            // Exchanges need no declaring here: there are no others than those that messages are sent to.
+            // Exchanges exist implicitly in this broker.
             let is_missing = |place: &&Place| matches!(place, Place::Queue(name) if !state.queues.has(name));
             Ok(wanted.iter().filter(is_missing).map(|place| format!("{place}: 404 NOT_FOUND")).collect())
         }
@@ -218,7 +218,7 @@ struct MemoryOutlet {
     route: String,
     system: MemorySystem,
     link: watch::Receiver<Option<u64>>,
-    /// The link that it was opened on.
+    /// The generation of the connection that the outlet was opened on.
     generation: Option<u64>,
 }
 
@@ -229,7 +229,7 @@ impl Outlet for MemoryOutlet {
             .into_iter()
             .map(|message| {
                 let (verdict, outcome) = oneshot::channel();
-                // Without a link the sender is dropped, which means a retry.
+                // Without a connection the sender is dropped, which yields a retry.
                 if self.is_linked() {
                     state.accept(message, verdict);
                 }
@@ -273,7 +273,7 @@ impl MemoryOutlet {
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Changes whenever an inlet may find something new.
+    /// Signaled whenever an inlet may have something new to receive.
     changes: watch::Sender<()>,
 }
 
@@ -293,9 +293,9 @@ type Verdict = oneshot::Sender<Result<(), DeliveryError>>;
 struct State {
     arrived: Vec<Message>,
     treatments: HashMap<(String, String), Treatment>,
-    /// Why it is not there.
+    /// The reason why the broker is unreachable; `None` while it is up.
     absent: Option<String>,
-    /// Counts the times it came back.
+    /// The number of reconnects.
     generation: u64,
     blocked: Option<String>,
     held: VecDeque<(Message, Verdict)>,
@@ -305,13 +305,13 @@ struct State {
     next_line: u64,
 }
 
-/// What one connector sees of the system.
+/// One connector's connection to the in-memory broker.
 #[derive(Debug)]
 struct Line {
-    /// Tells it from others.
+    /// The connector's unique number.
     number: u64,
     status: watch::Sender<Status>,
-    /// The number of the present connection, which differs from all earlier ones.
+    /// The generation of the current connection; `None` while disconnected.
     link: watch::Sender<Option<u64>>,
 }
 
@@ -337,7 +337,7 @@ impl State {
             Treatment::Unroutable => Err(DeliveryError::Unroutable { reason: "312 NO_ROUTE".to_owned() }),
             Treatment::Refuse => Err(DeliveryError::Refused { reason: "does not fit".to_owned() }),
         };
-        // Nobody may want to know.
+        // The receiver may have been dropped.
         let _ = verdict.send(outcome);
     }
 

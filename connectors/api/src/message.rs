@@ -3,37 +3,37 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// The header that names the group of a [`Message`]. A system with groups takes it as the group id.
+/// The header that names the group of a [`Message`]. Brokers with message groups use it as the group id.
 pub const GROUP_ID: &str = "msmq-group-id";
 
-/// A message in the form that all connectors share.
+/// A message to publish, in the form that all connectors share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
-    /// Where it goes.
+    /// The destination.
     pub address: Address,
-    /// The key by which a consumer tells repeats: always set.
+    /// The id by which a consumer detects duplicates; always set.
     pub message_id: String,
-    /// The message it answers.
+    /// The id of the message that this one replies to.
     pub correlation_id: Option<String>,
-    /// The foreign address for replies.
+    /// The broker address for replies.
     pub reply_to: Option<String>,
     /// Seconds since 1970 (UTC).
     pub timestamp: Option<u64>,
-    /// 0 to 7.
+    /// The priority, from 0 to 7.
     pub priority: u8,
-    /// Survives a restart of the foreign system.
+    /// Whether the message survives a broker restart.
     pub durable: bool,
-    /// Milliseconds until it is of no use; `None` for ever.
+    /// The time to live in milliseconds; `None` if the message never expires.
     pub expiration: Option<u64>,
     /// MIME type of the body.
     pub content_type: String,
-    /// Everything else.
+    /// The application headers.
     pub headers: Headers,
     /// The body.
     pub body: Body,
 }
 
-/// Where in the foreign system.
+/// A destination in the broker: exchange and routing key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The exchange; empty for the default one.
@@ -42,33 +42,33 @@ pub struct Address {
     pub routing_key: String,
 }
 
-/// The route's security mode is a type, not a flag.
+/// A message body: plain, or still encrypted for its receiver.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Body {
-    /// What the application wrote, or a form of it that is complete in itself, such as a JWE.
+    /// The application's bytes, or a self-contained form of them such as a JWE.
     Clear(Bytes),
-    /// Ciphertext, with what its receiver needs to open it. Nobody between has looked inside.
+    /// Ciphertext that was not decrypted on the way, with the parameters that its receiver needs to decrypt it.
     Sealed {
-        /// The body as it came.
+        /// The encrypted body, as received.
         ciphertext: Bytes,
         /// The symmetric key, encrypted for the receiver (SIMPLEBLOB).
         encrypted_key: Bytes,
-        /// CALG number of the cipher.
+        /// The cipher's `CALG_*` identifier.
         algorithm: u32,
-        /// Name of the cryptographic provider, when the sender gave one.
+        /// The name of the cryptographic provider, if the sender gave one.
         provider: Option<String>,
     },
 }
 
 impl Body {
-    /// The bytes that travel.
+    /// Returns the payload to publish.
     pub const fn bytes(&self) -> &Bytes {
         match self {
             Self::Clear(bytes) | Self::Sealed { ciphertext: bytes, .. } => bytes,
         }
     }
 
-    /// The bytes that travel, taken out.
+    /// Consumes the body and returns the payload to publish.
     pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Clear(bytes) | Self::Sealed { ciphertext: bytes, .. } => bytes,
@@ -76,7 +76,7 @@ impl Body {
     }
 }
 
-/// No body is ever printed.
+/// Prints only the size, never the content.
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self {
@@ -87,41 +87,41 @@ impl fmt::Debug for Body {
     }
 }
 
-/// Headers in the order in which they were set; a name occurs once. Names that this program knows cost no memory.
+/// Message headers in insertion order, with unique names. Static names are not allocated.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Headers(Vec<(Cow<'static, str>, Value)>);
 
 /// The value of a header.
 #[derive(Clone, PartialEq)]
 pub enum Value {
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// A text.
+    /// A string.
     Text(String),
-    /// Bytes.
+    /// A byte array.
     Bytes(Bytes),
-    /// A table.
+    /// A nested table.
     Table(Headers),
-    /// Nothing; not the same as no header.
+    /// A null value, which is distinct from an absent header.
     Null,
     /// A floating-point number.
     Float(f64),
     /// A decimal number: `unscaled` divided by ten to the power of `scale`.
     Decimal {
-        /// How many digits stand after the point.
+        /// The number of digits after the decimal point.
         scale: u8,
-        /// All digits.
+        /// The value without the decimal point.
         unscaled: u32,
     },
     /// Seconds since 1970 (UTC).
     Timestamp(u64),
-    /// A list of values, which may be of different kinds.
+    /// A list of values, which may have different types.
     List(Vec<Value>),
 }
 
-/// Bytes are counted, not printed.
+/// Prints only the length of byte arrays.
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -140,7 +140,7 @@ impl fmt::Debug for Value {
 }
 
 impl Value {
-    /// Bytes of it in a table of AMQP 0-9-1, behind its type.
+    /// Returns the encoded size in an AMQP 0-9-1 table, without the type tag.
     pub fn table_size(&self) -> usize {
         match self {
             Self::Bool(_) => 1,
@@ -156,12 +156,12 @@ impl Value {
 }
 
 impl Headers {
-    /// No headers.
+    /// Creates an empty set of headers.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// Sets a header, in place of one of the same name.
+    /// Sets a header, replacing any with the same name.
     pub fn set(&mut self, name: impl Into<Cow<'static, str>>, value: Value) {
         let name = name.into();
         match self.0.iter_mut().find(|(present, _)| *present == name) {
@@ -170,41 +170,41 @@ impl Headers {
         }
     }
 
-    /// The header of that name.
+    /// Returns the value of the named header.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.iter().find(|(present, _)| *present == name).map(|(_, value)| value)
     }
 
-    /// How many there are.
+    /// Returns the number of headers.
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no headers.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Bytes of the entries as a table of AMQP 0-9-1 (4.2.5.5), without the four of its length. A table can't be split there, so
-    /// that whoever adds to one has to know.
+    /// Returns the encoded size as an AMQP 0-9-1 table (section 4.2.5.5), without the four-byte length. The table must
+    /// fit into one frame, so code that adds headers needs to check this.
     pub fn table_size(&self) -> usize {
         self.iter().map(|(name, value)| 1 /* length */ + name.len() + 1 /* type */ + value.table_size()).sum()
     }
 
-    /// All headers, in order.
+    /// Iterates over the headers in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.0.iter().map(|(name, value)| (&**name, value))
     }
 }
 
-/// The last of a name counts.
+/// If a name occurs several times, the last value wins.
 impl FromIterator<(Cow<'static, str>, Value)> for Headers {
     fn from_iter<T: IntoIterator<Item = (Cow<'static, str>, Value)>>(entries: T) -> Self {
         let mut headers = Self::new();
         let mut is_sorted = true;
         for (name, value) in entries {
             is_sorted = is_sorted && headers.0.last().is_none_or(|(last, _)| *last < name);
-            // A name behind all others is new.
+            // While the input is sorted, a name cannot be a duplicate.
             if is_sorted { headers.0.push((name, value)) } else { headers.set(name, value) }
         }
         headers

@@ -1,4 +1,4 @@
-//! When a connector that has lost its peer tries again, and where.
+//! The reconnect policy of connectors: backoff and failover between addresses.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -8,33 +8,35 @@ use tokio::time::sleep;
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// A connection that lasted this long counts as a success: the next failure begins a new row.
+/// A connection that lasts this long counts as successful and resets the backoff.
 pub const STEADY: Duration = LONGEST;
 
-/// How long to wait after that many failures in a row: doubling from 100 ms to 10 s, less up to a half at random, so
-/// that many clients of a restarted broker do not come back in step.
+/// Returns the delay after this many consecutive failures. It doubles from 100 ms to 10 s, minus random jitter of up to
+/// half, so that the clients of a restarted broker do not all reconnect at once.
 pub fn delay(failures: u32) -> Duration {
     let doublings = failures.saturating_sub(1).min(7);
     let whole = (FIRST * 2_u32.pow(doublings)).min(LONGEST);
-    // Each `RandomState` hashes with keys of its own.
+    // Each `RandomState` has different keys, so the hash is random.
     let random = RandomState::new().hash_one(failures) as u32;
     whole.mul_f64(1.0 - f64::from(random) / f64::from(u32::MAX) / 2.0)
 }
 
-/// An attempt that has failed.
+/// A failed connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// Counted from 1 since the search began.
+    /// The attempt's number, counted from 1 since the last connection.
     pub number: u32,
-    /// Why it failed.
+    /// Why the attempt failed.
     pub reason: String,
-    /// Whether the last attempt at this address failed otherwise, or there was none.
+    /// Whether this is the first attempt at this address, or the previous one failed for another reason.
     pub is_news: bool,
 }
 
-/// Tries the addresses in turn until one works, round after round, with a [`delay`] before each round that follows a failure.
-/// `failures` counts those in a row, and is set back by whoever sees a connection last for as long as [`STEADY`]. Each failed
-/// attempt is told. Never ends without addresses. Cancel safe.
+/// Tries the addresses in turn until one connects, with a [`delay`] before each round that follows a failure. Reports
+/// each failed attempt to `tell`.
+///
+/// `failures` counts consecutive failed rounds; the caller resets it once a connection has lasted for [`STEADY`]. Never
+/// resolves if there are no addresses. Cancel safe.
 pub async fn in_turn<'a, A, C, E, F>(
     addresses: &'a [A],
     failures: &mut u32,

@@ -1,16 +1,16 @@
 use std::fmt;
 
-/// A password or the like: it prints as three dots, wherever it is a part of something that is printed.
+/// A password or other secret. Debug output shows only an ellipsis.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Keeps a text from being printed.
+    /// Wraps a string so that it is not printed.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself: for the peer alone, never for a log.
+    /// Returns the secret. Use it only to log in, never in a log.
     pub fn expose(&self) -> &str {
         &self.0
     }

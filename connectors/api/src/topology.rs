@@ -1,4 +1,4 @@
-//! What a route wants created in the foreign system.
+//! The queues, exchanges and bindings that a route declares in the broker.
 
 /// A durable queue that is created if it is missing. Exchanges named here are created as durable topic exchanges.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,7 +8,8 @@ pub struct QueueDeclaration {
     pub name: String,
     /// The exchange that feeds it, and the binding key.
     pub binding: Option<(String, String)>,
-    /// The name of the exchange and of the queue for its dead letters. Only a queue that is created gets them.
+    /// The name of both the dead-letter exchange and the dead-letter queue. Applies only if the queue has to be
+    /// created.
     pub dead_letters: Option<String>,
 }
 
@@ -16,12 +17,12 @@ impl QueueDeclaration {
     /// The binding key that matches every routing key.
     pub const ANY_KEY: &str = "#";
 
-    /// A queue without a binding and without a place for dead letters.
+    /// Creates a declaration without a binding or dead-lettering.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), binding: None, dead_letters: None }
     }
 
-    /// A queue that takes all messages of the exchange of the same name.
+    /// Creates a declaration for a queue that receives all messages of the exchange with the same name.
     pub fn behind_exchange(name: &str) -> Self {
         Self::new(name).bound_to(name, Self::ANY_KEY)
     }

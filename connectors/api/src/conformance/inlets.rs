@@ -1,4 +1,4 @@
-//! Checks of the way in.
+//! Conformance checks for inlets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,18 +13,19 @@ use super::{
 };
 use crate::{Address, Connector, Delivery, Inlet, InletError, InletOptions, Message, Place, Status};
 
-/// A fresh queue that an inlet can take from, and what surrounds it.
+/// A new queue for an inlet to consume from, with its related addresses.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// The queue, for [`InletOptions::address`].
     pub queue: String,
-    /// What an outlet sends there arrives in the queue.
+    /// The address that an outlet publishes to in order to reach the queue.
     pub entrance: Address,
-    /// Keeps what was refused.
+    /// The address that holds refused messages.
     pub dead_letters: Address,
 }
 
-/// All properties, all kinds of headers, bodies from none to larger than one frame; in the order of the queue.
+/// Checks that all properties, all header types, and bodies from empty to larger than one frame are received unchanged
+/// and in queue order.
 pub async fn brings_in_every_property_unchanged<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     let messages = assorted(&source.entrance);
@@ -42,7 +43,8 @@ pub async fn brings_in_every_property_unchanged<R: Rig>(rig: &R) {
     }
 }
 
-/// Accepted is gone for good, also when everything is settled at once, in any order, and from a thread of its own.
+/// Checks that accepted messages are removed, also when they are settled all at once, in any order, and from a thread
+/// without a runtime.
 pub async fn forgets_what_was_accepted<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..60).await;
@@ -64,11 +66,11 @@ pub async fn forgets_what_was_accepted<R: Rig>(rig: &R) {
     assert_nothing_more(&mut *inlet).await;
     drop(inlet);
     close(&*connector).await;
-    assert_eq!(rig.arrived(&source_of(&source)).await, [], "accepted and still there");
+    assert_eq!(rig.arrived(&source_of(&source)).await, [], "accepted messages are still in the queue");
     assert_eq!(rig.arrived(&source.dead_letters).await, []);
 }
 
-/// The prefetch bounds what is open; each settlement makes room for one more, whatever kind it is.
+/// Checks that the prefetch limits unsettled deliveries, and that each accept or refusal admits one more.
 pub async fn keeps_within_the_prefetch<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..10).await;
@@ -87,7 +89,7 @@ pub async fn keeps_within_the_prefetch<R: Rig>(rig: &R) {
     assert_nothing_more(&mut *inlet).await;
 }
 
-/// What is put back, or just dropped, comes again and says so.
+/// Checks that a requeued or dropped delivery is redelivered and marked as such.
 pub async fn delivers_again_what_was_put_back<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..2).await;
@@ -109,8 +111,8 @@ pub async fn delivers_again_what_was_put_back<R: Rig>(rig: &R) {
     assert_nothing_more(&mut *inlet).await;
 }
 
-/// The next inlet gets what a closed one had not handed over, and what was put back before, ahead of what is behind it; what is
-/// open may still be settled.
+/// Checks that the next inlet first receives the closed inlet's prefetched and requeued messages, in order, and that
+/// unsettled deliveries can still be settled.
 pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..9).await;
@@ -119,7 +121,7 @@ pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
     let open_one = receive(&mut *inlet).await;
     let put_back = receive(&mut *inlet).await;
     drop(put_back);
-    timeout(PATIENCE, inlet.close()).await.expect("the system answers");
+    timeout(PATIENCE, inlet.close()).await.expect("the inlet closes in time");
     let mut next = open_inlet(&*connector, &source, 20).await;
     for expected in 2..9 {
         let delivery = receive(&mut *next).await;
@@ -133,7 +135,7 @@ pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
     assert_eq!(rig.arrived(&source_of(&source)).await, []);
 }
 
-/// Refused goes to the dead letters and does not come again.
+/// Checks that refused messages are dead-lettered and not redelivered.
 pub async fn sends_refused_ones_to_the_dead_letters<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..6).await;
@@ -148,14 +150,15 @@ pub async fn sends_refused_ones_to_the_dead_letters<R: Rig>(rig: &R) {
     assert_eq!(rig.arrived(&source_of(&source)).await, []);
 }
 
-/// What was open comes again at the next inlet; the old one and its receipts are of no use, and do no harm.
+/// Checks that unsettled deliveries are redelivered to the next inlet after a broken connection, and that the old
+/// receipts have no effect.
 pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..8).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
     receive(&mut *inlet).await.accept();
     let mut open_ones = Vec::new();
-    // The last one comes only when the system has heard of the accepted one.
+    // The last of these arrives only after the broker has processed the accept.
     for _ in 0..5 {
         open_ones.push(receive(&mut *inlet).await);
     }
@@ -163,7 +166,7 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig:
     let error = expect_error(&mut *inlet).await;
     check_silence(rig, &format!("{error:?} {error}"));
     assert!(!error.reason.is_empty());
-    assert_eq!(expect_error(&mut *inlet).await, error, "the same answer to every later call");
+    assert_eq!(expect_error(&mut *inlet).await, error, "every later call returns the same error");
 
     rig.reconnect().await;
     let mut next = open_inlet(&*connector, &source, 10).await;
@@ -178,9 +181,12 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig:
         }
         receipts.push(delivery);
     }
-    assert_eq!(came, (1..8).collect(), "all that was not accepted");
-    assert!(redelivered.is_superset(&(1..6).collect()), "open ones are marked: {redelivered:?}");
-    // Their tags may be the same as those of the present deliveries.
+    assert_eq!(came, (1..8).collect(), "every message that was not accepted is delivered");
+    assert!(
+        redelivered.is_superset(&(1..6).collect()),
+        "unsettled deliveries are marked as redelivered: {redelivered:?}"
+    );
+    // The old delivery tags may equal those of the current deliveries.
     open_ones.into_iter().for_each(Delivery::accept);
     drop(inlet);
     drop(receipts);
@@ -190,7 +196,7 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig:
     assert_nothing_more(&mut *next).await;
 }
 
-/// Not only when the connection is closed.
+/// Checks that an inlet fails when the broker stops answering without closing the connection.
 pub async fn notices_when_the_system_freezes_under_an_inlet<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..1).await;
@@ -208,7 +214,7 @@ pub async fn notices_when_the_system_freezes_under_an_inlet<R: Rig>(rig: &R) {
     again.accept();
 }
 
-/// An absent system is a state, not an error.
+/// Checks that an unreachable broker is reported as a status, not an error, and that inlets wait for it.
 pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
     let source = rig.source().await;
     rig.disconnect().await;
@@ -218,18 +224,18 @@ pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
     check_silence(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
         let waiting = timeout(GLANCE, connector.inlet(options(&source, 5))).await;
-        assert!(waiting.is_err(), "no inlet without a system; giving up waiting does no harm");
+        assert!(waiting.is_err(), "no inlet opens without a broker, and cancelling the wait is harmless");
     }
     let waiting = connector.inlet(options(&source, 5));
     rig.reconnect().await;
-    let mut inlet = timeout(PATIENCE, waiting).await.expect("an inlet once the system is there");
+    let mut inlet = timeout(PATIENCE, waiting).await.expect("an inlet opens once the broker is reachable");
     await_any_status(connector.inlet_status(), |status| matches!(status, Status::Up { .. })).await;
     send_numbered(&*connector, &source, 0..1).await;
     receive(&mut *inlet).await.accept();
 }
 
-/// A queue that is not there is the error of the first call, in words that name it; and opening one inlet after the
-/// other becomes slower.
+/// Checks that a missing queue fails the first `receive` with an error that names it, and that reopening the inlet
+/// backs off.
 pub async fn tells_that_a_queue_is_missing<R: Rig>(rig: &R) {
     let connector = rig.connector();
     let source = Source { queue: "no-such-queue".to_owned(), ..rig.source().await };
@@ -240,12 +246,12 @@ pub async fn tells_that_a_queue_is_missing<R: Rig>(rig: &R) {
         assert!(error.reason.contains("no-such-queue"), "{error}");
         assert_eq!(expect_error(&mut *inlet).await, error);
     }
-    // Pauses of 100, 200 and 400 ms, less up to half.
+    // Delays of 100, 200 and 400 ms, each reduced by up to half.
     assert!(started.elapsed() >= GLANCE, "four failures took only {:?}", started.elapsed());
     await_any_status(connector.inlet_status(), |status| matches!(status, Status::Up { .. })).await;
 }
 
-/// A queue that vanishes is an error, not silence.
+/// Checks that an inlet fails, rather than hangs, when its queue is deleted.
 pub async fn fails_when_its_queue_is_deleted<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..1).await;
@@ -257,7 +263,7 @@ pub async fn fails_when_its_queue_is_deleted<R: Rig>(rig: &R) {
     expect_error(&mut *open_inlet(&*connector, &source, 5).await).await;
 }
 
-/// Giving up waiting loses nothing.
+/// Checks that cancelling `receive` loses no delivery.
 pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
     const TOTAL: usize = 200;
     let (connector, source) = (rig.connector(), rig.source().await);
@@ -268,13 +274,13 @@ pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
         let sent = outlet.deliver((start..start + 20).map(|n| numbered(&source.entrance, n)).collect()).await;
         let deadline = Instant::now() + PATIENCE;
         while taken.len() < start + 20 {
-            assert!(Instant::now() < deadline, "only {} came", taken.len());
-            // Polled once, and a little longer.
+            assert!(Instant::now() < deadline, "only {} deliveries arrived", taken.len());
+            // Cancel one call after a single poll, and another after a short wait.
             let at_once = inlet.receive().now_or_never();
             let soon = timeout(Duration::from_micros(300), inlet.receive()).await.ok();
             for delivery in [at_once, soon].into_iter().flatten() {
                 let delivery = delivery.expect("the inlet works");
-                assert!(!delivery.message.redelivered, "{delivery:?} was put back");
+                assert!(!delivery.message.redelivered, "{delivery:?} was requeued");
                 taken.push(number(&delivery));
                 delivery.accept();
             }
@@ -284,7 +290,8 @@ pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
     assert_eq!(taken, (0..TOTAL).collect::<Vec<_>>());
 }
 
-/// What it had not handed over goes back, and what is open may still be settled.
+/// Checks that dropping an inlet requeues its prefetched messages, and that its unsettled deliveries can still be
+/// settled.
 pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..10).await;
@@ -297,7 +304,7 @@ pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: Rig>(rig: &R) {
         deliveries.push(receive(&mut *inlet).await);
     }
     let came: BTreeSet<_> = deliveries.iter().map(number).collect();
-    assert_eq!(came, (2..10).collect(), "what is open stays so, and holds up nothing else");
+    assert_eq!(came, (2..10).collect(), "unsettled deliveries are not redelivered and do not block the others");
     assert_nothing_more(&mut *inlet).await;
     first.accept();
     second.requeue();
@@ -308,7 +315,7 @@ pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: Rig>(rig: &R) {
     deliveries.into_iter().for_each(Delivery::accept);
 }
 
-/// Each route has its own, also on the same queue.
+/// Checks that a failing inlet does not affect other inlets.
 pub async fn opens_inlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
     let (connector, left, right) = (rig.connector(), rig.source().await, rig.source().await);
     let nowhere = Source { queue: "no-such-queue".to_owned(), ..left.clone() };
@@ -326,7 +333,7 @@ pub async fn opens_inlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
     }
 }
 
-/// A system that takes nothing for now still gives.
+/// Checks that inlets keep receiving while the broker blocks publishing.
 pub async fn goes_on_receiving_while_sending_is_blocked<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..20).await;
@@ -347,7 +354,7 @@ pub async fn goes_on_receiving_while_sending_is_blocked<R: Rig>(rig: &R) {
     receive(&mut *inlet).await.accept();
 }
 
-/// Inlets end, nothing opens any more, and what was open is in the queue again.
+/// Checks that closing the connector fails its inlets, prevents new ones, and requeues unsettled deliveries.
 pub async fn closes_its_inlets<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..3).await;
@@ -362,7 +369,7 @@ pub async fn closes_its_inlets<R: Rig>(rig: &R) {
     assert_eq!(numbers(&collect(rig, &source_of(&source), 3).await), [0, 1, 2]);
 }
 
-/// A peer that does not answer is left behind.
+/// Checks that closing finishes in time and fails the inlets even if the broker does not answer.
 pub async fn closes_its_inlets_when_the_system_is_frozen<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -372,7 +379,7 @@ pub async fn closes_its_inlets_when_the_system_is_frozen<R: Rig>(rig: &R) {
     rig.reconnect().await;
 }
 
-/// Looks for places without making them.
+/// Checks that missing exchanges and queues are reported, and not created.
 pub async fn says_which_places_are_missing<R: Rig>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     let there = [Place::Queue(source.queue.clone()), Place::Exchange(source.entrance.exchange.clone())];
@@ -380,13 +387,13 @@ pub async fn says_which_places_are_missing<R: Rig>(rig: &R) {
     let [queue, exchange] = there;
     let wanted = [Place::Queue("no-such-queue".to_owned()), queue, Place::Queue("neither".to_owned()), exchange];
     for _ in 0..2 {
-        let missing = connector.missing(&wanted, PATIENCE).await.expect("the system is there");
-        assert_eq!(missing.len(), 2, "looking makes nothing: {missing:?}");
+        let missing = connector.missing(&wanted, PATIENCE).await.expect("the broker is reachable");
+        assert_eq!(missing.len(), 2, "checking must not create anything: {missing:?}");
         assert!(missing[0].contains("no-such-queue") && missing[1].contains("neither"), "{missing:?}");
         assert!(missing.iter().all(|one| one.len() > 10 && !one.contains('\n')), "{missing:?}");
     }
     rig.disconnect().await;
-    let sentence = connector.missing(&wanted, PATIENCE).await.expect_err("the system is not there");
+    let sentence = connector.missing(&wanted, PATIENCE).await.expect_err("the broker is unreachable");
     check_silence(rig, &sentence);
     rig.reconnect().await;
 }
@@ -395,7 +402,7 @@ fn options(source: &Source, prefetch: u16) -> InletOptions {
     InletOptions { route: format!("conformance of {}", source.queue), address: source.queue.clone(), prefetch }
 }
 
-/// The queue itself, for looking into it.
+/// Returns the address by which to inspect the source's queue.
 fn source_of(source: &Source) -> Address {
     source.entrance.clone()
 }
@@ -405,16 +412,16 @@ async fn open_inlet(connector: &dyn Connector, source: &Source, prefetch: u16) -
 }
 
 async fn receive(inlet: &mut dyn Inlet) -> Delivery {
-    timeout(PATIENCE, inlet.receive()).await.expect("a delivery comes").expect("the inlet works")
+    timeout(PATIENCE, inlet.receive()).await.expect("a delivery arrives").expect("the inlet works")
 }
 
 async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let received = timeout(PATIENCE, inlet.receive()).await.expect("receiving ends");
+        let received = timeout(PATIENCE, inlet.receive()).await.expect("receive returns in time");
         match received {
             Err(error) => return error,
-            // What was on its way.
+            // A delivery that was already in transit.
             Ok(delivery) => assert!(Instant::now() < deadline, "{delivery:?} and no error"),
         }
     }
@@ -422,7 +429,7 @@ async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
 
 async fn assert_nothing_more(inlet: &mut dyn Inlet) {
     if let Ok(outcome) = timeout(GLANCE, inlet.receive()).await {
-        panic!("nothing was to come: {outcome:?}");
+        panic!("expected no further delivery, got {outcome:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Queues of the system in memory, and the inlets that take from them.
+//! The queues of the in-memory broker, and the inlets that consume from them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use super::{MemorySystem, PEER, Shared};
 use crate::{Address, Body, Delivery, Disposition, Incoming, Inlet, InletError, InletOptions, Message, Receipt};
 
 impl MemorySystem {
-    /// Makes a queue, unless it is there. Messages to the default exchange under its name go there from then on, and not
-    /// to [`arrived`](Self::arrived).
+    /// Creates a queue unless it exists. From then on, messages to the default exchange with its name as routing key go
+    /// to the queue instead of [`arrived`](Self::arrived).
     pub fn declare(&self, queue: impl Into<String>) {
         self.0.state().queues.by_name.entry(queue.into()).or_default();
         self.0.wake_inlets();
     }
 
-    /// Deletes a queue with all that is in it; inlets that take from it fail.
+    /// Deletes a queue and its messages. Its inlets fail.
     pub fn delete(&self, queue: &str) {
         let mut state = self.0.state();
         state.queues.by_name.remove(queue);
@@ -28,13 +28,13 @@ impl MemorySystem {
         self.0.wake_inlets();
     }
 
-    /// Cancels the inlets of a queue as a broker does that moves it; others may be opened at once.
+    /// Cancels the inlets of a queue, as a broker does when it moves the queue. New ones can be opened immediately.
     pub fn cancel_inlets(&self, queue: &str, reason: &str) {
         self.0.state().queues.cancel(queue, reason);
         self.0.wake_inlets();
     }
 
-    /// From now on inlets of this queue fail; `None` lets them again.
+    /// Makes all current and future inlets of this queue fail with `reason`. `None` allows them again.
     pub fn forbid(&self, queue: &str, reason: Option<&str>) {
         let mut state = self.0.state();
         if let Some(found) = state.queues.by_name.get_mut(queue) {
@@ -64,31 +64,31 @@ impl MemorySystem {
         self.0.state().queues.by_name.entry(queue.into()).or_default().single_active = true;
     }
 
-    /// Puts a message into a queue, which is made when it is not there.
+    /// Adds a message to a queue, creating the queue if necessary.
     pub fn put(&self, queue: impl Into<String>, message: Incoming) {
         self.0.state().queues.by_name.entry(queue.into()).or_default().push(message);
         self.0.wake_inlets();
     }
 
-    /// How many messages wait in a queue to be delivered.
+    /// Returns the number of messages that are ready for delivery in a queue.
     pub fn waiting(&self, queue: &str) -> usize {
         self.0.state().queues.by_name.get(queue).map_or(0, |queue| queue.ready.len())
     }
 
-    /// How many messages of a queue are delivered and not settled.
+    /// Returns the number of delivered but unsettled messages of a queue.
     pub fn unsettled(&self, queue: &str) -> usize {
         let state = self.0.state();
         state.queues.consumers.values().filter(|one| one.queue == queue).map(|one| one.open.len()).sum()
     }
 
-    /// Takes out what waits in a queue.
+    /// Removes and returns the ready messages of a queue.
     pub fn drain(&self, queue: &str) -> Vec<Incoming> {
         let mut state = self.0.state();
         let found = state.queues.by_name.get_mut(queue);
         found.map(|queue| std::mem::take(&mut queue.ready).into_values().collect()).unwrap_or_default()
     }
 
-    /// Takes out what was refused, in the order in which that happened: the dead letters of a queue.
+    /// Removes and returns the dead letters of a queue, in the order they were refused.
     pub fn refused(&self, queue: &str) -> Vec<Incoming> {
         let mut state = self.0.state();
         state.queues.by_name.get_mut(queue).map(|queue| std::mem::take(&mut queue.refused)).unwrap_or_default()
@@ -100,7 +100,7 @@ pub(super) struct Queues {
     by_name: HashMap<String, Queue>,
     consumers: HashMap<u64, Consumer>,
     next_consumer: u64,
-    /// How often in a row inlets have failed, by connector and route.
+    /// The number of consecutive inlet failures, by connector and route.
     failures: HashMap<(u64, String), u32>,
     hides_redeliveries: bool,
     loses_accepts: bool,
@@ -108,11 +108,11 @@ pub(super) struct Queues {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// By their place: what is put back gets its old one.
+    /// Ready messages by position. A requeued message keeps its position.
     ready: BTreeMap<u64, Incoming>,
     next_place: u64,
     refused: Vec<Incoming>,
-    /// Why nobody may take from it.
+    /// The reason why consuming is forbidden, if it is.
     forbidden: Option<String>,
     single_active: bool,
 }
@@ -124,18 +124,18 @@ impl Queue {
     }
 }
 
-/// What the system knows of an inlet.
+/// The broker-side state of an inlet.
 #[derive(Debug)]
 struct Consumer {
     /// The connector's number.
     line: u64,
     queue: String,
     prefetch: usize,
-    /// Delivered and not settled, by place.
+    /// Unsettled deliveries, by position.
     open: BTreeMap<u64, Incoming>,
-    /// How many of the open ones had their accept ignored.
+    /// The number of unsettled deliveries whose accept was ignored.
     lost_accepts: usize,
-    /// Why it gets nothing more.
+    /// The reason why the consumer ended; `None` while it is active.
     ended: Option<String>,
 }
 
@@ -144,14 +144,15 @@ impl Queues {
         self.by_name.contains_key(queue)
     }
 
-    /// Takes a message to the default exchange, when a queue has that name.
+    /// Routes a message for the default exchange to the queue that its routing key names. Returns whether there is such
+    /// a queue.
     pub(super) fn route(&mut self, message: &Message) -> bool {
         let Address { exchange, routing_key } = &message.address;
         let queue = if exchange.is_empty() { self.by_name.get_mut(routing_key) } else { None };
         queue.map(|queue| queue.push(Incoming::from(message))).is_some()
     }
 
-    /// The connections of these connectors are lost: whatever their inlets have open goes back.
+    /// Removes the consumers of the connectors that lost their connection, and requeues their unsettled deliveries.
     pub(super) fn recover(&mut self, is_lost: impl Fn(u64) -> bool) {
         self.remove_consumers(|_, consumer| is_lost(consumer.line));
     }
@@ -171,7 +172,7 @@ impl Queues {
         }
     }
 
-    /// How long the route's next inlet waits: doubling from 100 ms to 10 s with each failure.
+    /// Returns the delay before the route's next inlet opens. It doubles with each failure, from 100 ms to 10 s.
     pub(super) fn pause(&self, line: u64, route: &str) -> Option<Duration> {
         let failures = self.failures.get(&(line, route.to_owned()))?;
         let doublings = failures.saturating_sub(1).min(7);
@@ -203,7 +204,7 @@ impl Queues {
             && self.consumers.iter().any(|(id, other)| *id < consumer && other.queue == *queue && other.ended.is_none())
     }
 
-    /// The next message for an inlet, when there is one and it may have it.
+    /// Returns the consumer's next message, if one is ready and the consumer is active and within its prefetch.
     fn deliver(&mut self, consumer: u64) -> Result<Option<(u64, Incoming)>, String> {
         let is_active = !self.is_standby(consumer);
         let Some(found) = self.consumers.get_mut(&consumer) else { return Err("cancelled".to_owned()) };
@@ -240,7 +241,7 @@ impl Queues {
         self.remove_if_finished(consumer);
     }
 
-    /// Ends the inlets of a queue; what they have open may still be settled.
+    /// Ends the inlets of a queue. Their unsettled deliveries can still be settled.
     fn cancel(&mut self, queue: &str, reason: &str) {
         for consumer in self.consumers.values_mut().filter(|consumer| consumer.queue == queue) {
             consumer.ended.get_or_insert_with(|| reason.to_owned());
@@ -250,7 +251,7 @@ impl Queues {
     /// Ends an inlet that was dropped.
     fn leave(&mut self, consumer: u64) {
         if let Some(found) = self.consumers.get_mut(&consumer) {
-            found.ended.get_or_insert_with(|| "the inlet is gone".to_owned());
+            found.ended.get_or_insert_with(|| "the inlet was dropped".to_owned());
         }
         self.remove_if_finished(consumer);
     }
@@ -263,11 +264,11 @@ pub(super) struct MemoryInlet {
     /// The connector's number.
     pub(super) line: u64,
     pub(super) link: watch::Receiver<Option<u64>>,
-    /// The link that it was opened on.
+    /// The generation of the connection that the inlet was opened on.
     pub(super) generation: Option<u64>,
-    /// Its number in the system, or why it is of no use.
+    /// The consumer id, or the reason why subscribing failed.
     pub(super) consumer: Result<u64, String>,
-    /// Its failure has been counted.
+    /// Whether the inlet's failure has been counted for the backoff.
     pub(super) failed: bool,
 }
 
@@ -283,7 +284,7 @@ impl Inlet for MemoryInlet {
                 }
                 tokio::select! {
                     _ = changes.changed() => {}
-                    // With the connector gone this is an error, and found by the next try.
+                    // Fails if the connector was dropped, which the next `try_receive` detects.
                     _ = self.link.changed() => {}
                 }
             }
@@ -296,7 +297,7 @@ impl Inlet for MemoryInlet {
     }
 
     fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        // Nothing is handed over that nobody receives.
+        // This inlet prefetches nothing, so there is nothing to requeue.
         drop(self);
         std::future::ready(()).boxed()
     }
@@ -339,7 +340,7 @@ impl Drop for MemoryInlet {
     }
 }
 
-/// As it looks to whoever takes it out again.
+/// Converts a published message to the form in which a consumer receives it.
 impl From<&Message> for Incoming {
     fn from(message: &Message) -> Self {
         let body = match &message.body {
