@@ -2,14 +2,15 @@
 //!
 //! # Modules
 //!
-//! [`net`] has sockets and a clock. The others have no I/O, no clock and no cryptography: time comes in as a [`Moment`],
-//! randomness as bytes, so that a program may drive the protocol over any transport, and a test in virtual time.
+//! Only [`net`] has sockets and a clock. The other modules have no I/O, clock or cryptography: time is passed in as a
+//! [`Moment`] and randomness as bytes, so that a program can drive the protocol over any transport, and a test can run
+//! in virtual time.
 //!
-//! * [`net`]: opens, accepts and keeps sessions.
-//! * [`wire`]: bytes to packets and back.
+//! * [`net`]: opens, accepts and manages sessions over TCP.
+//! * [`wire`]: encodes and decodes packets.
 //! * [`session`]: one TCP session between two queue managers: handshake, window, acknowledgments.
-//! * [`sequence`]: transactional messages: exactly once, in order.
-//! * [`timers`]: the timers of MS-MQQB 3.1.2 that concern a session.
+//! * [`sequence`]: exactly-once, in-order delivery of transactional messages.
+//! * [`timers`]: the session timers of MS-MQQB 3.1.2.
 
 mod moment;
 pub mod net;

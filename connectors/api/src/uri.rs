@@ -8,14 +8,13 @@ const AMQP_PORT: u16 = 5672;
 const AMQPS_PORT: u16 = 5671;
 const BAD_PORT: UriError = UriError::Port(String::new());
 
-/// The address of a broker with what is needed to log in there. It never prints the credentials: `Display` and
-/// `Debug` leave them out, and so do the errors of parsing.
+/// A broker's address and credentials. `Display`, `Debug` and parse errors never show the credentials.
 ///
-/// `amqp://user:password@host:port/vhost?heartbeat=10`, or `amqps://` for TLS. Reserved characters in the parts are
-/// percent-encoded; no path at all is the virtual host `/`, which is `/%2f` in full, while a path of one slash is the
-/// virtual host with the empty name. Query parameters: `heartbeat` (seconds), `frame_max` (bytes), `channel_max`,
-/// `connection_timeout` (milliseconds), `auth_mechanism` (`plain`, `external`, `amqplain`, `anonymous`). Others, which
-/// shovels and other clients write, are ignored, with a [warning](Self::warnings).
+/// The form is `amqp://user:password@host:port/vhost?heartbeat=10`, or `amqps://` for TLS. Reserved characters must be
+/// percent-encoded. Without a path the virtual host is `/` (`/%2f` in full); a path of a single slash names the empty
+/// virtual host. Query parameters: `heartbeat` (seconds), `frame_max` (bytes), `channel_max`, `connection_timeout`
+/// (milliseconds), `auth_mechanism` (`plain`, `external`, `amqplain`, `anonymous`). Others, such as those of shovels
+/// and other clients, are ignored with a [warning](Self::warnings).
 #[derive(Clone, PartialEq, Eq)]
 pub struct BrokerUri {
     written: Secret,
@@ -32,153 +31,155 @@ pub struct BrokerUri {
     mechanism: Option<Mechanism>,
     /// A warning for each value that was replaced.
     replaced: Vec<&'static str>,
-    /// Parameters that mean nothing here: their names, where those can be told.
+    /// The names of the ignored parameters; `None` where the name could be part of a secret.
     ignored: Vec<Option<String>>,
 }
 
-/// How one logs in: a mechanism of SASL.
+/// A SASL authentication mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// With user name and password; this is what is usual.
+    /// User name and password; the default.
     Plain,
-    /// The same in RabbitMQ's older form.
+    /// User name and password in RabbitMQ's older encoding.
     AmqPlain,
-    /// With the certificate that is shown.
+    /// The TLS client certificate.
     External,
-    /// Without telling who one is.
+    /// No credentials.
     Anonymous,
 }
 
-/// What is wrong with a broker's URI. Says nothing of its credentials, and nothing that could be a part of them had the URI been
-/// meant otherwise.
+/// An error in a broker URI. Never contains the credentials, nor any text that could be part of them in a mistyped URI.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UriError {
-    /// Neither `amqp://` nor `amqps://`.
+    /// The scheme is neither `amqp://` nor `amqps://`.
     #[error("not an AMQP URI; amqp://user:password@host:5672/%2f is expected")]
     Scheme,
-    /// No host between the slashes.
+    /// The host is missing.
     #[error("an AMQP URI without a host; amqp://user:password@host:5672/%2f is expected")]
     Host,
-    /// Not a number from 1 to 65535. The text is empty: what stands in place of the port may be a password.
+    /// The port is not a number from 1 to 65535. The string is always empty, because the text in the port's position
+    /// may be a password.
     #[error(
         "an AMQP URI with a port that is not a number from 1 to 65535; amqp://user:password@host:5672/%2f is expected (a \"/\" \
          in a password is written %2F)"
     )]
     Port(String),
-    /// A percent sign that is not followed by two hexadecimal digits, bytes that are not UTF-8, or a character that has a meaning
-    /// of its own.
+    /// The named part has a percent sign without two hexadecimal digits, bytes that are not UTF-8, or an unencoded
+    /// reserved character.
     #[error(
-        "the {0} is not properly percent-encoded: a \"%\" in it is written %25, \"@\" %40, \"/\" %2F, \"?\" %3F, a space %20"
+        "the {0} is not properly percent-encoded: write \"%\" as %25, \"@\" as %40, \"/\" as %2F, \"?\" as %3F \
+         and a space as %20"
     )]
     Encoding(&'static str),
-    /// A path of several parts.
+    /// The path has more than one segment.
     #[error("the path is the name of the virtual host: write a slash in it as %2F")]
     Path,
     /// An unknown query parameter. Only version 0.1.0 returned this; it is a [warning](BrokerUri::warnings) now.
     #[error("unknown parameter {0:?}")]
     Parameter(String),
-    /// A query parameter with a value that it can't have.
+    /// A query parameter has an invalid value.
     #[error("parameter {name} can't be {value:?}{}", allowed(name))]
     Value {
-        /// The parameter.
+        /// The parameter's name.
         name: String,
-        /// What it was set to.
+        /// The invalid value.
         value: String,
     },
 }
 
 impl BrokerUri {
-    /// Reads one, with what is wrong in a sentence.
+    /// Parses a URI, returning the error as text.
     pub fn parse(text: &str) -> Result<Self, String> {
         text.parse().map_err(|error: UriError| error.to_string())
     }
 
-    /// The whole URI as it was written, password included: for a client library alone, never for a log.
+    /// Returns the URI as written, including the password. Pass it only to a client library, never to a log.
     pub fn expose(&self) -> &str {
         self.written.expose()
     }
 
-    /// Whether it holds a password that is worth hiding: RabbitMQ's own `guest` is known to everybody and works from
-    /// the broker's machine only.
+    /// Returns whether the URI has a password that needs protection. RabbitMQ's default `guest` login does not: it is
+    /// well known and works only from the broker's machine.
     pub fn holds_secret(&self) -> bool {
         let is_guest = self.user() == Some("guest") && self.password().is_some_and(|word| word.expose() == "guest");
         self.password.is_some() && !is_guest
     }
 
-    /// Whether the connection is encrypted.
+    /// Returns whether the scheme is `amqps`.
     pub const fn is_tls(&self) -> bool {
         self.tls
     }
 
-    /// Who logs in, when the URI says so.
+    /// Returns the user name, if the URI has one.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// The user's password, when the URI has one.
+    /// Returns the password, if the URI has one.
     pub const fn password(&self) -> Option<&Secret> {
         self.password.as_ref()
     }
 
-    /// Host name or address, without brackets.
+    /// Returns the host name or IP address, without brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// TCP port.
+    /// Returns the TCP port.
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// `host:port`, for sentences.
+    /// Returns `host:port`, for messages.
     pub fn endpoint(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// Name of the virtual host.
+    /// Returns the name of the virtual host.
     pub fn virtual_host(&self) -> &str {
         &self.virtual_host
     }
 
-    /// How often each side shows that it is alive, when the URI says so: whole seconds from 1 to 65535.
+    /// Returns the heartbeat interval, if the URI sets one: whole seconds from 1 to 65535.
     pub const fn heartbeat(&self) -> Option<Duration> {
         self.heartbeat
     }
 
-    /// The largest frame that is taken, in bytes, when the URI says so.
+    /// Returns the maximum frame size in bytes, if the URI sets one.
     pub const fn frame_max(&self) -> Option<u32> {
         self.frame_max
     }
 
-    /// How many channels a connection may have, when the URI says so.
+    /// Returns the maximum number of channels per connection, if the URI sets one.
     pub const fn channel_max(&self) -> Option<u16> {
         self.channel_max
     }
 
-    /// How long an attempt to connect may take, when the URI says so.
+    /// Returns the timeout for a connection attempt, if the URI sets one.
     pub const fn connection_timeout(&self) -> Option<Duration> {
         self.connection_timeout
     }
 
-    /// How one logs in, when the URI says so.
+    /// Returns the SASL mechanism, if the URI sets one.
     pub const fn mechanism(&self) -> Option<Mechanism> {
         self.mechanism
     }
 
-    /// A sentence for each part that may not mean what was meant, such as a parameter that is ignored.
+    /// Returns a warning for each part that is probably a mistake, such as an ignored parameter.
     pub fn warnings(&self) -> impl Iterator<Item = String> + '_ {
         let of_path = self.virtual_host.is_empty().then(|| {
-            "the URI names the virtual host with the empty name; the usual one, \"/\", is written /%2f".to_owned()
+            "the URI names the virtual host with the empty name; the default virtual host \"/\" is written /%2f"
+                .to_owned()
         });
         let of_parameters = self.ignored.iter().map(|name| {
             let Some(name) = name else {
                 return "a parameter of the URI is ignored; a \"&\" in a value is written %26".to_owned();
             };
             let instead = match name.as_str() {
-                "cacertfile" => ": the authority's certificate is set by tls.ca_file",
-                "certfile" => ": the client's certificate is set by tls.cert_file",
-                "keyfile" | "password" => ": the client's key is set by tls.key_file, and has no password",
+                "cacertfile" => ": set the CA certificate with tls.ca_file",
+                "certfile" => ": set the client certificate with tls.cert_file",
+                "keyfile" | "password" => ": set the client key with tls.key_file; it must not have a password",
                 "verify" | "fail_if_no_peer_cert" | "depth" => ": the broker's certificate is always checked",
                 "server_name_indication" => ": the broker's certificate is checked against the host of the URI",
                 _ => "",
@@ -189,7 +190,7 @@ impl BrokerUri {
     }
 }
 
-/// Without credentials.
+/// Omits the credentials.
 impl fmt::Display for BrokerUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "amqps" } else { "amqp" };
@@ -197,7 +198,7 @@ impl fmt::Display for BrokerUri {
     }
 }
 
-/// Without credentials.
+/// Omits the credentials.
 impl fmt::Debug for BrokerUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "BrokerUri({self})")
@@ -220,7 +221,8 @@ impl FromStr for BrokerUri {
         }
         let (authority, after) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let (login, endpoint) = authority.rsplit_once('@').unwrap_or(("", authority));
-        // A login that ends here may be one that was cut, and its rest be taken for a host, a virtual host or a parameter.
+        // A further `@` suggests an unencoded character in the login, whose remainder would be parsed, and shown, as
+        // the host, the virtual host or a parameter.
         if login.contains('@') || after.contains('@') {
             return Err(UriError::Encoding(LOGIN));
         }
@@ -266,12 +268,12 @@ impl BrokerUri {
             number.ok_or_else(|| wrong(name))
         };
         match name {
-            // Without heartbeats a connection that has died unseen is never noticed.
+            // Zero is not allowed: without heartbeats a dead connection is never detected.
             "heartbeat" => self.heartbeat = Some(Duration::from_secs(number("heartbeat", 1, u16::MAX.into())?)),
             "frame_max" => {
                 let asked = number("frame_max", FRAME_MIN_SIZE, u32::MAX.into())?;
                 if asked < LEAST_FRAME_MAX {
-                    self.replaced.push("frame_max is raised to 8192: RabbitMQ accepts no less since 4.1");
+                    self.replaced.push("frame_max is raised to 8192, the minimum since RabbitMQ 4.1");
                 }
                 self.frame_max = Some(asked.max(LEAST_FRAME_MAX) as u32);
             }
@@ -293,7 +295,7 @@ impl BrokerUri {
                 });
             }
             _ => {
-                // What follows the password of a key may be the rest of it.
+                // Do not show names after a `password` parameter: they may be the rest of that password.
                 let is_told = !self.ignored.iter().any(|before| before.as_deref() == Some("password"));
                 let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
                 let can_be_told = is_told && name.len() <= 40 && name.chars().all(is_name);
@@ -306,16 +308,16 @@ impl BrokerUri {
 
 /// The smallest `frame_max` that AMQP 0-9-1 allows.
 const FRAME_MIN_SIZE: u64 = 4096;
-/// RabbitMQ accepts no smaller one since 4.1.
+/// The smallest `frame_max` that RabbitMQ accepts since 4.1.
 const LEAST_FRAME_MAX: u64 = 8192;
 
-/// What a parameter can be, where that is not plain.
+/// Returns a hint about the valid values of a parameter, where they are not obvious.
 fn allowed(parameter: &str) -> &'static str {
     match parameter {
-        "heartbeat" => ": it is a number of seconds from 1 to 65535",
-        "frame_max" => ": it is a number of bytes, 8192 or more",
-        "connection_timeout" => ": it is a number of milliseconds",
-        "auth_mechanism" => ": it is plain, external, amqplain or anonymous",
+        "heartbeat" => ": expected a number of seconds from 1 to 65535",
+        "frame_max" => ": expected a number of bytes, 8192 or more",
+        "connection_timeout" => ": expected a number of milliseconds",
+        "auth_mechanism" => ": expected plain, external, amqplain or anonymous",
         _ => "",
     }
 }
@@ -417,7 +419,7 @@ mod tests {
             "amqp://someone:hunter2@rabbit.example/a/b",
             "amqp://someone:hunter2@rabbit.example/a?heartbeat=soon",
             "someone:hunter2@rabbit.example",
-            // Read otherwise, the second half is a port, a host, a virtual host or a parameter.
+            // A naive parser would take the rest of the password for a port, a host, a virtual host or a parameter.
             "amqp://someone:hunter2/x@rabbit.example",
             "amqp://someone:1/hunter2@rabbit.example/%2f",
             "amqp://someone:1?hunter2@rabbit.example/%2f",
@@ -434,7 +436,7 @@ mod tests {
         }
     }
 
-    /// Typed as it is, without the codes that a URI wants.
+    /// The password is typed without percent-encoding.
     #[test]
     fn no_character_of_a_password_makes_it_appear() {
         for letter in (0..=255).map(char::from).chain(['€', '\u{2028}']) {

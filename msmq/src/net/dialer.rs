@@ -10,7 +10,7 @@ use super::Clock;
 use crate::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
 use crate::wire::{FrameCutter, Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
 
-/// A session that we opened, ready to send (MS-MQQB 3.1.5.2).
+/// An outgoing session that has completed its handshake and is ready to send (MS-MQQB 3.1.5.2).
 #[derive(Debug)]
 pub struct Dialed {
     clock: Clock,
@@ -20,47 +20,48 @@ pub struct Dialed {
     input: BytesMut,
     output: BytesMut,
     acknowledged: Vec<SendToken>,
-    /// What was sent here; `None` while nobody takes it.
+    /// The messages received on this session; `None` while receiving is not enabled.
     received: Option<Vec<UserMessage>>,
     remote: Option<Guid>,
 }
 
-/// Why there is no session, or not any more.
+/// The reason why an outgoing session could not be opened, or has ended.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
-    /// The name gives no address.
-    #[error("cannot resolve {host}: {source}; if it has no address in DNS, say with --host where it is")]
+    /// The host name could not be resolved.
+    #[error("cannot resolve {host}: {source}; if it is not in DNS, give its address with --host")]
     Resolve {
-        /// The name.
+        /// The host name.
         host: String,
-        /// Why.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// None of the addresses takes a connection.
+    /// None of the addresses accepted a connection.
     #[error("cannot connect to {address}: {source}")]
     Connect {
-        /// The last one tried.
+        /// The last address tried.
         address: SocketAddr,
-        /// Why.
+        /// The error at that address.
         source: io::Error,
     },
     /// The connection broke.
     #[error("the connection was lost: {0}")]
     Lost(#[from] io::Error),
-    /// The other side closed the connection.
-    #[error("the other side closed the connection; its log may say why")]
+    /// The peer closed the connection.
+    #[error("the peer closed the connection; check its log for the reason")]
     PeerClosed,
-    /// The session ended by the protocol's rules.
+    /// The protocol closed the session.
     #[error("{0}")]
     Session(CloseCause),
-    /// What came is no packet.
-    #[error("the other side does not speak the MSMQ protocol: {0}")]
+    /// The peer sent data that is not a valid packet.
+    #[error("the peer does not speak the MSMQ protocol: {0}")]
     Malformed(#[from] Malformed),
 }
 
-/// Connects to the first of `addresses` that answers and does the handshake.
+/// Connects to the first of `addresses` that answers and performs the handshake.
 ///
-/// `server` is the queue manager called, null for a direct name. Each attempt to connect gets `connect_timeout`.
+/// `server` is the remote queue manager's GUID, or null for a direct format name. `connect_timeout` applies to each
+/// address.
 pub async fn dial(
     clock: Clock,
     addresses: &[SocketAddr],
@@ -72,18 +73,18 @@ pub async fn dial(
     Dialed::establish(clock, stream, server, settings).await
 }
 
-/// Names that are looked up at a time.
+/// Limits the number of concurrent DNS lookups.
 static LOOKUPS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(16);
 
-/// The addresses of a machine.
+/// Resolves a host name to its socket addresses.
 ///
 /// # Errors
-/// A sentence that names it.
+/// Returns a message that names the host.
 pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    /// A name server that does not answer must not hold things up for ever.
+    /// Bounds the wait for a name server that does not answer.
     const PATIENCE: Duration = Duration::from_secs(10);
-    // The system's resolver blocks a thread for as long as it likes. A few of them may; who waits for one waits no longer
-    // than that.
+    // The system resolver can block a thread indefinitely. The semaphore limits how many threads it blocks, and the
+    // timeout includes the wait for a permit.
     let name = host.to_owned();
     let lookup = tokio::spawn(async move {
         let _turn = LOOKUPS.acquire().await;
@@ -100,7 +101,7 @@ pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     if addresses.is_empty() { Err(format!("cannot resolve {host}: it has no address")) } else { Ok(addresses) }
 }
 
-/// Connects to the first of `addresses` that takes the connection within `limit`.
+/// Connects to the first of `addresses` that accepts the connection within `limit`.
 pub async fn connect(addresses: &[SocketAddr], limit: Duration) -> Result<(TcpStream, SocketAddr), DialError> {
     let mut failure = None;
     for &address in addresses {
@@ -144,23 +145,22 @@ impl Dialed {
         Ok(dialed)
     }
 
-    /// The queue manager at the other end.
+    /// Returns the remote queue manager's GUID.
     pub fn remote(&self) -> Guid {
         self.remote.unwrap_or_default()
     }
 
-    /// How many messages [`Dialed::send`] takes now.
+    /// Returns how many more messages [`Dialed::send`] accepts now.
     pub fn window_left(&self) -> usize {
         self.session.window_left()
     }
 
-    /// Sends a message when the window has room for it; gives it back when not. It leaves with the next
-    /// [`Dialed::acknowledged`].
+    /// Queues a message, or returns it if the window is full. It is written during the next [`Dialed::acknowledged`].
     pub fn send(&mut self, token: SendToken, packet: Bytes, recoverable: bool) -> Result<(), Outgoing> {
         self.session.send(self.clock.now(), Outgoing { token, packet, recoverable, alone: false })
     }
 
-    /// Works until at least one message is acknowledged, and says which. Cancel safe.
+    /// Drives the session until at least one message is acknowledged, and returns the tokens. Cancel safe.
     pub async fn acknowledged(&mut self) -> Result<Vec<SendToken>, DialError> {
         loop {
             self.drain()?;
@@ -171,12 +171,12 @@ impl Dialed {
         }
     }
 
-    /// From now on what is sent here is taken, for [`Dialed::received`] to hand out.
+    /// Enables receiving: from now on incoming messages are acknowledged and kept for [`Dialed::received`].
     pub fn take_messages(&mut self) {
         self.received.get_or_insert_default();
     }
 
-    /// Works until at least one message has come, and hands out those that have. Cancel safe.
+    /// Drives the session until at least one message has arrived, and returns all that have. Cancel safe.
     pub async fn received(&mut self) -> Result<Vec<UserMessage>, DialError> {
         self.take_messages();
         loop {
@@ -188,18 +188,18 @@ impl Dialed {
         }
     }
 
-    /// Closes the connection, having written what was due.
+    /// Writes the pending output and closes the connection.
     pub async fn close(mut self) {
         self.session.close(self.clock.now(), CloseCause::Local("done".to_owned()));
         while let Some(bytes) = self.session.poll_transmit() {
             self.output.extend_from_slice(&bytes);
         }
-        // Nothing is owed any more: what can't be written now is an acknowledgment of something the peer sends again.
+        // Errors are harmless here: at worst an acknowledgment is lost, and the peer resends that message.
         let _ = self.stream.write_all_buf(&mut self.output).await;
         let _ = self.stream.shutdown().await;
     }
 
-    /// One step of I/O or one timer. Cancel safe.
+    /// Performs one read, one write or one timer expiry. Cancel safe.
     async fn turn(&mut self) -> Result<(), DialError> {
         self.drain()?;
         let deadline = self.session.deadline();
@@ -238,8 +238,8 @@ impl Dialed {
                         received.push(*message);
                         self.session.settle(self.clock.now(), receipt, Settled::Stored);
                     } else {
-                        // Nobody here takes messages: unsettled, it stays with its sender.
-                        tracing::debug!(event = "message_ignored", message_id = %message.id(), "a sender receives no messages");
+                        // Receiving is not enabled. The message is left unsettled, so its sender keeps it.
+                        tracing::debug!(event = "message_ignored", message_id = %message.id(), "ignoring a message received on a send-only session");
                         drop(receipt);
                     }
                 }

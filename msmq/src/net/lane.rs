@@ -8,32 +8,33 @@ use tokio::sync::mpsc;
 use super::Peer;
 use crate::wire::Guid;
 
-/// The sending end of an open session, whoever opened it. Cheap to clone; all clones share the session's window.
+/// A handle for sending on an open session, incoming or outgoing. Cheap to clone; all clones share the session's
+/// window.
 #[derive(Clone)]
 pub struct Lane {
     to: mpsc::Sender<Consignment>,
     peer: Peer,
-    /// The queue manager that this side is in the session.
+    /// The queue manager that this side represents in the session.
     local: Guid,
     end: LaneEnd,
 }
 
-/// A message on its way to the session.
+/// A message queued for sending on a session.
 #[derive(Debug)]
 pub struct Consignment {
-    /// The sender's own name for it.
+    /// The caller's identifier for the message.
     pub token: u64,
     /// The encoded packet, without a session header.
     pub packet: Bytes,
-    /// Whether it is recoverable or transactional.
+    /// Whether the message is recoverable or transactional.
     pub recoverable: bool,
-    /// Whether it is an `OrderAck` or `FinalAck`: the session acknowledges all that is settled before it.
+    /// Whether the message is an `OrderAck` or `FinalAck`. The session first acknowledges everything settled so far.
     pub alone: bool,
-    /// Gets the token once the other side has acknowledged the message.
+    /// Receives the token once the peer has acknowledged the message.
     pub acknowledged: mpsc::UnboundedSender<u64>,
 }
 
-/// Why a session has ended, once it has.
+/// The shared cell for a session's close reason; empty while the session is open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LaneEnd(Arc<OnceLock<Ending>>);
 
@@ -44,24 +45,24 @@ struct Ending {
 }
 
 impl LaneEnd {
-    /// `idle`: it was closed here, because nothing came and went.
+    /// Records the close reason. `idle` means that this side closed the session for inactivity.
     pub(super) fn set(&self, reason: String, idle: bool) {
-        // The first reason is the one that counts.
+        // Only the first reason is kept.
         let _ = self.0.set(Ending { reason, idle });
     }
 }
 
-/// Messages that wait for the window of a session.
+/// The number of messages that can queue for a session's window.
 const WAITING: usize = 16;
 
 impl Lane {
-    /// A lane and the end that the link keeps.
+    /// Creates a send handle and the receiver for the connection's task.
     pub(super) fn new(peer: Peer, end: LaneEnd) -> (Self, mpsc::Receiver<Consignment>) {
         let (to, from) = mpsc::channel(WAITING);
         (Self { to, peer, local: Guid::NULL, end }, from)
     }
 
-    /// The same lane, once both sides have said who they are.
+    /// Returns a copy with the queue manager identities from the handshake.
     pub(super) fn between(&self, local: Guid, peer: Peer) -> Self {
         Self { peer, local, ..self.clone() }
     }
@@ -70,38 +71,38 @@ impl Lane {
         self.local
     }
 
-    /// The machine at the other end.
+    /// Returns the remote machine.
     pub const fn peer(&self) -> Peer {
         self.peer
     }
 
-    /// The address at the other end.
+    /// Returns the remote IP address.
     pub const fn ip(&self) -> IpAddr {
         self.peer.address.ip().to_canonical()
     }
 
-    /// Whether the session may still be there.
+    /// Returns whether the session is still open, as far as this side knows.
     pub fn is_open(&self) -> bool {
         !self.to.is_closed()
     }
 
-    /// Resolves when the session is over. What was sent and not acknowledged by then is to be sent again. Cancel safe.
+    /// Resolves when the session has ended. Messages that are unacknowledged by then must be resent. Cancel safe.
     pub async fn closed(&self) {
         self.to.closed().await;
     }
 
-    /// Why the session has ended.
+    /// Returns the reason why the session ended.
     pub fn reason(&self) -> String {
-        self.end.0.get().map_or_else(|| "the session is over".to_owned(), |ending| ending.reason.clone())
+        self.end.0.get().map_or_else(|| "the session has ended".to_owned(), |ending| ending.reason.clone())
     }
 
-    /// Whether the session was closed here because nothing came and went on it.
+    /// Returns whether this side closed the session for inactivity.
     pub fn was_idle(&self) -> bool {
         self.end.0.get().is_some_and(|ending| ending.idle)
     }
 
-    /// Hands a message over, after those handed over before; waits for room. Gives it back when the session is over.
-    /// Cancel safe: dropped, nothing was handed over.
+    /// Queues a message in order, waiting for capacity. Returns the message if the session has ended. Cancel safe: a
+    /// cancelled call queues nothing.
     pub async fn send(&self, consignment: Consignment) -> Result<(), Consignment> {
         self.to.send(consignment).await.map_err(|refused| refused.0)
     }

@@ -15,82 +15,81 @@ use crate::Moment;
 use crate::session::SessionSettings;
 use crate::wire::Guid;
 
-/// Sessions to other machines: one for each, opened when something is to be sent and shared by everybody who sends
-/// there. A session that the other side has opened is used when it comes from where that queue manager is known to be, or
-/// when nobody knows where it is.
+/// A pool of sessions to other machines: one per machine, opened on demand and shared by all senders.
 ///
-/// After a failure nobody calls the machine again before its time: the schedule is kept here, for all who wait.
+/// An incoming session is reused if it comes from a known address of that queue manager, or if no address is known.
+/// After a failure the machine is not dialed again until its retry time, which all callers share.
 pub struct Lanes {
     parts: LanesParts,
     lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Line>>>>,
     links: Mutex<JoinSet<()>>,
-    /// `PingCookie`.
+    /// The counter for `PingCookie`.
     cookies: AtomicU32,
 }
 
-/// What sessions from here are made of.
+/// The settings and dependencies of a session pool.
 pub struct LanesParts {
-    /// Time.
+    /// The clock for timers and retries.
     pub clock: Clock,
-    /// As for sessions that others open.
+    /// The connection settings, the same as for incoming sessions.
     pub settings: LinkSettings,
-    /// Who takes what the other side sends on them.
+    /// The handler for messages that peers send on these sessions.
     pub reception: Arc<dyn Reception>,
-    /// Where they are listed.
+    /// The registry in which the sessions are listed.
     pub sessions: Sessions,
-    /// How often a machine is called again.
+    /// The reconnect backoff.
     pub schedule: RetrySchedule,
-    /// Sessions at once.
+    /// The maximum number of outgoing sessions.
     pub most: usize,
-    /// The UDP port where a machine is asked by ping whether it would accept a session, before each attempt to
-    /// connect; `None` when it is not asked.
+    /// The UDP port to ping before each connection attempt, to ask whether the machine accepts a session; `None`
+    /// disables the ping.
     pub ping_port: Option<u16>,
-    /// Ends them.
+    /// The signal that closes the sessions.
     pub stop: Stop,
 }
 
-/// When a machine is called again (Session Retry Connect Timer, MS-MQQB 3.1.2.3, 3.1.6.1): first after 5 s, as Windows
-/// does; then the wait doubles up to the cap, which the specification allows as an adaptive mechanism.
+/// The reconnect backoff (Session Retry Connect Timer, MS-MQQB 3.1.2.3, 3.1.6.1). Windows retries after 5 s. Here the
+/// delay starts the same and doubles up to a cap, which the specification allows as an adaptive mechanism.
 #[derive(Clone, Copy, Debug)]
 pub struct RetrySchedule {
-    /// The first wait.
+    /// The delay after the first failure.
     pub first: Duration,
-    /// The longest wait.
+    /// The maximum delay.
     pub longest: Duration,
-    /// How long one address gets to take the connection.
+    /// The connect timeout for each address.
     pub connect: Duration,
 }
 
-/// Where a machine is.
+/// The resolved addresses and identity of a remote machine.
 #[derive(Clone, Debug)]
 pub struct Located {
-    /// Its addresses, tried in this order.
+    /// The addresses to try, in order.
     pub addresses: Vec<SocketAddr>,
-    /// Its queue manager; null for a direct name, where any will do (3.1.5.2.3).
+    /// The expected queue manager; null for a direct format name, which accepts any (3.1.5.2.3).
     pub server: Guid,
 }
 
-/// How a machine is reached.
+/// The choice of how to reach a machine: over an open session or a new one.
 #[derive(Debug)]
 pub enum Way {
-    /// Over this session, which is open.
+    /// Use this open session.
     Open(Lane),
-    /// It is called.
+    /// Dial the machine at these addresses.
     Call(Located),
 }
 
-/// Why there is no session with a machine.
+/// The failure to get a session with a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreachable {
-    /// In words.
+    /// A description of the failure.
     pub reason: String,
-    /// Failures since something last went through.
+    /// The number of failures since the last success.
     pub attempt: u32,
-    /// Not before this is it called again.
+    /// The earliest time at which the machine is dialed again.
     pub again_at: Moment,
 }
 
-/// What is known of the way to one machine.
+/// The outgoing session and the last failure for one machine.
 #[derive(Default)]
 struct Line {
     lane: Option<Lane>,
@@ -98,22 +97,22 @@ struct Line {
 }
 
 impl Lanes {
-    /// No sessions yet.
+    /// Creates an empty pool.
     pub fn new(parts: LanesParts) -> Self {
         Self { parts, lines: Mutex::default(), links: Mutex::default(), cookies: AtomicU32::default() }
     }
 
-    /// A session with the machine that `key` stands for: an open one, or a new one. `known` is its queue manager when
-    /// that is certain, else null. `locate` is asked on every attempt, for addresses change.
+    /// Returns an open or new session with the machine identified by `key`. `known` is its queue manager, or null if
+    /// that is uncertain. `locate` runs on every attempt, because addresses change.
     ///
     /// # Errors
-    /// When it can't be reached now, or may not be called yet.
+    /// Fails if the machine is unreachable or its retry time has not come yet.
     pub async fn open<F>(&self, key: &str, known: Guid, locate: impl FnOnce() -> F) -> Result<Lane, Unreachable>
     where
         F: Future<Output = Result<Located, String>>,
     {
         let line = self.line(key);
-        // Whoever comes while the machine is being called waits for the outcome.
+        // Concurrent callers wait here for the outcome of a dial in progress.
         let mut line = line.lock().await;
         if let Some(lane) = line.lane.as_ref().filter(|lane| lane.is_open()) {
             return Ok(lane.clone());
@@ -121,14 +120,14 @@ impl Lanes {
         line.lane = None;
         let find = async || match locate().await {
             Ok(located) => Ok(self.opened_by(&located).map_or(Way::Call(located), Way::Open)),
-            // Nobody knows where it is: then it is whoever called us and says so.
+            // No address is known, so use any open session whose peer claims this identity.
             Err(reason) => self.sessions_with(known).into_iter().next().map(Way::Open).ok_or(reason),
         };
         self.go(&mut line, self.local(), known, find).await
     }
 
-    /// A session with the queue manager `known`, which `find` chooses from those that are open, or says where to call. Asked
-    /// each time: which session is right may have changed.
+    /// Returns a session with the queue manager `known`. `find` selects an open session or the addresses to dial; it
+    /// runs on every call, because the right session may change.
     ///
     /// # Errors
     /// As [`Lanes::open`].
@@ -139,7 +138,7 @@ impl Lanes {
         self.open_as(self.local(), key, known, find).await
     }
 
-    /// [`Lanes::open_by`] for a program that [stands in](Reception::stands_in_for) for the queue manager `local`.
+    /// Like [`Lanes::open_by`], for a program that [stands in](Reception::stands_in_for) for the queue manager `local`.
     ///
     /// # Errors
     /// As [`Lanes::open`].
@@ -191,20 +190,21 @@ impl Lanes {
         }
     }
 
-    /// The open sessions with a queue manager, whoever opened them and wherever they come from; none for null.
+    /// Returns all open sessions with a queue manager, incoming or outgoing and from any address. Empty for the null
+    /// GUID.
     pub fn sessions_with(&self, machine: Guid) -> Vec<Lane> {
         self.sessions_between(self.local(), machine)
     }
 
-    /// The same for sessions in which this side is the queue manager `local`.
+    /// Like `sessions_with`, for sessions in which this side represents the queue manager `local`.
     pub fn sessions_between(&self, local: Guid, machine: Guid) -> Vec<Lane> {
         let mut lanes = if machine.is_null() { Vec::new() } else { self.parts.sessions.lanes_to(machine) };
         lanes.retain(|lane| lane.local() == local);
         lanes
     }
 
-    /// Resolves when the queue manager `known` opens a session after this call, so that it need not be called; never for
-    /// null. Cancel safe.
+    /// Resolves when the queue manager `known` next opens a session, which makes dialing it unnecessary. Never resolves
+    /// for the null GUID. Cancel safe.
     pub fn called_by(&self, known: Guid) -> impl Future<Output = ()> + use<> {
         let opened = (!known.is_null()).then(|| self.parts.sessions.opened(known));
         async move {
@@ -215,34 +215,34 @@ impl Lanes {
         }
     }
 
-    /// A session that a machine has opened itself, from where it is known to be: an identifier alone is nobody's proof.
+    /// Returns an open session with the queue manager from one of its known addresses. The GUID alone can be forged.
     fn opened_by(&self, located: &Located) -> Option<Lane> {
         self.sessions_with(located.server).into_iter().find(|lane| located.is_at(lane.ip()))
     }
 
-    /// A session with the machine of `key` has ended with messages on their way: it is not called again at once.
+    /// Records that a session with the machine `key` ended with messages in flight, and starts the backoff.
     pub async fn failed(&self, key: &str, reason: String) -> Unreachable {
         let line = self.line(key);
         let mut line = line.lock().await;
         match &line.failure {
-            // Several who shared the session report its end.
+            // Several users of one session report the same failure; count it once.
             Some(failure) if self.parts.clock.now() < failure.again_at => failure.clone(),
             _ => self.fail(&mut line, reason),
         }
     }
 
-    /// Something went through to the machine of `key`.
+    /// Records a successful send to the machine `key`, which resets the backoff.
     pub async fn worked(&self, key: &str) {
         self.line(key).lock().await.failure = None;
     }
 
-    /// Waits for the sessions that were opened from here to end, once they were told to.
+    /// Waits for the outgoing sessions to end after the stop signal.
     pub async fn finished(&self) {
         let mut links = std::mem::take(&mut *self.links());
         while links.join_next().await.is_some() {}
     }
 
-    /// Ends the sessions that were opened from here at once.
+    /// Aborts all outgoing sessions.
     pub fn abandon(&self) {
         drop(std::mem::take(&mut *self.links()));
     }
@@ -269,28 +269,28 @@ impl Lanes {
             let mut links = self.links();
             while links.try_join_next().is_some() {}
             if links.len() >= self.parts.most {
-                return Err(format!("{} sessions to other machines are open, as many as may be", self.parts.most));
+                return Err(format!("the limit of {} outgoing sessions is reached", self.parts.most));
             }
         }
         let mut failure = "the destination has no address".to_owned();
         for address in &located.addresses {
             match self.call_at(local, *address, located.server).await {
                 Ok(lane) => return Ok(lane),
-                // There may be another machine by now, and this one at its next address.
+                // This address may belong to another machine by now, so try the next.
                 Err(reason) => failure = reason,
             }
         }
         Err(failure)
     }
 
-    /// Calls a machine at one of its addresses; where pings are wanted, when it says by ping that it would accept a session
-    /// (MS-MQQB 3.1.5.2.2).
+    /// Opens a session at one address. If pings are enabled, first asks whether the machine accepts a session (MS-MQQB
+    /// 3.1.5.2.2).
     async fn call_at(&self, own: Guid, address: SocketAddr, server: Guid) -> Result<Lane, String> {
         let LanesParts { clock, settings, reception, sessions, schedule, ping_port, stop, .. } = &self.parts;
         let settings = LinkSettings { session: SessionSettings { local: own, ..settings.session }, ..*settings };
         if let Some(port) = ping_port {
             let asked = ask(SocketAddr::new(address.ip(), *port), settings.session.local, &self.cookies).await;
-            asked.map_err(|error| format!("{address} is not called: {error}"))?;
+            asked.map_err(|error| format!("not connecting to {address}: {error}"))?;
         }
         let (stream, address) = connect(&[address], schedule.connect).await.map_err(|error| error.to_string())?;
         let local = stream.local_addr().map_err(|error| format!("the connection was lost: {error}"))?;
@@ -299,19 +299,19 @@ impl Lanes {
         let role = Role::Initiator { server, pinged: ping_port.is_some(), caller };
         let link = Link::new(*clock, settings, Arc::clone(reception), peer, sessions, role);
         self.links().spawn(link.run(stream, stop.clone()));
-        opened.await.unwrap_or_else(|_| Err("this side stops".to_owned())).map_err(|why| format!("{address}: {why}"))
+        opened.await.unwrap_or_else(|_| Err("shutting down".to_owned())).map_err(|why| format!("{address}: {why}"))
     }
 }
 
 impl Located {
-    /// Whether this is one of its addresses.
+    /// Returns whether `ip` is one of the machine's addresses.
     pub fn is_at(&self, ip: IpAddr) -> bool {
         self.addresses.iter().any(|address| address.ip().to_canonical() == ip)
     }
 }
 
 impl RetrySchedule {
-    /// The wait after so many failures in a row.
+    /// Returns the delay after this many consecutive failures.
     fn wait(&self, attempt: u32) -> Duration {
         self.first.saturating_mul(1 << attempt.saturating_sub(1).min(16)).min(self.longest)
     }

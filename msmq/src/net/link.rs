@@ -20,42 +20,42 @@ use crate::Moment;
 use crate::session::{CloseCause, Event, Outgoing, Receipt, SendToken, Session, SessionSettings};
 use crate::wire::{EstablishConnection, Frame, FrameCutter, Guid, Malformed, Packet, Unreadable};
 
-/// What every link is configured with.
+/// The settings for every MSMQ connection.
 #[derive(Clone, Copy, Debug)]
 pub struct LinkSettings {
-    /// The protocol's own settings.
+    /// The session protocol's settings.
     pub session: SessionSettings,
-    /// The largest packet.
+    /// The maximum packet size in bytes.
     pub max_packet: u32,
-    /// A packet that has begun must be complete after this, and a second more for each 8 KiB of it.
+    /// The time in which a started packet must be complete, plus one second for each 8 KiB received.
     pub slow_sender_timeout: Duration,
 }
 
-/// Bytes a second that a slow line is allowed for, in addition to the slow-sender time-out.
+/// The slowest tolerated transfer rate in bytes per second, allowed on top of the slow-sender timeout.
 const SLOWEST_RATE: u64 = 8 * 1024;
 
-/// A link stops reading while this many bytes of its messages wait for their verdicts. A sender that ignores the
-/// window fills its own TCP connection, not our memory.
+/// Reading pauses while this many bytes of received messages are unsettled. A sender that ignores the window then fills
+/// its TCP buffers instead of this process's memory.
 const MAX_UNSETTLED_BYTES: usize = 8 * 1024 * 1024;
 
-/// No more messages are sent while this much waits to be written.
+/// Sending pauses while this many bytes are waiting to be written.
 const MAX_OUTPUT: usize = 1024 * 1024;
 
-/// Room for reading: little for a connection that says little, more for one that fills it.
+/// The range of the read size. It starts small and doubles whenever a read fills the buffer.
 const READ_ROOM: std::ops::RangeInclusive<usize> = 4 * 1024..=128 * 1024;
 
-/// Who called whom.
+/// The side that opened the connection.
 #[derive(Debug)]
 pub(super) enum Role {
-    /// We were called.
+    /// The peer connected to this side.
     Acceptor,
-    /// We called, for a queue manager or, with a null identifier, for a direct name.
+    /// This side connected to the peer.
     Initiator {
-        /// Whom we called.
+        /// The expected queue manager; null for a direct format name.
         server: Guid,
-        /// Whether it was asked by ping before.
+        /// Whether the peer was pinged first.
         pinged: bool,
-        /// Who waits for the session, and is told why there is none.
+        /// Receives the open session, or the reason why it failed to open.
         caller: oneshot::Sender<Result<Lane, String>>,
     },
 }
@@ -73,26 +73,26 @@ pub(super) struct Link {
     input: BytesMut,
     output: BytesMut,
     read_room: usize,
-    /// When the packet at the front of the input began to arrive.
+    /// When the first bytes of the incomplete packet at the front of the input arrived.
     packet_began: Option<Moment>,
     unsettled: Unsettled,
     told: (mpsc::UnboundedSender<Told>, mpsc::UnboundedReceiver<Told>),
     received: u64,
     progress: Progress,
-    /// Messages to be sent, and those that are sent and not acknowledged, by the session's token.
+    /// Messages waiting to be sent. They move to `sent`, keyed by the session's token, until they are acknowledged.
     outbox: mpsc::Receiver<Consignment>,
     lane: Lane,
     end: LaneEnd,
     sent: HashMap<u64, (u64, mpsc::UnboundedSender<u64>)>,
     next_token: u64,
-    /// Who waits for the session to open, when we called.
+    /// The caller waiting for an outgoing session to open.
     caller: Option<oneshot::Sender<Result<Lane, String>>>,
     called: bool,
-    /// It was refused for want of room.
+    /// Whether the session was refused because the session limit is reached.
     is_one_too_many: bool,
 }
 
-/// How far the other side has come.
+/// The handshake progress of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Silent,
@@ -106,16 +106,16 @@ struct Unsettled {
     bytes: usize,
 }
 
-/// Why a link ended, besides the session's own causes.
+/// The reason why a connection ended.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
     #[error("{0}")]
     Session(CloseCause),
-    #[error("the other side closed the connection{}", if *.0 { " in the middle of a packet" } else { "" })]
+    #[error("the peer closed the connection{}", if *.0 { " in the middle of a packet" } else { "" })]
     PeerClosed(bool),
     #[error("connection lost: {0}")]
     Io(#[from] io::Error),
-    #[error("made room: too many connections that never spoke")]
+    #[error("evicted: too many connections without a handshake")]
     Evicted,
     #[error("a packet was still incomplete after {0:?}")]
     SlowSender(Duration),
@@ -124,7 +124,7 @@ enum Ended {
 }
 
 impl Ended {
-    /// The word for metrics.
+    /// Returns the metric label value.
     const fn word(&self) -> &'static str {
         match self {
             Self::Session(cause) => cause.word(),
@@ -169,7 +169,7 @@ impl Link {
             clock,
             settings,
             session,
-            // Until the session is open nothing comes that is larger than the packet that opens it.
+            // Until the session is open, no valid packet is larger than `EstablishConnection`.
             cutter: FrameCutter::new(EstablishConnection::PACKET_SIZE as u32),
             intake: reception.begin(),
             reception,
@@ -194,17 +194,17 @@ impl Link {
         }
     }
 
-    /// Runs until the session is over, and logs the one line that says why.
+    /// Runs the session until it ends, then logs the reason.
     pub(super) async fn run(mut self, stream: TcpStream, mut shutdown: Stop) {
-        // Acknowledgments are small and should not wait for each other. A failure costs latency, nothing else.
+        // Small acknowledgments must not be delayed by Nagle's algorithm. A failure only costs latency.
         let _ = stream.set_nodelay(true);
         let (mut reader, mut writer) = stream.into_split();
         let ended = self.exchange(&mut reader, &mut writer, &mut shutdown).await;
-        // Whoever sends on this session is told before the goodbye, which may take a while.
+        // Notify the session's senders before the final flush, which may take a while.
         self.end.set(ended.to_string(), matches!(ended, Ended::Session(CloseCause::Idle(_))));
         self.outbox.close();
         if let Some(caller) = self.caller.take() {
-            // Nobody waits any more when all sessions stop.
+            // The caller may be gone during shutdown.
             let _ = caller.send(Err(ended.to_string()));
         }
         self.say_goodbye(&mut writer).await;
@@ -232,7 +232,8 @@ impl Link {
                         self.settle(told);
                     }
                 }
-                // Before reading: the window bounds it, and whoever reads without end must not keep us from sending.
+                // Send before reading, so that continuous input cannot starve sending. The window bounds how much is
+                // sent.
                 Some(consignment) = self.outbox.recv(), if may_send => self.send(consignment),
                 written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
                     if let Err(error) = written {
@@ -259,7 +260,7 @@ impl Link {
                 () = shutdown.requested() => {
                     self.session.close(self.clock.now(), CloseCause::Local(Ended::Shutdown.to_string()));
                     return match self.drain() {
-                        // An orderly end, not one for cause.
+                        // An orderly shutdown, not an error.
                         Ok(()) | Err(Ended::Session(CloseCause::Local(_))) => Ended::Shutdown,
                         Err(ended) => ended,
                     };
@@ -268,8 +269,8 @@ impl Link {
         }
     }
 
-    /// Moves everything that can move without waiting: input to the session, its events to the reception, its bytes
-    /// to the output.
+    /// Makes all progress that needs no waiting: feeds input to the session, dispatches its events and collects its
+    /// output.
     fn drain(&mut self) -> Result<(), Ended> {
         loop {
             let mut moved = false;
@@ -306,11 +307,11 @@ impl Link {
             }
             Event::Acknowledged(SendToken(token)) => {
                 if let Some((token, sender)) = self.sent.remove(&token) {
-                    // A sender that is gone reads its queue anew when it comes back.
+                    // If the sender task is gone, it rereads its queue when it restarts.
                     let _ = sender.send(token);
                 }
             }
-            // The window is asked before each message.
+            // The window is checked before each send instead.
             Event::Writable => {}
         }
         Ok(())
@@ -324,21 +325,21 @@ impl Link {
         let role = if self.called { SessionRole::Initiator } else { SessionRole::Acceptor };
         let twin = self.seat.open(self.peer, self.clock.now(), role, self.lane.clone());
         tracing::info!(
-            event = "session_opened", peer = %self.peer, source_machine = %remote, role = role.word(), "a session is open"
+            event = "session_opened", peer = %self.peer, source_machine = %remote, role = role.word(), "session opened"
         );
         if let Some(caller) = self.caller.take() {
-            // A caller that is gone leaves a session that others may use, and that closes when it is idle.
+            // If the caller is gone, the session stays available to others until it is idle.
             let _ = caller.send(Ok(self.lane.clone()));
         }
         if let Some(twin) = twin {
             tracing::warn!(
                 event = "duplicate_queue_manager", peer = %self.peer, source_machine = %remote, other = %twin,
-                "two addresses use one queue manager identifier: a cloned machine?"
+                "two addresses use the same queue manager identifier; check for a cloned machine"
             );
         }
     }
 
-    /// Sends as many of the waiting messages as the window and the output have room for, this one first.
+    /// Sends this message, then as many queued ones as the window and the output buffer allow.
     fn send(&mut self, consignment: Consignment) {
         let mut next = Some(consignment);
         let mut unwritten = self.output.len();
@@ -355,7 +356,7 @@ impl Link {
         }
     }
 
-    /// Cuts one frame off the input. Says whether there was one.
+    /// Processes the next frame of the input. Returns whether there was one.
     fn cut(&mut self) -> bool {
         let now = self.clock.now();
         match self.cutter.cut(&mut self.input) {
@@ -388,7 +389,7 @@ impl Link {
         Verdict::new(receipt, size, self.told.0.clone())
     }
 
-    /// The session ends for it unless somebody takes it.
+    /// Offers an undecodable message to the handler, and closes the session if the handler declines it.
     fn on_unreadable(&mut self, now: Moment, packet: Unreadable) {
         let (why, acknowledgment) = (packet.why(), packet.session());
         let Some(receipt) = self.session.receive_unreadable(now, &packet) else { return };
@@ -404,7 +405,7 @@ impl Link {
         }
     }
 
-    /// Only now is the place of a session wanted: whoever stays silent takes none.
+    /// Handles the peer's first frame. A session slot is reserved only now, so that silent connections use none.
     fn on_first_words(&mut self, now: Moment, frame: &Frame) {
         self.progress = Progress::Speaking;
         if let Ok(Packet::Establish(request)) = Packet::decode(frame)
@@ -415,7 +416,7 @@ impl Link {
         }
         if !self.seat.is_there_room() {
             self.is_one_too_many = true;
-            let reason = "refused: queue_manager.max_sessions are open".to_owned();
+            let reason = "refused: the limit queue_manager.max_sessions is reached".to_owned();
             self.session = Session::refusing_acceptor(self.settings.session, reason, now);
         }
     }
@@ -424,7 +425,7 @@ impl Link {
         let now = self.clock.now();
         let paused = !self.may_read();
         let mut next = Some(told);
-        // One commit of the store settles many messages: they share one acknowledgment.
+        // One store commit settles many messages; drain them all so that they share one acknowledgment.
         while let Some(told) = next {
             match told {
                 Told::Settled { receipt, size, how } => {
@@ -437,7 +438,7 @@ impl Link {
             next = self.told.1.try_recv().ok();
         }
         if paused && self.may_read() {
-            // The sender could not go on while we did not read.
+            // Restart the slow-sender timer: the sender could not continue while reading was paused.
             self.packet_began = self.packet_began.map(|_| now);
         }
         self.seat.count(self.received);
@@ -452,7 +453,8 @@ impl Link {
             && self.unsettled.messages < 2 * usize::from(self.settings.session.window.max(1))
     }
 
-    /// A packet that has begun and that nothing keeps from being read must come to its end.
+    /// Returns the deadline and total allowance for the incomplete packet; `None` if there is none or reading is
+    /// paused.
     fn packet_deadline(&self) -> Option<(Moment, Duration)> {
         let began = self.packet_began.filter(|_| self.may_read())?;
         let line = Duration::from_secs(self.input.len() as u64 / SLOWEST_RATE);
@@ -470,12 +472,12 @@ impl Link {
         [self.session.deadline(), packet].into_iter().flatten().min()
     }
 
-    /// The last acknowledgments, for as long as a peer that reads would need.
+    /// Flushes the last acknowledgments and shuts down the write side, within a short timeout.
     async fn say_goodbye(&mut self, writer: &mut OwnedWriteHalf) {
         const GOODBYE: Duration = Duration::from_secs(2);
         let last_words = async {
             while self.output.has_remaining() && writer.write_buf(&mut self.output).await.is_ok_and(|n| n > 0) {}
-            // The connection is given up in any case.
+            // The connection is dropped anyway.
             let _ = writer.shutdown().await;
         };
         let _ = tokio::time::timeout(GOODBYE, last_words).await;
@@ -492,22 +494,22 @@ impl Link {
                 self.count(ended);
                 tracing::info!(
                     event = "session_closed", peer = %peer, source_machine = %source_machine, received, reason = %ended,
-                    "a session is closed"
+                    "session closed"
                 );
             }
-            // Whoever called says why nothing came of it.
+            // The caller reports why an outgoing session failed to open.
             _ if self.called && self.progress != Progress::Open => {
-                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "no session came of it");
+                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "connection closed before a session was established");
             }
-            // Port scans and health checks connect and leave.
+            // Port scans and health checks connect and disconnect without a handshake.
             Ended::PeerClosed(false) => {
-                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "no session came of it");
+                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "connection closed before a session was established");
             }
             _ => {
                 self.count(ended);
                 tracing::warn!(
                     event = "session_closed", peer = %peer, source_machine = %source_machine, received, reason = %ended,
-                    "a session was closed for cause"
+                    "session closed abnormally"
                 );
             }
         }
@@ -521,15 +523,15 @@ impl Link {
     }
 }
 
-/// Reads what there is, `room` bytes at the most. Memory grows with what has come, never with what a packet claims: a
-/// claim costs the sender its bytes first. Cancel safe.
+/// Reads up to `room` bytes. The buffer grows with the bytes received, never with the size that a packet header claims.
+/// Cancel safe.
 async fn read_some(
     ready: impl Future<Output = ()>,
     reader: &mut OwnedReadHalf,
     input: &mut BytesMut,
     room: usize,
 ) -> io::Result<usize> {
-    // Bytes first: a connection that is silent must not ask again and again.
+    // Wait for data first, so that an idle connection does not keep polling `ready`.
     reader.readable().await?;
     ready.await;
     input.reserve(room);

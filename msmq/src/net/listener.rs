@@ -10,38 +10,38 @@ use super::ports::{ListenError, open_port, open_tcp};
 use super::{Clock, LinkSettings, Peer, Reception, Sessions, Stop};
 use crate::wire::Guid;
 
-/// Listens on TCP 1801 and runs a link for each connection (MS-MQQB 2.1.1, 3.1.5.10).
+/// Listens on TCP 1801 and runs a session task for each connection (MS-MQQB 2.1.1, 3.1.5.10).
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,
 }
 
-/// How long to wait when the system has no more file descriptors or memory for a connection.
+/// The delay after `accept` fails, typically for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Listener {
-    /// Opens the port. `[::]` is all addresses of this machine, those of IPv4 included.
+    /// Binds the address. `[::]` covers all addresses of this machine, including IPv4.
     pub async fn bind(address: SocketAddr) -> Result<Self, ListenError> {
         let (socket, address) = open_port(address).await?;
         Ok(Self { socket, address })
     }
 
-    /// Opens several ports. Where one of them is an IPv4 address, `[::]` with the same port is IPv6 alone.
+    /// Binds several addresses. If one is an IPv4 address, `[::]` with the same port covers only IPv6.
     ///
     /// # Errors
-    /// For the first that can't be opened.
+    /// Fails on the first address that cannot be bound.
     pub fn bind_all(addresses: &[SocketAddr]) -> Result<Vec<Self>, ListenError> {
         let opened = open_tcp(addresses)?.into_iter();
         Ok(opened.map(|(socket, address)| Self { socket, address }).collect())
     }
 
-    /// The address, with the port that the system chose when 0 was asked for.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Accepts connections until shutdown, then waits for their links to end.
+    /// Accepts connections until shutdown, then waits for their sessions to end.
     pub async fn run(
         self,
         clock: Clock,

@@ -1,9 +1,9 @@
 //! Sessions over TCP. The only module with sockets, a clock and tasks.
 //!
-//! * [`Sender`] sends messages to one queue. [`dial`] opens the session below it.
-//! * [`Listener`] accepts sessions. A [`Reception`] gets each message with a [`Verdict`], and answers when it has the message.
-//! * [`Lanes`] keeps a session with each of many machines, calls again after a failure, and shares sessions that others
-//!   have opened.
+//! * [`Sender`] sends messages to one queue. [`dial`] opens the underlying session.
+//! * [`Listener`] accepts sessions. A [`Reception`] receives each message with a [`Verdict`], which it settles once the
+//!   message is safe.
+//! * [`Lanes`] keeps one session per remote machine, reconnects after failures, and reuses incoming sessions.
 //! * [`PingResponder`] answers the datagrams that old versions of Windows send before they connect.
 
 mod clock;

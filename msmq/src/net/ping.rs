@@ -9,8 +9,8 @@ use super::ports::{ListenError, canonical, open_udp};
 use super::{Clock, Sessions, Stop};
 use crate::wire::{Guid, Ping};
 
-/// Answers "would you accept a session?" on UDP 3527 (MS-MQQB 2.1.2, 3.1.7.7), which machines up to Windows Server
-/// 2003 ask before they connect.
+/// Answers MSMQ pings on UDP 3527 (MS-MQQB 2.1.2, 3.1.7.7). Versions up to Windows Server 2003 send one before they
+/// connect, to ask whether a session would be accepted.
 #[derive(Debug)]
 pub struct PingResponder {
     socket: UdpSocket,
@@ -18,28 +18,28 @@ pub struct PingResponder {
 }
 
 impl PingResponder {
-    /// Opens the port. `[::]` is all addresses of this machine, those of IPv4 included.
-    #[expect(clippy::unused_async, reason = "released so")]
+    /// Binds the address. `[::]` covers all addresses of this machine, including IPv4.
+    #[expect(clippy::unused_async, reason = "the released signature is async")]
     pub async fn bind(address: SocketAddr) -> Result<Self, ListenError> {
         let source = || io::Error::from(io::ErrorKind::AddrNotAvailable);
         Self::bind_all(&[address])?.pop().ok_or_else(|| ListenError { address, source: source() })
     }
 
-    /// Opens several ports, as [`Listener::bind_all`](super::Listener::bind_all) does.
+    /// Binds several addresses, like [`Listener::bind_all`](super::Listener::bind_all).
     ///
     /// # Errors
-    /// For the first that can't be opened.
+    /// Fails on the first address that cannot be bound.
     pub fn bind_all(addresses: &[SocketAddr]) -> Result<Vec<Self>, ListenError> {
         let opened = open_udp(addresses)?.into_iter();
         Ok(opened.map(|(socket, address)| Self { socket, address }).collect())
     }
 
-    /// The address, with the port that the system chose when 0 was asked for.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Answers until shutdown. What is no ping gets no answer.
+    /// Answers pings until shutdown. Other datagrams are ignored.
     pub async fn run(self, clock: Clock, own: Guid, sessions: Sessions, mut shutdown: Stop) {
         let mut datagram = [0; 2 * Ping::SIZE];
         loop {
@@ -50,7 +50,7 @@ impl PingResponder {
             let (length, from) = match received {
                 Ok(received) => received,
                 Err(error) => {
-                    // Such as "connection refused", reported for an earlier answer whose asker is gone.
+                    // For example "connection refused", caused by an earlier response whose requester is gone.
                     tracing::debug!(event = "ping_failed", reason = %error, "a ping could not be received");
                     clock.sleep(Duration::from_millis(10)).await;
                     continue;
@@ -65,29 +65,29 @@ impl PingResponder {
     }
 }
 
-/// How often a machine is asked: a datagram may be lost.
+/// The number of pings sent before giving up, since a datagram may be lost.
 const ATTEMPTS: u32 = 2;
 /// Ping Response Timer (MS-MQQB 3.1.2.9).
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// Why a machine is not called.
+/// The failure of the ping that precedes a connection attempt.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PingError {
-    #[error("its answer to a ping says that it would refuse a session")]
+    #[error("its ping response indicates that it would refuse a session")]
     Refused,
-    #[error("no answer to {ATTEMPTS} pings on UDP {0}; ping_first = false calls without asking")]
+    #[error("no answer to {ATTEMPTS} pings on UDP {0}; set ping_first = false to connect without a ping")]
     Silent(SocketAddr),
-    #[error("a ping to UDP {to} failed: {source}; ping_first = false calls without asking")]
+    #[error("a ping to UDP {to} failed: {source}; set ping_first = false to connect without a ping")]
     Failed { to: SocketAddr, source: io::Error },
 }
 
-/// Asks the machine at `to` whether it would accept a session (MS-MQQB 3.1.5.2.2, 3.1.7.6, 3.1.7.8). `cookies` is the
-/// `PingCookie`, incremented for each question.
+/// Pings the machine at `to` to ask whether it would accept a session (MS-MQQB 3.1.5.2.2, 3.1.7.6, 3.1.7.8). `cookies`
+/// is the `PingCookie`, incremented for each request.
 pub(super) async fn ask(to: SocketAddr, own: Guid, cookies: &AtomicU32) -> Result<(), PingError> {
     let failed = |source| PingError::Failed { to, source };
     let any = if to.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
     let socket = UdpSocket::bind((any, 0)).await.map_err(failed)?;
-    // Datagrams from elsewhere are none of our concern, and "port unreachable" is reported.
+    // Connecting filters out datagrams from other hosts and makes "port unreachable" an error.
     socket.connect(to).await.map_err(failed)?;
     let mut failure = PingError::Silent(to);
     for _ in 0..ATTEMPTS {

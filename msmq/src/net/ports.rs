@@ -1,5 +1,5 @@
-//! The ports of this machine. `[::]` is all of its addresses, those of IPv4 among them, whatever the system's default is; on a
-//! machine without IPv6 it is all that there are.
+//! Binds listening sockets. `[::]` covers both IPv6 and IPv4 regardless of the system default, and falls back to
+//! `0.0.0.0` on a machine without IPv6.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,45 +8,47 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// A port can't be opened.
+/// The failure to bind a listening address.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {source}{}", remedy(.source))]
 pub struct ListenError {
-    /// Where.
+    /// The address that could not be bound.
     pub address: SocketAddr,
-    /// Why.
+    /// The operating system's error.
     pub source: io::Error,
 }
 
-/// What to do about it, on Linux.
+/// Returns a hint to append to the error; only on Linux.
 fn remedy(source: &io::Error) -> &'static str {
     match source.kind() {
         _ if !cfg!(target_os = "linux") => "",
-        io::ErrorKind::AddrInUse => "; another program, perhaps another bridge, has the port: \"ss -ltnp\" shows which",
-        io::ErrorKind::AddrNotAvailable => "; this machine has no such address: [::] listens on all it has",
-        io::ErrorKind::PermissionDenied => "; ports below 1024 are root's",
+        io::ErrorKind::AddrInUse => {
+            "; another program, perhaps another bridge, uses the port: \"ss -ltnp\" shows which"
+        }
+        io::ErrorKind::AddrNotAvailable => "; this machine has no such address: [::] listens on all its addresses",
+        io::ErrorKind::PermissionDenied => "; ports below 1024 require root or CAP_NET_BIND_SERVICE",
         _ => "",
     }
 }
 
-/// Opens a TCP port, and says which it is: the system chooses one where 0 was asked for.
+/// Binds a TCP listener and returns it with its actual address, which matters if port 0 was requested.
 pub async fn open_port(address: SocketAddr) -> Result<(TcpListener, SocketAddr), ListenError> {
     let opened = open(address, &[], bind_tcp, say_no_ipv6)?;
-    // Of a single address there is always one.
+    // A single address always yields a socket.
     opened.ok_or_else(|| ListenError { address, source: io::Error::from(io::ErrorKind::AddrNotAvailable) })
 }
 
-/// Opens TCP ports that are used together.
+/// Binds a set of TCP listeners.
 pub(super) fn open_tcp(addresses: &[SocketAddr]) -> Result<Vec<(TcpListener, SocketAddr)>, ListenError> {
     open_all(addresses, bind_tcp, say_no_ipv6)
 }
 
-/// The same for UDP. That there is no IPv6 the TCP ports have said.
+/// Binds a set of UDP sockets. Does not log missing IPv6, because the TCP listeners already have.
 pub(super) fn open_udp(addresses: &[SocketAddr]) -> Result<Vec<(UdpSocket, SocketAddr)>, ListenError> {
     open_all(addresses, bind_udp, |_, _| {})
 }
 
-/// An address as it is known everywhere else: a socket for both families has IPv4 addresses as `::ffff:10.0.0.1`.
+/// Converts an IPv4-mapped address such as `::ffff:10.0.0.1`, which dual-stack sockets report, to plain IPv4.
 pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),
@@ -54,7 +56,7 @@ pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Which addresses a socket takes that is bound to `[::]`.
+/// The address families that a socket bound to `[::]` accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Families {
     Both,
@@ -71,11 +73,12 @@ fn open_all<S>(
 
 fn say_no_ipv6(address: SocketAddr, error: &io::Error) {
     tracing::info!(
-        event = "no_ipv6", address = %address, reason = %error, "this machine has no IPv6: it is reached by IPv4 only"
+        event = "no_ipv6", address = %address, reason = %error, "IPv6 is not available; listening on IPv4 only"
     );
 }
 
-/// Opens a port that is used together with `all`. `None` when this machine has no IPv6, and IPv4 has its own address there.
+/// Binds one address of the set `all`. Returns `None` if IPv6 is unavailable and the set has an IPv4 address for the
+/// same port.
 fn open<S>(
     address: SocketAddr,
     all: &[SocketAddr],
@@ -104,11 +107,11 @@ fn is_without_ipv6(error: &io::Error) -> bool {
 }
 
 fn bind_tcp(address: SocketAddr, families: Families) -> io::Result<(TcpListener, SocketAddr)> {
-    /// Connections that the system keeps until they are accepted.
+    /// The length of the kernel's accept queue.
     const BACKLOG: i32 = 1024;
     let socket = socket(address, families, Type::STREAM, Protocol::TCP)?;
-    // Connections of an earlier run that are still closing don't keep the port. On Windows they never do, and this would let two
-    // programs have it.
+    // Allows binding while connections of an earlier run are still closing. Windows does not need this, and there it
+    // would let two programs share the port.
     #[cfg(not(windows))]
     socket.set_reuse_address(true)?;
     socket.bind(&SockAddr::from(address))?;
@@ -147,7 +150,7 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// What is opened on a machine with IPv6, and on one without.
+    /// Returns the addresses bound on a machine with IPv6, and on one without.
     fn opened(texts: &[&str]) -> [Vec<String>; 2] {
         let with = |address: SocketAddr, families| Ok(((address, families), address));
         let without = |address: SocketAddr, families| match address {
