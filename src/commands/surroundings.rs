@@ -1,21 +1,21 @@
-//! What every command gets, and how it ends.
+//! The environment that every command runs in, and its exit codes.
 
 use std::io::Write;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
 
-/// How a command ended.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// It did what it was asked for.
+    /// The command succeeded.
     Done = 0,
-    /// It did not.
+    /// The command failed.
     Failed = 1,
-    /// It was asked for something that it does not understand.
+    /// The command line is invalid.
     Usage = 2,
-    /// The configuration is wrong (`EX_CONFIG`).
+    /// The configuration is invalid (`EX_CONFIG`).
     Configuration = 78,
 }
 
@@ -25,21 +25,21 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// What a command sees of the world.
+/// The output streams, environment variables and current time of a command.
 pub struct Surroundings<'a> {
-    /// Where results go.
+    /// Standard output, for results.
     pub out: &'a mut dyn Write,
-    /// Where problems go.
+    /// Standard error, for problems.
     pub err: &'a mut dyn Write,
-    /// Environment variables by name.
+    /// Looks up an environment variable by name.
     pub environment: &'a dyn Fn(&str) -> Option<String>,
-    /// The time.
+    /// The current time.
     pub now: Timestamp,
 }
 
-/// Says why a command has failed.
+/// Prints an error message and returns `Exit::Failed`.
 pub(super) fn complain(surroundings: &mut Surroundings<'_>, why: &dyn std::fmt::Display) -> Exit {
-    // A reader that is gone has seen enough.
+    // A closed pipe is ignored: there is nowhere else to report the error.
     let _ = writeln!(surroundings.err, "mqbridge: {why}");
     Exit::Failed
 }

@@ -19,8 +19,9 @@ use crate::telemetry::tap::Passage;
 
 /// Show the messages that pass through the running bridge
 ///
-/// The command shows both directions, and refused messages. It consumes nothing, and no route waits for it: if it reads too
-/// slowly, it misses messages and says how many on standard error. It keeps running through reloads, and ends when the bridge stops.
+/// The command shows both directions, and refused messages. It consumes nothing, and no route waits for it: if it reads
+/// too slowly, it misses messages and reports how many on standard error. It keeps running through reloads, and ends
+/// when the bridge stops.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  mqbridge tap\n  mqbridge tap orders --body --count 1\n  \
                         mqbridge tap --json | jq 'select(.outcome == \"refused\")'")]
@@ -45,7 +46,7 @@ pub(super) struct TapArgs {
 enum TapError {
     #[error(transparent)]
     Ask(#[from] AskError),
-    #[error("the running bridge is of an older version, which can't be tapped; restart it")]
+    #[error("the running bridge is an older version that can't be tapped; restart it")]
     OlderBridge,
     #[error("the connection to the bridge has ended: {0}")]
     CutOff(io::Error),
@@ -62,7 +63,7 @@ pub(super) async fn run(args: &TapArgs, surroundings: &mut Surroundings<'_>) -> 
     };
     match follow(args, &socket, surroundings).await {
         Ok(()) => Exit::Done,
-        // A reader such as `head` has seen enough.
+        // A reader such as `head` has closed the pipe.
         Err(TapError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
         Err(error) => complain(surroundings, &error),
     }
@@ -118,7 +119,7 @@ async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut Surroundings<'
     Ok(())
 }
 
-/// The object of `--json`.
+/// A tapped message prepared for output. The field names are those of `--json`.
 #[derive(Serialize)]
 struct Printed {
     #[serde(flatten)]
@@ -128,7 +129,7 @@ struct Printed {
 }
 
 impl Printed {
-    /// `None` if the body is not base64.
+    /// Decodes the item's body. Returns `None` if it is not valid base64.
     fn new(mut item: TapItem) -> Option<Self> {
         let Some((base64, body_type)) = item.raw_body.take() else { return Some(Self { item, body: None }) };
         let bytes = Base64::decode_vec(&base64).ok()?;
@@ -140,7 +141,7 @@ impl Printed {
         Some(Self { item, body: Some(if is_cut { body.cut() } else { body }) })
     }
 
-    /// One line, and the body below it.
+    /// Formats the message as one line, with the body below it.
     fn to_text(&self) -> String {
         let TapItem { time, route, passage, .. } = &self.item;
         let time = time.split_once('T').map_or(time.as_str(), |(_, time_of_day)| time_of_day);
@@ -174,7 +175,7 @@ impl Printed {
 fn encryption(passage: &Passage) -> Option<String> {
     Some(match (&passage.encryption_in, &passage.encryption_out) {
         (None, None) => return None,
-        // The message does not leave.
+        // The message is not forwarded.
         (Some(cipher), _) if passage.bytes.is_none() => cipher.clone(),
         (Some(cipher), None) => format!("arrived as {cipher}, leaves decrypted"),
         (None, Some(cipher)) => format!("arrived clear, leaves as {cipher}"),

@@ -15,10 +15,10 @@ pub struct VersionArgs {
     pub json: bool,
 }
 
-/// The foreign systems that are built in.
+/// The connector types that are built in.
 const FEATURES: [&str; 2] = ["amqp091", "amqp10"];
 
-/// `version`: version, commit and features.
+/// Runs `mqbridge version`, which prints the version, commit and features.
 pub fn run(args: &VersionArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     let (version, commit) = (RELEASE, COMMIT);
     let json = json!({ "version": version, "commit": commit, "features": FEATURES });

@@ -1,4 +1,4 @@
-//! Which owners and modes a secret file may have. The rule is the one that Postgres has for its TLS key.
+//! Checks the owner and mode of secret files, by the rule that Postgres uses for its TLS key.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 const ROOT: u32 = 0;
 
-/// Owner and mode of a file. The texts continue a sentence that begins with the file's name.
+/// The owner and mode of a file. Its error texts are worded to follow the file's name.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Access {
     owner: u32,
@@ -26,8 +26,8 @@ impl Access {
         let is_own = owner == user || user == ROOT;
         if !is_own && owner != ROOT {
             return Err(format!(
-                "holds a secret and belongs to the user with the number {owner}, who can change it; make it this user's or \
-                 root's: chown {user} {path}"
+                "holds a secret and belongs to user {owner}, who can change it; give it to this user or to \
+                 root: chown {user} {path}"
             ));
         }
         let forbidden = match owner {
@@ -52,7 +52,7 @@ impl Access {
         Err(format!("holds a secret and has mode {mode:04o}; {remedy}"))
     }
 
-    /// Says why `user` could not open the file.
+    /// Explains why `user` could not open the file, and how to fix that.
     pub(super) fn explain_denial(self, user: u32, path: &Path) -> String {
         let (Self { owner, group, mode }, path) = (self, path.display());
         let remedy = match owner {

@@ -1,4 +1,4 @@
-//! `to.address`: where a route to AMQP 1.0 leads.
+//! `to.address`: the target address of a route to an AMQP 1.0 broker.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -29,18 +29,18 @@ pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, String> {
 }
 
 impl AmqpTarget {
-    /// Whether a message's address has RabbitMQ's form, whose parts are percent-encoded. That also keeps a label from giving
-    /// it this form, and so from choosing an exchange.
+    /// Returns whether an address has RabbitMQ's path form, whose parts are percent-encoded. Encoding also prevents a
+    /// label from producing this form and so choosing an exchange.
     pub(crate) fn is_path(&self, address: &str) -> bool {
         self.is_address && [QUEUES, EXCHANGES].iter().any(|prefix| address.starts_with(prefix))
     }
 
-    /// The value of a placeholder as it stands in such an address.
+    /// Percent-encodes a placeholder's value for an address in path form.
     pub(crate) fn escape(value: &str) -> String {
         utf8_percent_encode(value, RESERVED).collect()
     }
 
-    /// The node that all messages go to, if there is one.
+    /// Returns the node that all of the route's messages go to, if it is fixed.
     pub(crate) fn fixed_node(&self) -> Option<String> {
         self.routing_key.fixed().or_else(|| {
             let (exchange, _) = self.routing_key.beginning().strip_prefix(EXCHANGES)?.split_once('/')?;
@@ -48,7 +48,7 @@ impl AmqpTarget {
         })
     }
 
-    /// What `reply_to` says in a message whose replies go where this route leads.
+    /// Returns the `reply_to` value that directs replies to this route's target.
     pub(crate) fn reply_key(&self) -> Option<String> {
         let key = self.routing_key.fixed()?;
         let queue = key.strip_prefix(QUEUES).filter(|_| self.is_address);

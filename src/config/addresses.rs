@@ -1,4 +1,4 @@
-//! `[addresses]`: where other machines are, by computer name.
+//! `[addresses]`: the addresses of other machines, by computer name.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::raw::Section;
 pub(crate) struct Addresses(BTreeMap<String, Vec<MachineAddress>>);
 
 impl Addresses {
-    /// The addresses of a machine, the best one first.
+    /// Returns a machine's addresses in order of preference.
     pub(crate) fn of(&self, machine: &str) -> Option<&[MachineAddress]> {
         self.0.get(&canonical(machine)).map(Vec::as_slice)
     }
@@ -38,18 +38,22 @@ pub(super) fn read(section: &Section<'_>, own: &QueueManagerConfig) -> Addresses
             match text.value.parse() {
                 Ok(address) => addresses.push(address),
                 Err(error) => {
-                    section.error(machine, text.line, format!("{} is no address: {error}", Quoted(&text.value)));
+                    section.error(
+                        machine,
+                        text.line,
+                        format!("{} is not a valid address: {error}", Quoted(&text.value)),
+                    );
                 }
             }
         }
         let fault = if !is_host_name(machine) {
-            "is not a computer name; write the name as it stands after DIRECT=OS:, such as win01 = \"10.1.2.3\""
+            "is not a computer name; write the name that follows DIRECT=OS:, such as win01 = \"10.1.2.3\""
         } else if own.is_called(machine) {
             "is a name of this bridge; [addresses] is for other machines"
         } else if texts.is_empty() {
             "has no address; write one, or remove the line"
         } else if table.insert(canonical(machine), addresses).is_some() {
-            "is there twice; upper and lower case are the same in computer names"
+            "is listed twice; computer names are case-insensitive"
         } else {
             continue;
         };

@@ -26,7 +26,7 @@ pub(super) fn warnings(route: &Route, has_directory: bool) -> impl Iterator<Item
     found.into_iter().filter_map(|(key, text)| Some((key, text?)))
 }
 
-/// What a safe configuration refuses of senders with default settings, and how to allow it.
+/// Returns notes on what the secure defaults refuse from senders with default settings, and how to allow it.
 pub(crate) fn notes(config: &Config) -> Vec<String> {
     const OF_DOTNET: [CipherChoice; 2] = [CipherChoice::Rc2, CipherChoice::Rc4];
     let mut by_line: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -58,7 +58,7 @@ fn some_routes(names: &[&str]) -> String {
     }
 }
 
-/// The effect of requiring signatures on a transparent route.
+/// Describes the effect of requiring signatures on a transparent route.
 pub(crate) fn unverifiable(route: &Route) -> Option<String> {
     let effect = match (route.mode, route.from.privacy) {
         (SecurityMode::NonTransparent, _) | (_, Privacy::None) => return None,
@@ -85,7 +85,8 @@ fn obsolete_hash(from: &MsmqSource) -> Option<String> {
     })
 }
 
-/// `from.trust` proves only senders without a SID, and `from.senders` admits only those with one.
+/// Warns if no sender can pass both checks: `from.trust` verifies only senders without a SID, and `from.senders` admits
+/// only those with one.
 fn unprovable_senders(from: &MsmqSource) -> Option<String> {
     let admits_anonymous = from.senders.access_list()?.permit(&SenderId::None, Groups::default()).is_ok();
     (from.authenticate == Authenticate::Required && !from.trust.is_empty() && !admits_anonymous).then(|| {

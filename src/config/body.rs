@@ -8,18 +8,18 @@ use super::route::SecurityMode;
 /// How a route converts bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyConversion<Form> {
-    /// `to.body`.
+    /// The target format (`to.body`).
     pub form: Form,
-    /// `to.body_policy`.
+    /// What to do if conversion fails (`to.body_policy`).
     pub policy: BodyPolicy,
 }
 
 /// What happens to a message whose body can't be converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyPolicy {
-    /// It goes on as it came.
+    /// Forward the message with its body unchanged.
     Pass,
-    /// It goes where refused messages go.
+    /// Treat the message as refused.
     SetAside,
 }
 
@@ -40,8 +40,8 @@ impl BodyConversion<Wanted> {
             Wanted::Json => "JSON",
         };
         let others = match self.policy {
-            BodyPolicy::Pass => "pass as they came, with the header msmq-body-unread",
-            BodyPolicy::SetAside => "go where refused messages go",
+            BodyPolicy::Pass => "pass unchanged, with the header msmq-body-unread",
+            BodyPolicy::SetAside => "are treated as refused messages",
         };
         format!("bodies become {form} (to.body); unreadable ones {others}")
     }
@@ -55,14 +55,14 @@ impl BodyConversion<Target> {
             Target::Xml => "JSON becomes XML",
         };
         let others = match self.policy {
-            BodyPolicy::Pass => "pass as they came",
+            BodyPolicy::Pass => "pass unchanged",
             BodyPolicy::SetAside => "are rejected to the broker",
         };
         format!("{form} (to.body); other bodies {others}")
     }
 }
 
-/// `None` when bodies stay as they are.
+/// Reads `to.body` and `to.body_policy`. Returns `None` if bodies are not converted.
 pub(super) fn read<Form: Copy>(
     to: &Section<'_>,
     forms: &[(&'static str, Option<Form>)],
@@ -78,7 +78,8 @@ pub(super) fn read<Form: Copy>(
         return None;
     };
     if mode == SecurityMode::Transparent {
-        let text = "a transparent route passes bodies on as they came; remove it, or write mode = \"non-transparent\"";
+        let text =
+            "a transparent route forwards bodies unchanged; remove this key, or write mode = \"non-transparent\"";
         to.fault("body", text.to_owned());
     }
     Some(BodyConversion { form, policy: policy.map_or(BodyPolicy::Pass, |policy| policy.value) })

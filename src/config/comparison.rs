@@ -6,13 +6,13 @@ use super::directory::PasswordSource;
 use super::files::{self, Fingerprint};
 use super::{Config, LogConfig, QueueManagerConfig, StoreConfig};
 
-/// What the files said that a configuration names and whose contents become part of what runs. Those that are read whenever
-/// they are needed are not among them.
+/// Fingerprints of the files that connectors and routes load at start, used to detect changes on reload. Files that are
+/// read on demand are not included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents(BTreeMap<PathBuf, Option<Fingerprint>>);
 
 impl Contents {
-    /// As they are now.
+    /// Fingerprints the files that `config` refers to.
     pub fn read(config: &Config) -> Self {
         let connectors = config.all_connectors();
         let of_connectors = connectors.values().flat_map(AnyConnector::files);
@@ -20,7 +20,7 @@ impl Contents {
         Self(of_connectors.chain(of_routes).map(|path| (path.to_owned(), files::fingerprint(path))).collect())
     }
 
-    /// Whether one of these says something else there. One that can't be read does.
+    /// Returns whether any of `paths` differs in `other`. An unreadable file counts as changed.
     fn differ<'a>(&self, other: &Self, mut paths: impl Iterator<Item = &'a Path>) -> bool {
         let of = |contents: &Self, path: &Path| contents.0.get(path).copied().flatten();
         paths.any(|path| of(self, path).is_none() || of(self, path) != of(other, path))
@@ -28,7 +28,7 @@ impl Contents {
 }
 
 impl AnyConnector {
-    /// The files that it names.
+    /// Returns the files that the connector's settings refer to.
     fn files(&self) -> impl Iterator<Item = &Path> {
         let connector_api::BrokerConfig { uris, tls, .. } = self.broker();
         let password = match self {
@@ -44,17 +44,17 @@ impl AnyConnector {
     }
 }
 
-/// A configuration that runs, with what the files said that it names.
+/// The active configuration, with fingerprints of the files that it refers to.
 #[derive(Clone, Debug)]
 pub struct InForce {
-    /// As it was read. What takes effect at the next start only is as it was at the start.
+    /// The configuration. Settings that need a restart keep their values from the start.
     pub config: Config,
-    /// What its files said.
+    /// Fingerprints of its files.
     pub contents: Contents,
 }
 
 impl InForce {
-    /// The names of the connectors of `next` that were not there, or are others now.
+    /// Returns the names of the connectors that are new or changed in `next`.
     pub fn other_connectors<'a>(&self, next: &'a Self) -> Vec<&'a str> {
         let (before, after) = (self.config.all_connectors(), next.config.all_connectors());
         let is_same = |name: &str| {
@@ -66,15 +66,14 @@ impl InForce {
         names.map(String::as_str).filter(|name| !is_same(name)).collect()
     }
 
-    /// The names of the routes of `next` whose files say something else now.
+    /// Returns the names of the routes in `next` whose `from.trust` files have changed.
     pub fn other_routes<'a>(&self, next: &'a Self) -> Vec<&'a str> {
         let files = |route: &'a super::Route| route.from.trust.iter().map(PathBuf::as_path);
         let others = next.config.routes.iter().filter(|route| self.contents.differ(&next.contents, files(route)));
         others.map(|route| route.name.as_str()).collect()
     }
 
-    /// Takes over what can change while the bridge runs. Gives the keys of what is different and has to wait for the next
-    /// start.
+    /// Applies the settings that can change at run time. Returns the changed keys that need a restart.
     pub fn take_over(&mut self, next: Self) -> Vec<&'static str> {
         let waiting = self.waiting(&next);
         let Config { queue_manager, store, key_cache, directory, admin, http, log, .. } = self.config.clone();
@@ -86,11 +85,11 @@ impl InForce {
         waiting
     }
 
-    /// The keys of what is different in `next` and can't change while the bridge runs.
+    /// Returns the keys that differ in `next` and need a restart.
     fn waiting(&self, next: &Self) -> Vec<&'static str> {
         let (old, new) = (&self.config, &next.config);
         let (one, other) = (&old.queue_manager, &new.queue_manager);
-        // A new key has to be put on one side or the other.
+        // Destructure fully, so that a new key must be classified as reloadable or not.
         let QueueManagerConfig {
             name,
             accept_as: _,

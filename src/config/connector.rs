@@ -11,14 +11,14 @@ use super::files::{self, FileUse};
 use super::problem::Severity;
 use super::raw::{At, Section};
 
-/// A foreign message system whose connector the program makes. Programs match on this, so it gets no further variants.
+/// The settings of an AMQP 0-9-1 connector. Programs match on this enum, so it gets no further variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConnectorConfig {
     /// `type = "amqp091"`: AMQP 0-9-1, which is RabbitMQ.
     Amqp091(Amqp091Config),
 }
 
-/// A foreign message system of any type.
+/// The settings of a connector of any type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AnyConnector {
@@ -29,7 +29,7 @@ pub enum AnyConnector {
 }
 
 impl AnyConnector {
-    /// The settings that both types have.
+    /// Returns the settings that are common to both types.
     pub const fn broker(&self) -> &BrokerConfig<UriSource> {
         match self {
             Self::Amqp091(broker) | Self::Amqp10(Amqp10Config { broker, .. }) => broker,
@@ -38,7 +38,7 @@ impl AnyConnector {
 }
 
 impl super::Config {
-    /// The foreign systems of all types, by name.
+    /// Returns the connectors of all types, by name.
     pub fn all_connectors(&self) -> BTreeMap<String, AnyConnector> {
         let mut all = self.other_connectors.clone();
         for (name, ConnectorConfig::Amqp091(config)) in &self.connectors {
@@ -48,33 +48,33 @@ impl super::Config {
     }
 }
 
-/// How to reach a broker of AMQP 1.0.
+/// Connection settings for an AMQP 1.0 broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Amqp10Config {
-    /// Where it is.
+    /// URIs, TLS files and timeouts.
     pub broker: BrokerConfig<UriSource>,
-    /// `user` and the password.
+    /// The user name and password.
     pub login: Option<(String, PasswordSource)>,
 }
 
-/// How to reach a RabbitMQ broker or cluster.
+/// Connection settings for a RabbitMQ broker or cluster.
 pub type Amqp091Config = BrokerConfig<UriSource>;
 
-/// Where the URIs of a broker are written.
+/// Where a broker's URIs come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UriSource {
-    /// In the configuration. Never empty.
+    /// Listed in the configuration. Never empty.
     Given(Vec<AmqpUri>),
-    /// In a file of their own, read at the start and after a failed attempt to connect: one a line; empty lines
-    /// and those that begin with `#` don't count.
+    /// A separate file with one URI per line, read at the start and after each failed connection attempt. Empty lines
+    /// and lines that begin with `#` are ignored.
     File(PathBuf),
 }
 
 impl UriSource {
-    /// The URIs, in the order in which they are tried.
+    /// Returns the URIs in the order in which they are tried.
     ///
     /// # Errors
-    /// A sentence that says what is wrong with the file.
+    /// The file is unreadable or invalid.
     pub fn read(&self) -> Result<Vec<AmqpUri>, String> {
         match self {
             Self::Given(uris) => Ok(uris.clone()),
@@ -82,7 +82,7 @@ impl UriSource {
         }
     }
 
-    /// The URIs as connectors take them. Fails as [`read`](Self::read) does.
+    /// Returns the URIs in the form that connectors use. Fails as [`read`](Self::read) does.
     pub fn brokers(&self) -> Result<Vec<BrokerUri>, String> {
         Ok(self.read()?.into_iter().map(|uri| uri.0).collect())
     }
@@ -98,12 +98,12 @@ impl AmqpUri {
         BrokerUri::parse(text).map(Self)
     }
 
-    /// Reads a [file of URIs](UriSource::File), or says what is wrong with it.
+    /// Reads and validates a [file of URIs](UriSource::File).
     pub fn read_file(path: &Path) -> Result<Vec<Self>, String> {
         Ok(read_file(path)?.into_iter().map(|(_, uri)| uri).collect())
     }
 
-    /// The whole URI, password included: never for a log.
+    /// Returns the full URI, including the password. Never log it.
     pub fn expose(&self) -> &str {
         self.0.expose()
     }
@@ -114,7 +114,7 @@ impl AmqpUri {
     }
 }
 
-/// As the operator wrote it, without login and parameters.
+/// Prints the URI as configured, without credentials and parameters.
 impl fmt::Display for AmqpUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (scheme, rest) = self.expose().split_once("://").unwrap_or_default();
@@ -123,7 +123,7 @@ impl fmt::Display for AmqpUri {
     }
 }
 
-/// The URIs of a file, with the numbers of their lines.
+/// Reads the URIs of a file, with their line numbers.
 fn read_file(path: &Path) -> Result<Vec<(usize, AmqpUri)>, String> {
     let text = files::read_secret(path)?;
     let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
@@ -140,7 +140,7 @@ fn read_file(path: &Path) -> Result<Vec<(usize, AmqpUri)>, String> {
     Ok(uris)
 }
 
-/// What is wrong with a file of URIs, or may not mean what was meant.
+/// Returns the error or the warnings for a file of URIs.
 pub(super) fn inspect_file(path: &Path) -> Option<(Severity, String)> {
     let uris = match read_file(path) {
         Ok(uris) => uris,
@@ -154,18 +154,18 @@ pub(super) fn inspect_file(path: &Path) -> Option<(Severity, String)> {
     (!warnings.is_empty()).then(|| (Severity::Warning, warnings.join("; ")))
 }
 
-/// What was read of `[connectors]`.
+/// The parsed `[connectors]` section.
 pub(super) struct Connectors {
-    /// Those that are right.
+    /// The connectors' settings, by name.
     pub(super) configs: BTreeMap<String, AnyConnector>,
-    /// All names, those of faulty ones too: a route to one of them has no fault of its own.
+    /// All names, including those of invalid connectors, so that a route to one does not get a second error.
     pub(super) names: Vec<String>,
-    /// The line of a password that stands in the file itself.
+    /// The line of the first password that is written in the file itself.
     pub(super) secret_line: Option<u32>,
 }
 
 impl Connectors {
-    /// Takes out those of AMQP 0-9-1.
+    /// Removes and returns the AMQP 0-9-1 connectors.
     pub(super) fn take_amqp091(&mut self) -> BTreeMap<String, ConnectorConfig> {
         let taken = self.configs.extract_if(.., |_, config| matches!(config, AnyConnector::Amqp091(_)));
         taken.map(|(name, config)| (name, ConnectorConfig::Amqp091(config.broker().clone()))).collect()
@@ -178,14 +178,14 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
     for (name, entry) in section.entries() {
         connectors.names.push(name.to_owned());
         if !is_name(name) {
-            entry.fault_here("the name of a connector has letters, digits, \"-\" and \"_\" only".to_owned());
+            entry.fault_here("a connector name may contain only letters, digits, \"-\" and \"_\"".to_owned());
         }
         let is_amqp10 = entry.choice("type", &[("amqp091", false), ("amqp10", true)]);
         if is_amqp10.is_none() && !entry.has("type") {
             entry.missing("type", "write type = \"amqp091\" or \"amqp10\"");
         }
         let broker = read_broker(&entry, machine, &mut connectors.secret_line);
-        // A misspelled type is one fault, not one for each key.
+        // Guess a misspelled type, so that it causes one error instead of one for each key.
         let config = if is_amqp10.map_or(entry.has("user"), |is_amqp10| is_amqp10.value) {
             AnyConnector::Amqp10(Amqp10Config { broker, login: read_login(&entry, &mut connectors.secret_line) })
         } else {
@@ -197,7 +197,7 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
     connectors
 }
 
-/// Whether this can be the name of a connector or a route.
+/// Returns whether `name` is a valid connector or route name.
 pub(super) fn is_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= 64
@@ -208,11 +208,11 @@ fn read_login(entry: &Section<'_>, secret_line: &mut Option<u32>) -> Option<(Str
     let (user, text) = (entry.text("user"), entry.text("password"));
     let file = entry.path("password_file", FileUse::Secret).map(|file| PasswordSource::File(file.value));
     match (entry.has("user"), entry.has("password"), entry.has("password_file")) {
-        (_, true, true) => entry.fault("password_file", "there is password as well; write only one of them".to_owned()),
+        (_, true, true) => entry.fault("password_file", "conflicts with password; write only one of them".to_owned()),
         (true, false, false) => {
             entry.missing("password_file", "write the file that holds the user's password, or password");
         }
-        (false, true, _) | (false, _, true) => entry.missing("user", "write whose password it is"),
+        (false, true, _) | (false, _, true) => entry.missing("user", "write the user that the password belongs to"),
         _ => {}
     }
     if let Some(text) = text.as_ref().filter(|text| !text.from_environment) {
@@ -228,7 +228,7 @@ fn read_broker(entry: &Section<'_>, machine: &str, secret_line: &mut Option<u32>
     let tls = read_tls(entry, uris.as_deref());
     let uris = match (uris, uri_file) {
         (Some(_), Some(file)) => {
-            entry.error("uri_file", file.line, "there is uris as well; write only one of them".to_owned());
+            entry.error("uri_file", file.line, "conflicts with uris; write only one of them".to_owned());
             UriSource::File(file.value)
         }
         (None, Some(file)) => UriSource::File(file.value),
@@ -266,7 +266,7 @@ fn read_uris(entry: &Section<'_>, texts: &[At<String>], secret_line: &mut Option
         uris.push(uri.value);
     }
     if entry.is_empty_list("uris") {
-        entry.fault("uris", "an empty list leads nowhere".to_owned());
+        entry.fault("uris", "the list is empty; write at least one URI".to_owned());
     }
     uris
 }
@@ -277,7 +277,7 @@ fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
     let cert_file = tls.path("cert_file", FileUse::Public);
     let key_file = tls.path("key_file", FileUse::Secret);
     tls.finish();
-    // Somebody who names certificates believes that the connection is encrypted.
+    // An operator who configures certificates expects an encrypted connection.
     let first = [&ca_file, &cert_file, &key_file].into_iter().flatten().next();
     if let (Some(first), Some(uris)) = (first, uris) {
         for uri in uris.iter().filter(|uri| !uri.is_tls()) {
@@ -293,13 +293,13 @@ fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
         (None, None) => None,
         (Some(_), None) => {
             if !tls.has("key_file") {
-                tls.missing("key_file", "a certificate is of no use without its key");
+                tls.missing("key_file", "a client certificate needs its key");
             }
             None
         }
         (None, Some(_)) => {
             if !tls.has("cert_file") {
-                tls.missing("cert_file", "a key is of no use without its certificate");
+                tls.missing("cert_file", "a client key needs its certificate");
             }
             None
         }

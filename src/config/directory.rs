@@ -14,47 +14,47 @@ use super::raw::{At, Section};
 /// `[directory]`: where users, machines and queues are looked up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryConfig {
-    /// `kind = "file"`: in this file.
+    /// `kind = "file"`: a directory file at this path.
     File(PathBuf),
-    /// `kind = "ldap"`: in Active Directory.
+    /// `kind = "ldap"`: Active Directory.
     Ldap(LdapConfig),
 }
 
-/// How Active Directory is asked.
+/// Connection settings for Active Directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LdapConfig {
-    /// Its servers, in the order in which they are tried. Never empty.
+    /// The servers, in the order in which they are tried. Never empty.
     pub uris: Vec<LdapUri>,
-    /// Below this everything is looked for.
+    /// The search base.
     pub base_dn: String,
-    /// Who we are there.
+    /// The account that the bridge logs in with.
     pub bind_dn: String,
-    /// And how that is proven.
+    /// The password of that account.
     pub password: PasswordSource,
-    /// Authorities that the servers' certificates may come from; the system's when absent.
+    /// CA certificates for verifying the servers; the system's if `None`.
     pub ca_file: Option<PathBuf>,
-    /// How long a server has to take a connection, with TLS and login.
+    /// Timeout for connecting, including TLS and login.
     pub connect_timeout: Duration,
-    /// How long it has for an answer.
+    /// Timeout for each query.
     pub timeout: Duration,
-    /// How long an answer is taken for the truth (`UserCertLifetime`, MS-MQQB 3.1.1.3).
+    /// How long results are cached (`UserCertLifetime`, MS-MQQB 3.1.1.3).
     pub cache_lifetime: Duration,
 }
 
-/// Where the password is written.
+/// Where a password comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PasswordSource {
-    /// In the configuration, or in the environment.
+    /// The configuration, or an environment variable.
     Given(Password),
-    /// In a file of its own, which is read again at least after a failed login.
+    /// A separate file, which is read again at least after a failed login.
     File(PathBuf),
 }
 
 impl PasswordSource {
-    /// The password.
+    /// Returns the password.
     ///
     /// # Errors
-    /// A sentence that says what is wrong with the file.
+    /// The file is unreadable, insecure or empty.
     pub fn read(&self) -> Result<Password, String> {
         match self {
             Self::Given(password) => Ok(password.clone()),
@@ -70,7 +70,7 @@ impl PasswordSource {
     }
 }
 
-/// A password. It prints as nothing but that.
+/// A non-empty password that is hidden in debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(Zeroizing<String>);
 
@@ -81,12 +81,12 @@ impl Password {
     /// Says that it is empty.
     pub fn new(text: &str) -> Result<Self, String> {
         if text.is_empty() {
-            return Err("is empty; a login without a password proves nothing".to_owned());
+            return Err("is empty; a password is required".to_owned());
         }
         Ok(Self(Zeroizing::new(text.to_owned())))
     }
 
-    /// For the login alone, never for a log.
+    /// Returns the password for a login. Never log it.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -98,31 +98,31 @@ impl fmt::Debug for Password {
     }
 }
 
-/// A server of the directory. There is none without TLS.
+/// The URI of an LDAP server. TLS is always required.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LdapUri {
-    /// How TLS begins.
+    /// How TLS is started.
     pub security: LdapSecurity,
-    /// Its name, which its certificate has to have, or its IPv4 address.
+    /// The host name, which must match the server's certificate, or an IPv4 address.
     pub host: String,
-    /// 636 for `ldaps`, 389 for `ldap` when absent.
+    /// The port; by default 636 for `ldaps` and 389 for `ldap`.
     pub port: u16,
 }
 
-/// How TLS begins.
+/// How TLS is started on an LDAP connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LdapSecurity {
-    /// `ldaps://`: with the connection.
+    /// `ldaps://`: immediately on connecting.
     Ldaps,
-    /// `ldap://` with `tls.starttls`: by a request, before anything else is said (RFC 4511, 4.14).
+    /// `ldap://` with `tls.starttls`: by a `StartTLS` request before any other (RFC 4511, 4.14).
     StartTls,
 }
 
 impl LdapUri {
-    /// Checks the form `ldaps://host` or `ldap://host`, with or without a port.
+    /// Parses `ldaps://host` or `ldap://host`, with or without a port.
     ///
     /// # Errors
-    /// Says what is wrong.
+    /// The text has another form.
     pub fn parse(text: &str) -> Result<Self, String> {
         const FORM: &str = "ldaps://dc1.corp.example is expected";
         let (security, rest) = match text.split_once("://") {
@@ -133,11 +133,12 @@ impl LdapUri {
         };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '@']) {
-            return Err(format!("{} says more than host and port; {FORM}", Quoted(text)));
+            return Err(format!("{} may contain only a host and a port; {FORM}", Quoted(text)));
         }
         if rest.starts_with('[') || rest.parse::<Ipv6Addr>().is_ok() {
             return Err(format!(
-                "{}: name the server, as its certificate does, or write its IPv4 address",
+                "{}: IPv6 addresses are not supported; write the name in the server's certificate, or its IPv4 \
+                 address",
                 Quoted(text)
             ));
         }
@@ -146,7 +147,7 @@ impl LdapUri {
             None => (rest, Some(if security == LdapSecurity::Ldaps { 636 } else { 389 })),
         };
         let port = port.ok_or_else(|| format!("{} has a port that is not a number from 1 to 65535", Quoted(text)))?;
-        // A certificate is compared with the name without the dot that ends it.
+        // Certificates are matched against the name without a trailing dot.
         let host = host.strip_suffix('.').unwrap_or(host);
         let is_name = |host: &str| {
             host.len() <= 253
@@ -170,7 +171,7 @@ impl LdapUri {
     }
 }
 
-/// As it is written, without the usual port.
+/// Prints the URI, omitting the default port.
 impl fmt::Display for LdapUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.scheme(), self.host)?;
@@ -181,10 +182,10 @@ impl fmt::Display for LdapUri {
     }
 }
 
-/// The file of a directory that has no `path`, beside the main file.
+/// Default name of the directory file, which is beside the main file.
 pub(crate) const USUAL_DIRECTORY: &str = "directory.toml";
 
-/// What belongs to one kind alone.
+/// Keys that apply only to `kind = "ldap"`.
 const OF_LDAP: [&str; 9] = [
     "uris",
     "base_dn",
@@ -197,13 +198,14 @@ const OF_LDAP: [&str; 9] = [
     "tls",
 ];
 
-/// The directory, when it is right, and the line of a password that stands in the file itself.
+/// Reads `[directory]`. Returns its settings if they are valid, and the line of a password that is written in the file
+/// itself.
 pub(super) fn read(section: &Section<'_>) -> (Option<DirectoryConfig>, Option<u32>) {
     let kind = section.choice("kind", &[("file", Kind::File), ("ldap", Kind::Ldap)]).map(|kind| kind.value);
     if section.is_present() && !section.has("kind") {
         section.missing("kind", "write kind = \"file\", or remove [directory]");
     }
-    // Whether it is there shows when it is read, which says more of it.
+    // A missing file is reported in more detail when it is read.
     let path = section.path("path", FileUse::OurOwn);
     let is_ldap = kind == Some(Kind::Ldap);
     let (ldap, secret_line) = read_ldap(section, is_ldap);
@@ -211,7 +213,7 @@ pub(super) fn read(section: &Section<'_>) -> (Option<DirectoryConfig>, Option<u3
     match kind {
         Some(Kind::File) => {
             for key in OF_LDAP.into_iter().filter(|key| section.has(key)) {
-                section.fault(key, "belongs to kind = \"ldap\"; a file needs path alone".to_owned());
+                section.fault(key, "belongs to kind = \"ldap\"; kind = \"file\" needs only path".to_owned());
             }
             let path = path.map_or_else(|| section.beside(USUAL_DIRECTORY), |path| path.value);
             (Some(DirectoryConfig::File(path)), secret_line)
@@ -232,7 +234,7 @@ enum Kind {
     Ldap,
 }
 
-/// Complaints about what is missing are for `is_ldap` alone.
+/// Reads the LDAP keys. Reports missing ones only if `is_ldap` is set.
 fn read_ldap(section: &Section<'_>, is_ldap: bool) -> (Option<LdapConfig>, Option<u32>) {
     let demand = |key: &'static str, remedy: &str| {
         if is_ldap && !section.has(key) {
@@ -241,7 +243,7 @@ fn read_ldap(section: &Section<'_>, is_ldap: bool) -> (Option<LdapConfig>, Optio
     };
     demand("uris", "write uris = [\"ldaps://dc1.corp.example\"], the servers in the order in which they are tried");
     demand("base_dn", "write the domain, such as base_dn = \"DC=corp,DC=example\"");
-    demand("bind_dn", "write who logs in, such as bind_dn = \"mqbridge@corp.example\"");
+    demand("bind_dn", "write the account that the bridge logs in with, such as bind_dn = \"mqbridge@corp.example\"");
     let texts = section.texts("uris");
     let base_dn = section.text("base_dn").and_then(|text| section.parsed("base_dn", &text, base_dn));
     let bind_dn = section.text("bind_dn").and_then(|text| section.parsed("bind_dn", &text, not_empty));
@@ -272,17 +274,18 @@ fn read_uris(
     tls: &Section<'_>,
 ) -> Vec<LdapUri> {
     if section.is_empty_list("uris") {
-        section.fault("uris", "an empty list leads nowhere".to_owned());
+        section.fault("uris", "the list is empty; write at least one URI".to_owned());
     }
     let mut uris: Vec<LdapUri> = Vec::new();
     for text in texts.unwrap_or_default() {
         let Some(uri) = section.parsed("uris", &text, LdapUri::parse) else { continue };
         if uri.value.security == LdapSecurity::StartTls && starttls.is_none() {
-            let what = format!("{} would send the password in clear; write ldaps:// or tls.starttls = true", uri.value);
+            let what =
+                format!("{} would send the password unencrypted; write ldaps:// or tls.starttls = true", uri.value);
             section.error("uris", text.line, what);
         }
         if uris.iter().any(|known| (&known.host, known.port) == (&uri.value.host, uri.value.port)) {
-            section.error("uris", text.line, format!("{} is there twice", Quoted(&text.value)));
+            section.error("uris", text.line, format!("{} is listed twice", Quoted(&text.value)));
             continue;
         }
         uris.push(uri.value);
@@ -291,11 +294,7 @@ fn read_uris(
         && !uris.is_empty()
         && uris.iter().all(|uri| uri.security == LdapSecurity::Ldaps)
     {
-        tls.error(
-            "starttls",
-            flag.line,
-            "is for ldap://; with ldaps:// there is TLS from the start: remove it".to_owned(),
-        );
+        tls.error("starttls", flag.line, "applies only to ldap://, and ldaps:// always uses TLS; remove it".to_owned());
     }
     uris
 }
@@ -308,7 +307,7 @@ fn read_password(section: &Section<'_>, is_ldap: bool) -> (Option<PasswordSource
     if text.is_some()
         && let Some(file) = &file
     {
-        let what = "there is bind_password as well; write only one of them".to_owned();
+        let what = "conflicts with bind_password; write only one of them".to_owned();
         section.error("bind_password_file", file.line, what);
     }
     if is_ldap && !section.has("bind_password") && !section.has("bind_password_file") {
@@ -318,7 +317,7 @@ fn read_password(section: &Section<'_>, is_ldap: bool) -> (Option<PasswordSource
     (file.or_else(|| given.map(|given| PasswordSource::Given(given.value))), secret_line)
 }
 
-/// What is surely no distinguished name. The server knows the rest.
+/// Rejects text that is clearly not a distinguished name. The server checks the rest.
 fn base_dn(text: &str) -> Result<String, String> {
     let text = text.trim();
     if text.split(',').all(|part| part.split_once('=').is_some_and(|(name, _)| !name.trim().is_empty())) {
@@ -329,7 +328,11 @@ fn base_dn(text: &str) -> Result<String, String> {
 
 fn not_empty(text: &str) -> Result<String, String> {
     let text = text.trim();
-    if text.is_empty() { Err("is empty; nobody can't log in".to_owned()) } else { Ok(text.to_owned()) }
+    if text.is_empty() {
+        Err("is empty; write the account that the bridge logs in with, such as \"mqbridge@corp.example\"".to_owned())
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 #[cfg(test)]

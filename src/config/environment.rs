@@ -1,8 +1,9 @@
 use std::fmt::Write as _;
 
-const LITERALLY: &str = "write \"$${\" for the characters themselves";
+const LITERALLY: &str = "write \"$${\" for a literal \"${\"";
 
-/// Puts environment variables in place of `${NAME}`; `$${` stands for `${` itself. Also says whether there were any.
+/// Replaces each `${NAME}` with the environment variable; `$${` is a literal `${`. Also returns whether anything was
+/// replaced.
 pub(super) fn substitute(text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<(String, bool), String> {
     let mut result = String::with_capacity(text.len());
     let mut substituted = false;
@@ -18,16 +19,16 @@ pub(super) fn substitute(text: &str, environment: &dyn Fn(&str) -> Option<String
             return Err(format!("\"${{\" without \"}}\"; {LITERALLY}"));
         };
         let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-        // What is no name, or no usual one, may be a part of a password.
+        // Do not quote an invalid or unusual name: it may be part of a password.
         if !is_name {
-            return Err(format!("what \"${{\" begins is not the name of an environment variable; {LITERALLY}"));
+            return Err(format!("\"${{\" is not followed by the name of an environment variable; {LITERALLY}"));
         }
         let Some(value) = environment(name) else {
             let is_usual = !name.contains(|letter: char| letter.is_ascii_lowercase());
             return Err(if is_usual {
                 format!("the environment variable {name} is not set")
             } else {
-                format!("the environment variable that \"${{\" begins is not set; {LITERALLY}")
+                format!("the environment variable named after \"${{\" is not set; {LITERALLY}")
             });
         };
         result.push_str(before);

@@ -1,4 +1,4 @@
-//! The files that a configuration consists of and those that it names.
+//! Reads and checks the configuration files and the files that they refer to.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -16,46 +16,46 @@ use super::connector;
 use super::problem::{Problem, Severity};
 use crate::security::{Keyring, PrivateKey, Trust};
 
-/// No sensible configuration file is longer.
+/// Maximum size of a configuration file.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// What a named file is used as, which decides who may read it.
+/// The purpose of a file that the configuration refers to, which determines who may read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileUse {
-    /// Anybody may read it: a certificate.
+    /// A file that any user may read, such as a certificate.
     Public,
-    /// Only its owner may read it, or its group if root owns it: a private key, a password.
+    /// A private key or password. Only its owner may read it, or also its group if root owns it.
     Secret,
-    /// Like a secret; holds AMQP URIs, one a line.
+    /// A secret file with one AMQP URI per line.
     Uris,
-    /// Anybody may read it: certificates of authorities that are trusted.
+    /// Trusted CA certificates, which any user may read.
     Authorities,
-    /// Like a secret; holds an RSA key that opens bodies.
+    /// A secret file with an RSA key for decrypting bodies.
     PrivateKey {
-        /// The fewest bits of it.
+        /// The minimum key size in bits.
         min_bits: usize,
     },
-    /// Made by the bridge itself, so that it need not be there.
+    /// A path that is not checked here, for example because the bridge creates it.
     OurOwn,
 }
 
-/// A file that the configuration names and that has to be there when the bridge starts.
+/// A file that the configuration refers to and that must exist when the bridge starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedFile {
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
-    /// What it is for.
+    /// The file's purpose.
     pub used_as: FileUse,
-    /// The configuration file that names it.
+    /// The configuration file that refers to it.
     pub config_file: PathBuf,
-    /// The line there.
+    /// The line of the reference.
     pub line: u32,
-    /// The key there.
+    /// The configuration key of the reference.
     pub key: String,
 }
 
 impl NamedFile {
-    /// Looks whether the file is there and fit for its use. `None` when it is.
+    /// Checks that the file exists and suits its purpose. Returns `None` if it does.
     pub fn inspect(&self) -> Option<Problem> {
         self.inspect_with(None)
     }
@@ -88,10 +88,10 @@ impl NamedFile {
     }
 }
 
-/// Reads the files of one `from.trust`.
+/// Reads the CA certificates of one `from.trust` list.
 ///
 /// # Errors
-/// A sentence about the file that is of no use, or about all of them when none holds a root.
+/// A file is unusable, or none of them holds a root certificate.
 pub fn read_trust(files: &[PathBuf]) -> Result<Trust, String> {
     let mut trust = Trust::default();
     files.iter().try_for_each(|file| add_authorities(&mut trust, file))?;
@@ -102,10 +102,10 @@ pub fn read_trust(files: &[PathBuf]) -> Result<Trust, String> {
         [file] => format!("{} holds", file.display()),
         _ => "these files hold".to_owned(),
     };
-    Err(format!("{of} no root, which is signed with its own key; chains have to end in one"))
+    Err(format!("{of} no self-signed root certificate; certificate chains must end in one"))
 }
 
-/// What is wrong with the files of a `from.trust` together, when nothing is with each of them.
+/// Reports each `from.trust` list whose files are all valid but hold no root certificate.
 pub(super) fn without_root<'a>(named: impl Iterator<Item = &'a NamedFile>) -> Vec<Problem> {
     let mut lists: BTreeMap<&Path, Vec<&NamedFile>> = BTreeMap::new();
     for file in named.filter(|file| file.used_as == FileUse::Authorities) {
@@ -120,21 +120,22 @@ pub(super) fn without_root<'a>(named: impl Iterator<Item = &'a NamedFile>) -> Ve
     lists.into_values().filter_map(fault).collect()
 }
 
-/// What tells whether a file says something else than before.
+/// SHA-256 of a file's content, used to detect changes.
 pub(super) type Fingerprint = [u8; 32];
 
-/// That of a file; `None` for one that can't be read.
+/// Returns a file's fingerprint, or `None` if it can't be read.
 pub(super) fn fingerprint(path: &Path) -> Option<Fingerprint> {
     let bytes = Opened::file(path).and_then(|opened| opened.bytes(MAX_FILE_SIZE)).ok()?;
     Some(Sha256::digest(&*bytes).into())
 }
 
-/// What kept a file from being opened, as a sentence.
+/// Returns the error message for a file that could not be opened.
 fn about(path: &Path, opened: Result<Opened, String>) -> Option<String> {
     opened.err().map(|why| format!("{} {why}", path.display()))
 }
 
-/// A consumer's private key must not stay on this machine, or get into its backups.
+/// Rejects a private key in place of a public one: a consumer's private key must not be on this machine or in its
+/// backups.
 fn fault_of_public_key(path: &Path) -> Option<String> {
     let why = match read_bytes(path, MAX_FILE_SIZE) {
         Ok(bytes) if String::from_utf8_lossy(&bytes).contains("PRIVATE KEY-----") => {
@@ -152,10 +153,10 @@ fn add_authorities(trust: &mut Trust, path: &Path) -> Result<(), String> {
     trust.add_pem(&pem).map_err(|why| format!("{} {why}", path.display()))
 }
 
-/// Reads a private key that opens bodies.
+/// Reads a private key for decrypting bodies.
 ///
 /// # Errors
-/// A sentence about the file.
+/// The file is unreadable or insecure, or the key is invalid or has an unsupported size.
 pub fn private_key(path: &Path, min_bits: usize) -> Result<PrivateKey, String> {
     private_key_with(path, min_bits, None)
 }
@@ -165,42 +166,42 @@ pub(crate) fn private_key_with(path: &Path, min_bits: usize, state_dir: Option<&
     let shown = path.display();
     let bytes = Opened::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
     let bytes = bytes.map_err(|why| format!("{shown} {why}"))?;
-    let key = PrivateKey::from_file(&bytes).map_err(|why| format!("{shown} is of no use: {why}"))?;
+    let key = PrivateKey::from_file(&bytes).map_err(|why| format!("{shown} is not usable: {why}"))?;
     match key.public().bits() {
-        bits if bits < min_bits => Err(format!("the key in {shown} has {bits} bits; it takes at least {min_bits}")),
+        bits if bits < min_bits => Err(format!("the key in {shown} has {bits} bits; at least {min_bits} are required")),
         bits if bits > Keyring::MAX_BITS => {
-            Err(format!("the key in {shown} has {bits} bits; at most {} open bodies", Keyring::MAX_BITS))
+            Err(format!("the key in {shown} has {bits} bits; at most {} are supported", Keyring::MAX_BITS))
         }
         _ => Ok(key),
     }
 }
 
-/// Reads a text of moderate length.
+/// Reads a UTF-8 text file of limited size.
 ///
 /// # Errors
-/// The second half of a sentence about the file.
+/// What is wrong, worded to follow the file's name.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let bytes = read_bytes(path, MAX_FILE_SIZE)?;
     match String::from_utf8(bytes) {
-        // The letters of ASCII in UTF-16 are valid here, each with a NUL.
+        // ASCII text in UTF-16 is valid UTF-8, but contains NUL bytes.
         Ok(text) if !text.contains('\0') => Ok(text),
         Ok(text) => Err(why_no_text(text.as_bytes())),
         Err(error) => Err(why_no_text(error.as_bytes())),
     }
 }
 
-/// Reads a file of at most so many bytes.
+/// Reads a file of at most `most` bytes.
 ///
 /// # Errors
-/// The second half of a sentence about the file.
+/// What is wrong, worded to follow the file's name.
 pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, String> {
     Opened::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
 }
 
-/// Reads a secret text. No other copy of it stays in memory.
+/// Reads a secret text file, leaving no other copy in memory.
 ///
 /// # Errors
-/// A sentence about the file, with the command that puts it right.
+/// What is wrong with the file, with the command that fixes it.
 pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
     let read = || {
         let mut bytes = Opened::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
@@ -212,18 +213,18 @@ pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
     read().map_err(|why| format!("{} {why}", path.display()))
 }
 
-/// In which encoding a file was saved that is not in UTF-8, as the second half of a sentence about it.
+/// Describes the encoding of a file that is not UTF-8, worded to follow the file's name.
 fn why_no_text(bytes: &[u8]) -> String {
     if bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]) || bytes.contains(&0) {
         return "is in UTF-16, which Notepad and PowerShell call Unicode; save it as UTF-8".to_owned();
     }
     let valid = str::from_utf8(bytes).err().map_or(0, |error| error.valid_up_to());
     let line = 1 + bytes.iter().take(valid).filter(|byte| **byte == b'\n').count();
-    format!("is not a text in UTF-8: line {line} has a letter in another encoding; save it as UTF-8")
+    format!("is not UTF-8 text: line {line} has a character in another encoding; save it as UTF-8")
 }
 
-/// A file that is open, and what it was when it was opened: whoever puts another one into its place changes nothing. The
-/// only way to the contents of named files. Errors are the second half of a sentence about it.
+/// An open file with its metadata, so that replacing the path after the checks has no effect. All referenced files are
+/// read through it. Errors are worded to follow the file's name.
 struct Opened {
     file: File,
     metadata: Metadata,
@@ -240,7 +241,7 @@ impl Opened {
         match metadata.file_type() {
             kind if kind.is_file() => Ok(Self { file, metadata }),
             kind if kind.is_dir() => Err("is a directory".to_owned()),
-            _ => Err("is no regular file but a pipe or a device".to_owned()),
+            _ => Err("is a pipe or a device, not a regular file".to_owned()),
         }
     }
 
@@ -259,13 +260,13 @@ impl Opened {
         Ok(opened)
     }
 
-    /// All of it, when it is not longer. It is read into one buffer of its size, so that wiping that leaves no copy.
+    /// Reads the whole file if it has at most `most` bytes. Uses a single buffer, so that wiping it leaves no copy.
     fn bytes(mut self, most: u64) -> Result<Zeroizing<Vec<u8>>, String> {
         if self.metadata.len() > most {
             let most = if most < 1 << 20 { format!("{} KiB", most >> 10) } else { format!("{} MiB", most >> 20) };
-            return Err(format!("is longer than {most} and surely not what was meant"));
+            return Err(format!("is larger than the limit of {most}"));
         }
-        // By the byte more it shows that there is nothing behind.
+        // The extra byte detects a file that has grown.
         let mut bytes = Zeroizing::new(vec![0; self.metadata.len() as usize + 1]);
         let mut filled = 0;
         while let Some(room) = bytes.get_mut(filled..).filter(|room| !room.is_empty()) {
@@ -283,35 +284,35 @@ impl Opened {
     }
 }
 
-/// Does not block: opening a pipe would otherwise wait for a writer.
+/// Opens a file without blocking; opening a pipe would otherwise wait for a writer.
 fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::NONBLOCK.union(OFlags::NOCTTY).bits();
     OpenOptions::new().read(true).custom_flags(flags.cast_signed()).open(path)
 }
 
-/// The path without symbolic links, if it exists and is `directory` or lies below it.
+/// Returns the canonical path if it exists and is `directory` or lies below it.
 pub(crate) fn resolve_within(directory: &Path, path: &Path) -> Option<PathBuf> {
     let directory = fs::canonicalize(directory).ok()?;
     fs::canonicalize(path).ok().filter(|path| path.starts_with(directory))
 }
 
-/// Who besides the owner may do what with a file.
+/// Returns a file's permission bits.
 pub(crate) fn mode(path: &Path) -> Option<u32> {
     fs::metadata(path).ok().map(|metadata| metadata.permissions().mode())
 }
 
-/// What a directory of routes holds.
+/// The contents of the routes directory.
 #[derive(Debug, Default)]
 pub(crate) struct RouteFiles {
     /// The route files, by name.
     pub(crate) routes: Vec<PathBuf>,
-    /// What was surely meant to be one; see [`meant_as`].
+    /// Route files with a wrong extension; see [`meant_as`].
     pub(crate) misnamed: Vec<PathBuf>,
-    /// The names of what else is not read. Hidden files are not meant to be, and are not among them.
+    /// Names of the other entries, which are not read. Hidden files are omitted.
     pub(crate) strays: Vec<String>,
 }
 
-/// The right name of a file that an editor of Windows has called `Orders.TOML` or `orders.toml.txt`.
+/// Returns the intended name of a file that a Windows editor saved as `Orders.TOML` or `orders.toml.txt`.
 pub(super) fn meant_as(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
     let lower = name.to_ascii_lowercase();
@@ -320,7 +321,7 @@ pub(super) fn meant_as(path: &Path) -> Option<PathBuf> {
     (meant != name).then(|| path.with_file_name(meant))
 }
 
-/// The file that was probably meant to be this one, which is not there.
+/// Finds a misnamed file that was probably meant to be the missing `path`.
 pub(crate) fn misnamed(path: &Path) -> Option<PathBuf> {
     let directory = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
     let wanted = path.file_name()?;
@@ -333,7 +334,7 @@ pub(crate) fn misnamed(path: &Path) -> Option<PathBuf> {
     found.is_file().then_some(found)
 }
 
-/// Looks into a directory of routes.
+/// Lists and classifies the entries of a routes directory.
 pub(crate) fn route_files(directory: &Path) -> io::Result<RouteFiles> {
     let mut files = RouteFiles::default();
     for entry in fs::read_dir(directory)? {
@@ -342,7 +343,7 @@ pub(crate) fn route_files(directory: &Path) -> io::Result<RouteFiles> {
         if name.as_encoded_bytes().starts_with(b".") {
             continue;
         }
-        // A dangling link stays in: reading it says so, skipping it would lose a route in silence.
+        // Keep a dangling link: reading it reports an error, while skipping it would silently lose a route.
         if path.extension().is_some_and(|extension| extension == "toml") && !path.is_dir() {
             files.routes.push(path);
         } else if meant_as(&path).is_some() && path.is_file() {
@@ -357,7 +358,7 @@ pub(crate) fn route_files(directory: &Path) -> io::Result<RouteFiles> {
     Ok(files)
 }
 
-/// What the operating system says, as the second half of a sentence about the file.
+/// Describes an I/O error, worded to follow the file's name.
 pub(crate) fn why(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound => "does not exist".to_owned(),

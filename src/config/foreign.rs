@@ -1,5 +1,5 @@
-//! `[foreign_computers.NAME]`: computers that the bridge stands in for. Each has its own name, GUID, queues and public key,
-//! and its private key stays with the consumer.
+//! `[foreign_computers.NAME]`: computers that the bridge represents. Each has its own name, GUID, queues and public
+//! key, and its private key stays with the consumer.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,20 +13,20 @@ use super::route::{Privacy, Route, SecurityMode};
 use super::{Config, Settings};
 use crate::mqqb::wire::{FormatName, Guid};
 
-/// The limit of a computer account's name.
+/// Maximum length of a computer account's name.
 const MAX_NAME: usize = 15;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ForeignComputer {
-    /// In lower case.
+    /// The computer name, in lower case.
     pub(crate) name: String,
-    /// Without one, the directory's GUID counts, and [`Self::guid_at`].
+    /// The configured GUID. If `None`, the directory's GUID and [`Self::guid_at`] apply.
     pub(crate) guid: Option<Guid>,
     /// The key that `directory register` publishes.
     pub(crate) public_key_file: Option<PathBuf>,
 }
 
-/// The foreign computers, and which routes have their queues.
+/// The foreign computers, and the routes that serve their queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ForeignComputers {
     by_name: BTreeMap<String, ForeignComputer>,
@@ -35,12 +35,12 @@ pub(crate) struct ForeignComputers {
 }
 
 impl ForeignComputer {
-    /// The configured GUID, or else one derived from the name and the bridge's GUID `own`.
+    /// Returns the configured GUID, or else one derived from the name and the bridge's GUID `own`.
     pub(crate) fn guid_at(&self, own: Guid) -> Guid {
         self.guid.unwrap_or_else(|| Guid::derived(own, &format!("computer {}", self.name)))
     }
 
-    /// What is wrong if the directory has the computer under the GUID `registered`.
+    /// Returns an error message if the configured GUID differs from `registered`, the one in the directory.
     pub(crate) fn guid_conflict(&self, registered: Guid) -> Option<String> {
         let (name, configured) = (&self.name, self.guid.filter(|guid| *guid != registered)?);
         Some(format!(
@@ -49,7 +49,7 @@ impl ForeignComputer {
         ))
     }
 
-    /// The queue manager that senders see. Its DNS name is in the bridge's domain.
+    /// Returns the queue manager settings that senders see for this computer. Its DNS name is in the bridge's domain.
     pub(super) fn as_queue_manager(&self, bridge: &QueueManagerConfig) -> QueueManagerConfig {
         let short = bridge.name.split('.').next().unwrap_or_default();
         let mut names = bridge.accept_as.iter().chain([&bridge.name]);
@@ -64,12 +64,12 @@ impl ForeignComputers {
         self.by_name.values()
     }
 
-    /// The computer of a host name, with or without a domain.
+    /// Finds the computer with a host name, with or without a domain.
     pub(super) fn named(&self, host: &str) -> Option<&ForeignComputer> {
         self.by_name.get(&host.split('.').next()?.to_lowercase())
     }
 
-    /// The computer that a destination certainly means. With a domain, its name may be another machine's.
+    /// Finds the computer that a destination unambiguously refers to. A name with a domain may be another machine's.
     pub(super) fn of_queue(&self, name: &FormatName) -> Option<&ForeignComputer> {
         match name {
             FormatName::Direct(direct) => self.by_name.get(&direct.address.to_lowercase()),
@@ -78,17 +78,17 @@ impl ForeignComputers {
         }
     }
 
-    /// `None` if the route's queue is the bridge's own.
+    /// Returns the computer that owns a route's queue, or `None` if the bridge itself does.
     pub(crate) fn of_route(&self, route: &str) -> Option<&ForeignComputer> {
         self.by_name.get(self.of_routes.get(route)?)
     }
 
-    /// The name of the machine that has a route's queue; `own` is the bridge's.
+    /// Returns the name of the machine that owns a route's queue; `own` is the bridge's name.
     pub(crate) fn machine_of<'a>(&'a self, route: &str, own: &'a str) -> &'a str {
         self.of_routes.get(route).map_or(own, String::as_str)
     }
 
-    /// A route's queue as operators name it: `private$\orders`, or `warehouse\private$\orders`.
+    /// Returns a route's queue as operators name it: `private$\orders`, or `warehouse\private$\orders`.
     pub(crate) fn queue_name(&self, route: &Route) -> String {
         match self.of_routes.get(&route.name) {
             Some(computer) => format!("{computer}\\{}", route.from.queue),
@@ -102,14 +102,14 @@ impl ForeignComputers {
 }
 
 impl Settings {
-    /// The configuration without the routes of foreign computers, for comparison with the directory.
+    /// Returns the configuration without the routes of foreign computers, for comparison with the directory.
     pub(crate) fn own_machine(&self) -> Config {
         let mut config = self.config.clone();
         config.routes.retain(|route| self.options.foreign.of_route(&route.name).is_none());
         config
     }
 
-    /// Each foreign computer, with the configuration that it would have as a machine of its own.
+    /// Yields each foreign computer with the configuration that it would have as a separate machine.
     pub(crate) fn foreign_machines(&self) -> impl Iterator<Item = (&ForeignComputer, Config)> {
         let foreign = &self.options.foreign;
         foreign.iter().map(move |computer| {
@@ -143,7 +143,7 @@ fn read_guid(text: &str, others: &ForeignComputers) -> Result<Guid, String> {
     let guid = text.parse::<Guid>().map_err(|error| error.to_string())?;
     match others.iter().find(|other| other.guid == Some(guid)) {
         Some(other) => Err(format!("{guid} is also the GUID of foreign computer {}", other.name)),
-        None if guid.is_null() => Err("the null GUID identifies nothing".to_owned()),
+        None if guid.is_null() => Err("the null GUID is not a valid identity".to_owned()),
         None => Ok(guid),
     }
 }
@@ -164,7 +164,7 @@ fn fault_of_name(name: &str, bridge: &QueueManagerConfig, others: &ForeignComput
     }
 }
 
-/// Why a route can't serve a queue of a foreign computer.
+/// Returns an error message if the route can't serve a queue of a foreign computer.
 pub(super) fn fault_of_route(route: &Route, computer: &str) -> Option<String> {
     (route.mode == SecurityMode::NonTransparent && route.from.privacy != Privacy::None).then(|| {
         format!(

@@ -1,14 +1,14 @@
 /// A messaging framework that keeps its headers in the extension of MSMQ messages: `to.pack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framework {
-    /// An XML list of keys and values.
+    /// `NServiceBus`: an XML list of keys and values.
     NServiceBus,
-    /// A JSON object of strings. `MassTransit` 2 writes the same form.
+    /// Rebus: a JSON object of strings. `MassTransit` 2 writes the same form.
     Rebus,
 }
 
 impl Framework {
-    /// As it is written in the files.
+    /// Returns the name used in the configuration.
     pub const fn word(self) -> &'static str {
         match self {
             Self::NServiceBus => "nservicebus",
@@ -16,22 +16,22 @@ impl Framework {
         }
     }
 
-    /// All of them, by their words.
+    /// All frameworks, by their names in the configuration.
     pub(super) const WORDS: [(&'static str, Self); 2] =
         [(Self::NServiceBus.word(), Self::NServiceBus), (Self::Rebus.word(), Self::Rebus)];
 }
 
-/// `to.unpack`: whose headers are looked for in the extension.
+/// `to.unpack`: the framework whose headers are read from the extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unpack {
-    /// This framework's: every extension of the route is expected to be one of its header lists.
+    /// Expect this framework's headers in every extension of the route.
     Only(Framework),
-    /// Those of whichever framework the extension shows; of none in any other.
+    /// Detect the framework from the extension, and ignore extensions of other formats.
     Auto,
 }
 
 impl Unpack {
-    /// As it is written in the files.
+    /// Returns the name used in the configuration.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Only(framework) => framework.word(),
@@ -39,7 +39,7 @@ impl Unpack {
         }
     }
 
-    /// All of them, by their words.
+    /// All values, by their names in the configuration.
     pub(super) const WORDS: [(&'static str, Self); 3] = {
         const NSERVICEBUS: Unpack = Unpack::Only(Framework::NServiceBus);
         const REBUS: Unpack = Unpack::Only(Framework::Rebus);

@@ -1,28 +1,28 @@
-//! The address of another machine, as `[addresses]` and the directory write it.
+//! The address of another machine, as written in `[addresses]` and the directory.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-/// Where a machine can be reached.
+/// The host and optional port of another machine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MachineAddress {
-    /// Its address, or a name to be resolved.
+    /// The IP address, or a name to resolve.
     pub host: Host,
-    /// The port, where it is not 1801.
+    /// The port, if it is not the default 1801.
     pub port: Option<u16>,
 }
 
 /// An IP address or a host name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Host {
-    /// An address.
+    /// An IP address.
     Ip(IpAddr),
-    /// A name.
+    /// A host name.
     Name(String),
 }
 
-/// Text that is not the address of a machine.
+/// Error for text that is not a valid machine address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "an IP address or a host name, with or without a port, is expected, such as 10.1.2.3, 10.1.2.3:1801 or win01.corp.example"
@@ -55,7 +55,7 @@ impl FromStr for MachineAddress {
     }
 }
 
-/// As it is written in the file.
+/// Prints the address in the syntax of the configuration.
 impl fmt::Display for MachineAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.host, self.port) {
@@ -67,7 +67,7 @@ impl fmt::Display for MachineAddress {
     }
 }
 
-/// Whether this can be the name of a computer. Four numbers with dots are meant to be an address.
+/// Returns whether `name` is a valid host name. Text of only digits and dots is treated as an address.
 pub(crate) fn is_host_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= 253

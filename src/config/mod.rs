@@ -1,11 +1,11 @@
-//! What the operator asked for: files read whole, checked whole, and turned into the types that the bridge runs.
+//! Reads and validates the configuration files, and converts them to the types that the bridge runs with.
 //!
-//! [`Settings::load`] either gives [`Settings`] in which everything holds, or all [`Problems`] at once, each with file, line,
-//! key, what is wrong, and the nearest valid name. What a file says and what the bridge runs are different types:
-//! nothing of [`Config`] has to be checked again, and nothing of it holds a default that was meant as "not given".
+//! [`Settings::load`] returns either valid [`Settings`] or all [`Problems`] at once, each with file, line, key,
+//! description and the nearest valid name. A [`Config`] needs no further validation, and has no placeholder values for
+//! "not given".
 //!
-//! Only names of MSMQ and of ciphers are known here besides; no socket is opened, no name resolved, no named file looked into but
-//! by [`NamedFile::inspect`] and [`Contents::read`], which only tells whether it is another one.
+//! This module depends only on MSMQ names and cipher names. It opens no socket and resolves no name. Referenced files
+//! are read only by [`NamedFile::inspect`], and by [`Contents::read`] to detect changes.
 
 mod access;
 mod address;
@@ -82,48 +82,48 @@ use route::{AnyRoute, RouteDraft, Surroundings};
 /// The main file of an installed bridge.
 pub(crate) const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
 
-/// A configuration in which everything holds.
+/// A validated configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Who we are towards MSMQ.
+    /// The bridge's identity and settings as an MSMQ queue manager.
     pub queue_manager: QueueManagerConfig,
-    /// The durable queues.
+    /// Quotas of the durable queues.
     pub store: StoreConfig,
     /// The keys that senders encrypt for.
     pub keys: KeysConfig,
-    /// Keys of bodies that are kept.
+    /// Limits of the cache of body encryption keys.
     pub key_cache: KeyCacheConfig,
-    /// Where users, machines and queues are looked up; `None`: nowhere.
+    /// Where users, machines and queues are looked up, if anywhere.
     pub directory: Option<DirectoryConfig>,
-    /// The brokers of AMQP 0-9-1, by name.
+    /// The AMQP 0-9-1 connectors, by name.
     pub connectors: BTreeMap<String, ConnectorConfig>,
-    /// The foreign systems of other types, by name.
+    /// The connectors of other types, by name.
     pub other_connectors: BTreeMap<String, AnyConnector>,
     /// The routes from MSMQ, by name.
     pub routes: Vec<Route>,
     /// The routes to MSMQ, by name.
     pub return_routes: Vec<ReturnRoute>,
-    /// Local control.
+    /// The control socket.
     pub admin: AdminConfig,
-    /// Where probes, monitors and browsers ask; `None`: nowhere.
+    /// The HTTP listener for health probes, metrics and the status page, if enabled.
     pub http: Option<HttpConfig>,
-    /// The log.
+    /// Log settings.
     pub log: LogConfig,
-    /// The files that this was read from, the main one first.
+    /// The configuration files that were read, the main one first.
     pub source_files: Vec<PathBuf>,
-    /// The files that it names and that have to be there when the bridge starts.
+    /// Other files that the configuration refers to and that must exist at the start.
     pub named_files: Vec<NamedFile>,
-    /// What looked wrong.
+    /// Warnings found while loading.
     pub warnings: Vec<Problem>,
 }
 
 impl Config {
-    /// The file of a route; the main file if there is no such route.
+    /// Returns the file of a route, or the main file if there is no such route.
     pub(crate) fn route_file(&self, route: &str) -> PathBuf {
         route_file(&self.source_files, route)
     }
 
-    /// The file of the directory, where that is one.
+    /// Returns the path of the directory file, if the directory is a file.
     pub const fn directory_file(&self) -> Option<&PathBuf> {
         match &self.directory {
             Some(DirectoryConfig::File(path)) => Some(path),
@@ -131,8 +131,8 @@ impl Config {
         }
     }
 
-    /// The first route that can't do without the directory: it names groups, wants senders proven, or sends to machines that
-    /// nothing else knows. What lists of the directory forbid is not among it: a file that is not there has none.
+    /// Returns the first route that requires the directory: to resolve groups, verify senders, or find a machine's key
+    /// or address. Access lists do not count, because a missing directory file has none.
     pub fn needs_directory(&self) -> Option<&str> {
         let needed_by = |route: &&Route| {
             let from = &route.from;
@@ -146,8 +146,8 @@ impl Config {
         from_msmq.or_else(|| self.return_routes.iter().find(needed_for).map(|route| route.name.as_str()))
     }
 
-    /// Looks at the files that the configuration names: what is not there, or can be read by others, keeps the bridge
-    /// from running. The warnings are among what is given.
+    /// Checks the files that the configuration refers to. A missing file, or a secret that other users can read, is an
+    /// error. The result includes the warnings from loading.
     pub fn inspect(&self) -> Problems {
         let state_dir = Some(self.queue_manager.state_dir.as_path());
         let mut found: Vec<_> = self.named_files.iter().filter_map(|file| file.inspect_with(state_dir)).collect();
@@ -160,7 +160,7 @@ impl Config {
 /// [`Settings::load`] for programs that use no [`Options`].
 ///
 /// # Errors
-/// All that is wrong, warnings among it. A value that [`Config`] can't carry is an error.
+/// All problems, including warnings. A value that [`Config`] can't represent is an error.
 pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result<Config, Problems> {
     Settings::load(path, environment)?.into_config()
 }
@@ -179,10 +179,10 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
                         "{why}; without --config, commands read the file that MQBRIDGE_CONFIG names, else this one, else \
                          ./mqbridge.toml. \"mqbridge new\" writes a configuration"
                     ),
-                    None => format!("{why}; --config says which file is read"),
+                    None => format!("{why}; use --config to name another file"),
                 };
             }
-            // Whatever lies beside a file that is not there is not its routes.
+            // Without a main file, the files beside it are not read as routes.
             context.report(Severity::Error, path, None, None, why);
             return Err(Problems::sorted(context.problems.take(), &source_files));
         }
@@ -220,8 +220,8 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
     Ok(Settings { config, options: Options { addresses, ..options } })
 }
 
-/// Where the control socket of a bridge with this main file is, as far as the file can be read, whatever else is wrong with it.
-/// `None` also where the key that says so is faulty: what holds without it may be another bridge's.
+/// Returns the control socket's path from a main file, ignoring unrelated errors. Returns `None` if the key that sets
+/// it is invalid, because the default may be another bridge's socket.
 pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let directory = path.parent().unwrap_or_else(|| Path::new("")).to_owned();
     let context = Context::new(directory, &environment);
@@ -237,14 +237,14 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     let (problems, known) = (context.problems.take(), context.known.take());
     let is_given = root.section("admin").has("socket");
     let is_default = !is_given && !root.section("queue_manager").has("state_dir");
-    // The key that is not there may be the one that nobody knows, misspelt, or be in a section that is.
+    // An unknown key or section may be a misspelling of the missing key.
     let may_say_where = |key: &str| {
         let is_near = key.starts_with("queue_manager.") || !key.contains('.');
         is_default && is_near && !known.contains(key)
     };
     let says_where = |key: &str| match key {
         "queue_manager" | "queue_manager.state_dir" => !is_given,
-        // The section says nothing else: a key that it can't have was meant for this one.
+        // `[admin]` has only this key, so any unknown key in it was meant as `socket`.
         key => key == "admin" || key.starts_with("admin.") || may_say_where(key),
     };
     let is_faulty =
@@ -252,7 +252,7 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     (!problems.iter().any(is_faulty)).then_some(socket)
 }
 
-/// Where a bridge keeps its state, and where it is controlled.
+/// The paths of a bridge's state directory and control socket.
 #[derive(Debug)]
 pub(crate) struct StatePaths {
     pub(crate) directory: PathBuf,
@@ -264,7 +264,7 @@ impl StatePaths {
         Self { directory: config.queue_manager.state_dir.clone(), socket: config.admin.socket.clone() }
     }
 
-    /// Reads them from a main file that may have other faults. `None` if a fault leaves either in doubt.
+    /// Reads the paths from a main file that may have other errors. Returns `None` if an error leaves either in doubt.
     pub(crate) fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let context = Context::new(path.parent().unwrap_or_else(|| Path::new("")).to_owned(), environment);
         let text = files::read(path).ok()?;
@@ -287,7 +287,7 @@ impl StatePaths {
     }
 }
 
-/// What the main file says.
+/// The parsed main file.
 struct Main {
     process: Process,
     addresses: Addresses,
@@ -319,7 +319,7 @@ fn read_routes(
     let files = match files::route_files(&directory) {
         Ok(files) => files,
         Err(error) => {
-            // Somebody who begins may have no routes yet; routes that can't be read are none the less there.
+            // A new installation may have no routes directory yet, but an unreadable one is an error.
             let is_allowed = given.is_none() && error.kind() == ErrorKind::NotFound;
             let severity = if is_allowed { Severity::Warning } else { Severity::Error };
             let text = format!("{} {}", directory.display(), files::why(&error));
@@ -331,10 +331,7 @@ fn read_routes(
     let files::RouteFiles { routes: files, misnamed, strays } = files;
     for file in &misnamed {
         let meant = files::meant_as(file).unwrap_or_default();
-        let text = format!(
-            "this route is not read and not in force, because of the file's name; rename it to {}",
-            meant.display()
-        );
+        let text = format!("this route is ignored because of the file's name; rename it to {}", meant.display());
         context.report(Severity::Warning, file, None, None, text);
     }
     if !strays.is_empty() {
@@ -345,7 +342,7 @@ fn read_routes(
         context.report(Severity::Warning, path, None, None, text);
     }
     let surroundings = Surroundings {
-        // A machine whose own name is missing can't tell which queues are its own.
+        // Without the machine's name, local queues can't be recognised.
         machine: main.map(|main| &main.process.queue_manager).filter(|machine| !machine.name.is_empty()),
         connectors: main.map(|main| &main.connectors),
         foreign: main.map(|main| &main.foreign),
@@ -374,7 +371,7 @@ fn read_routes(
     (routes, return_routes, options)
 }
 
-/// A copy that an editor has left: it looks like a route and is none.
+/// Warns of files that are not read as routes, such as an editor's backup copies.
 fn warn_of_strays(directory: &Path, strays: &[String], context: &Context<'_>) {
     const SHOWN: usize = 5;
     let names: Vec<_> = strays.iter().take(SHOWN).map(|name| Quoted(name).to_string()).collect();
@@ -382,7 +379,8 @@ fn warn_of_strays(directory: &Path, strays: &[String], context: &Context<'_>) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let text = format!("no routes, and not read: {}{more}; a route is a file NAME.toml", names.join(", "));
+    let text =
+        format!("ignored, because these are not route files: {}{more}; a route is a file NAME.toml", names.join(", "));
     context.report(Severity::Warning, directory, None, None, text);
 }
 
@@ -401,14 +399,15 @@ fn read_route(path: &Path, surroundings: Surroundings<'_>, context: &Context<'_>
     Some(draft)
 }
 
-/// What is kept by and by must leave room for what comes.
+/// Warns if dead letters and journals can fill the store and leave no space for incoming messages.
 fn warn_of_room(store: StoreConfig, routes: &[Route], path: &Path, context: &Context<'_>) {
     let journals: u64 = routes.iter().filter_map(|route| route.from.journal).sum();
     let kept = journals.saturating_add(2 * store.dead_letter_quota);
     if kept >= store.quota {
         let text = format!(
-            "two queues of dead letters and the journals may hold {} together, and [store] quota is {}: once they are full \
-             nothing more is taken; raise quota, or lower dead_letter_quota and journal_quota",
+            "the two dead-letter queues and the journals may hold {} together, and [store] quota is {}: once \
+             they are full, no more messages are accepted; raise quota, or lower dead_letter_quota and \
+             journal_quota",
             values::Size(kept),
             values::Size(store.quota)
         );
@@ -430,14 +429,15 @@ fn route_file(source_files: &[PathBuf], route: &str) -> PathBuf {
     source_files.iter().skip(1).find(is_it).or(source_files.first()).cloned().unwrap_or_default()
 }
 
-/// What asks who somebody is, and nobody can say.
+/// Warns of routes that need to identify senders when no directory is configured.
 fn warn_without_directory(routes: &[Route], path: &Path, context: &Context<'_>) {
     for route in routes {
         let from = &route.from;
-        // A user's name is a fault of its own.
+        // A user name gets its own error elsewhere.
         if let Some(group) = from.senders.named().find(|name| !name.contains('\\')) {
             let text = format!(
-                "route {} lets the group {} send, and there is no [directory] that says who is in it: nobody may",
+                "route {} admits the group {}, but there is no [directory] that lists its members, so none of \
+                 them can send",
                 route.name,
                 Quoted(group)
             );
@@ -445,7 +445,8 @@ fn warn_without_directory(routes: &[Route], path: &Path, context: &Context<'_>) 
         }
         if from.is_proven_by_directory() {
             let text = format!(
-                "route {} takes proven senders only, and there is no [directory] with their certificates: it takes nothing",
+                "route {} accepts only verified senders, but there is no [directory] with their certificates, \
+                 so it accepts nothing",
                 route.name
             );
             context.report(Severity::Warning, path, None, None, text);
@@ -453,7 +454,7 @@ fn warn_without_directory(routes: &[Route], path: &Path, context: &Context<'_>) 
     }
 }
 
-/// Warns when others may read a password or change what the bridge does.
+/// Warns if other users can read a password in the file, or can write to it.
 pub(crate) fn warn_of_modes(path: &Path, secret_line: Option<u32>, context: &Context<'_>) {
     const OTHERS_READ: u32 = 0o004;
     const OTHERS_WRITE: u32 = 0o002;
@@ -462,11 +463,11 @@ pub(crate) fn warn_of_modes(path: &Path, secret_line: Option<u32>, context: &Con
     if mode & OTHERS_READ != 0
         && let Some(line) = secret_line
     {
-        let text = format!("everybody may read this password; keep it in a file of its own, or chmod o-r {shown}");
+        let text = format!("all users can read this password; keep it in a file of its own, or chmod o-r {shown}");
         context.report(Severity::Warning, path, Some(line), None, text);
     }
     if mode & OTHERS_WRITE != 0 {
-        let text = format!("everybody may write to this file; chmod o-w {shown}");
+        let text = format!("all users can write to this file; chmod o-w {shown}");
         context.report(Severity::Warning, path, None, None, text);
     }
 }
@@ -477,14 +478,14 @@ mod tests {
 
     use super::*;
 
-    /// A shipped file with the keys in it that it shows as comments.
+    /// Returns a shipped file with its commented-out keys enabled.
     fn uncommented(name: &str) -> String {
         let text = files::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("config").join(name)).unwrap();
         let is_key = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;
         text.lines().map(|line| if is_key(line) { &line[1..] } else { line }).collect::<Vec<_>>().join("\n")
     }
 
-    /// Keys that the code asks for and the file doesn't have.
+    /// Returns the keys that the code reads and the file lacks.
     fn undocumented(text: &str, read: impl FnOnce(&Document<'_>, &raw::Section<'_>)) -> Vec<String> {
         let environment = |_: &str| Some("x".to_owned());
         let context = Context::new(PathBuf::new(), &environment);

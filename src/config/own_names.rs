@@ -1,4 +1,4 @@
-//! The names that mean this machine. The running bridge and the diagnostic commands both ask here.
+//! The names that refer to this machine. Used by both the running bridge and the diagnostic commands.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use crate::config::queue_name::is_with_domain;
 use crate::mqqb::wire::{DirectName, Protocol};
 
-/// Every name and address by which this machine is called.
+/// All names and addresses that refer to this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnNames {
     /// `queue_manager.name` in lower case.
@@ -16,12 +16,12 @@ pub struct OwnNames {
     addresses: HashMap<IpAddr, OwnName>,
 }
 
-/// Why a name means this machine.
+/// Why a name refers to this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnName {
-    /// `queue_manager.name`.
+    /// The name is `queue_manager.name`.
     Configured,
-    /// It is in `queue_manager.accept_as`.
+    /// The name is in `queue_manager.accept_as`.
     AcceptAs,
     /// `localhost`, `.`, or a loopback address.
     Local,
@@ -29,20 +29,20 @@ pub enum OwnName {
     Called,
 }
 
-/// Behind "the name is".
+/// Worded to follow "the name is".
 impl fmt::Display for OwnName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Configured => "queue_manager.name",
             Self::AcceptAs => "one of queue_manager.accept_as",
-            Self::Local => "what every machine calls itself",
+            Self::Local => "a name for the local machine",
             Self::Called => "the address that the sender connects to",
         })
     }
 }
 
 impl OwnNames {
-    /// `name` and `accept_as` of the configuration. `localhost`, `.` and loopback addresses always mean this machine.
+    /// Creates the set from `name` and `accept_as`. `localhost`, `.` and loopback addresses are always included.
     pub fn new<'a>(name: &'a str, accept_as: impl IntoIterator<Item = &'a str>) -> Self {
         let mut own = Self { name: name.to_lowercase(), names: HashMap::new(), addresses: HashMap::new() };
         let local = ["localhost", "."].map(|name| (name, OwnName::Local));
@@ -60,14 +60,14 @@ impl OwnNames {
         own
     }
 
-    /// Whether a direct name means this machine. `called` is the address that the sender connected to: whoever names
-    /// it names us.
+    /// Returns whether a direct name refers to this machine. `called`, the address that the sender connected to, always
+    /// does.
     pub fn mean(&self, name: &DirectName, called: IpAddr) -> bool {
         self.why(name, called).is_some()
     }
 
-    /// Why a direct name means this machine; `None` when it does not. `queue_manager.name` does with any domain behind it, for
-    /// Windows knows itself by its full DNS name.
+    /// Returns why a direct name refers to this machine, or `None` if it does not. `queue_manager.name` matches with
+    /// any domain, because Windows knows itself by its full DNS name.
     pub fn why(&self, name: &DirectName, called: IpAddr) -> Option<OwnName> {
         let is_in_a_domain = || {
             matches!(name.protocol, Protocol::Tcp | Protocol::Os)
@@ -77,8 +77,7 @@ impl OwnNames {
         self.why_exactly(name, called).or_else(|| is_in_a_domain().then_some(OwnName::Configured))
     }
 
-    /// The same without names that only begin as this machine's does: what is sent to one of those may be for another machine of
-    /// that name in another domain.
+    /// Like `why`, but does not match this machine's name with an unlisted domain, which may belong to another machine.
     pub(crate) fn why_exactly(&self, name: &DirectName, called: IpAddr) -> Option<OwnName> {
         match name.protocol {
             Protocol::Tcp | Protocol::Os => match address(&name.address) {
@@ -95,12 +94,12 @@ impl OwnNames {
     }
 }
 
-/// A full name of DNS may end with a point. A point alone is this machine.
+/// Strips the trailing dot of a fully qualified DNS name. A single dot means this machine and is kept.
 fn without_root(name: &str) -> &str {
     name.strip_suffix('.').filter(|rest| !rest.is_empty()).unwrap_or(name)
 }
 
-/// An address in any spelling, IPv6 with or without brackets.
+/// Parses an IP address in any notation, IPv6 with or without brackets.
 fn address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     bare.parse::<IpAddr>().ok().map(|address| address.to_canonical())

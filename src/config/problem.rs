@@ -4,36 +4,36 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-/// Something that is wrong with the configuration, or that looks wrong.
+/// An error or warning about the configuration.
 ///
 /// Prints as one line: `config/routes/orders.toml:7: to.connector: there is no connector "rabit"; did you mean
 /// "rabbit"?`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// Whether the bridge can run in spite of it.
+    /// Whether this is an error or a warning.
     pub severity: Severity,
-    /// The file it is in.
+    /// The file that has the problem.
     #[serde(serialize_with = "as_shown")]
     pub file: PathBuf,
-    /// The line, counted from 1, when there is one: a missing section has none.
+    /// The line, starting at 1. `None` if there is none, as for a missing section.
     pub line: Option<u32>,
-    /// The key, with the sections it is in, such as `to.connector`.
+    /// The key, including its sections, such as `to.connector`.
     pub key: Option<String>,
-    /// What is wrong, and what would be right.
+    /// What is wrong, and how to fix it.
     pub text: String,
 }
 
-/// How bad a [`Problem`] is.
+/// The severity of a [`Problem`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// The bridge doesn't start.
     Error,
-    /// The bridge starts, but probably not with what was meant.
+    /// The bridge starts, but probably does not do what was intended.
     Warning,
 }
 
-/// JSON has no word for a name that is no Unicode.
+/// Serializes a path lossily, because JSON can't represent names that are not Unicode.
 fn as_shown<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&path.display())
 }
@@ -55,8 +55,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Everything that is wrong with a configuration, in the order of the files: all of it at once, so that it can be
-/// put right at once.
+/// All errors and warnings of a configuration, in file order, so that they can be fixed in one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems(Vec<Problem>);
 
@@ -71,35 +70,35 @@ impl Problems {
         Self(found)
     }
 
-    /// These, and then the others.
+    /// Appends `others` to these problems.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
         self.0.extend(others.0);
         self
     }
 
-    /// What keeps the bridge from running.
+    /// Returns the errors, which prevent the bridge from starting.
     pub fn errors(&self) -> impl Iterator<Item = &Problem> {
         self.0.iter().filter(|problem| problem.severity == Severity::Error)
     }
 
-    /// What only looks wrong.
+    /// Returns the warnings.
     pub fn warnings(&self) -> impl Iterator<Item = &Problem> {
         self.0.iter().filter(|problem| problem.severity == Severity::Warning)
     }
 
-    /// All of them.
+    /// Returns all errors and warnings.
     pub fn iter(&self) -> impl Iterator<Item = &Problem> {
         self.0.iter()
     }
 
-    /// Whether nothing keeps the bridge from running.
+    /// Returns whether there are no errors.
     pub fn is_fine(&self) -> bool {
         self.errors().next().is_none()
     }
 }
 
-/// One line each.
+/// Prints one line for each problem.
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, problem) in self.0.iter().enumerate() {
@@ -114,7 +113,7 @@ impl fmt::Display for Problems {
 
 impl Error for Problems {}
 
-/// Text of a file in quotes, made harmless for a terminal and kept to a readable length.
+/// Displays text in quotes, escaped for a terminal and truncated to a readable length.
 pub(crate) struct Quoted<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Quoted<'_> {
@@ -127,7 +126,8 @@ impl fmt::Display for Quoted<'_> {
     }
 }
 
-/// Text without characters that could [break lines](breaks_lines). Backslashes stay single: queue names are full of them.
+/// Displays text with the characters that could [break lines](breaks_lines) escaped. Backslashes stay single, because
+/// queue names are full of them.
 pub(crate) struct Visible<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Visible<'_> {
@@ -143,15 +143,15 @@ impl fmt::Display for Visible<'_> {
     }
 }
 
-/// Whether a character could end a line, move the cursor, or turn the reading direction: whoever chooses a text could forge
-/// lines by one of these, or hide some.
+/// Returns whether a character could end a line, move the cursor or change the text direction, which would let
+/// untrusted text forge or hide lines.
 pub(crate) fn breaks_lines(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{2028}' | '\u{2029}' | '\u{200E}' | '\u{200F}' | '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
 }
 
-/// The sentence for `DOMAIN\name` or `private$\test` in double quotes, where TOML takes the backslash and the letter behind it for
-/// one control character. `None` for text that is something else.
+/// Returns a hint for `DOMAIN\name` or `private$\test` in double quotes, where TOML reads the backslash as an escape.
+/// Returns `None` for other text.
 pub(crate) fn with_backslash(text: &str) -> Option<String> {
     const ESCAPES: [(char, char, &str); 6] = [
         ('\u{8}', 'b', "backspace"),
@@ -181,7 +181,7 @@ pub(crate) fn with_backslash(text: &str) -> Option<String> {
     })
 }
 
-/// The valid name that was probably meant: at most a third of its characters are off, case apart.
+/// Returns the closest valid name, if at most a third of its characters differ, ignoring case.
 pub(crate) fn nearest<'a>(given: &str, valid: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let given = given.to_lowercase();
     valid
@@ -192,7 +192,7 @@ pub(crate) fn nearest<'a>(given: &str, valid: impl IntoIterator<Item = &'a str>)
         .map(|(_, name)| name)
 }
 
-/// The end of a sentence about a name that isn't valid: what was probably meant, or else what there is.
+/// Returns the suffix for an error about an invalid name: the closest valid name, or else the list of all.
 pub(crate) fn suggestion<'a>(given: &str, valid: impl IntoIterator<Item = &'a str>, otherwise: &str) -> String {
     let mut valid: Vec<&str> = valid.into_iter().collect();
     valid.sort_unstable();

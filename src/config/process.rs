@@ -1,4 +1,4 @@
-//! What `mqbridge.toml` says about the process.
+//! The process-wide sections of `mqbridge.toml`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -15,47 +15,48 @@ use super::files::FileUse;
 use super::problem::Quoted;
 use super::raw::{At, Section};
 
-/// `[queue_manager]`: who we are towards MSMQ.
+/// `[queue_manager]`: the bridge's identity and settings as an MSMQ queue manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueManagerConfig {
     /// The computer name that senders use.
     pub name: String,
-    /// Every other name or address that means this machine.
+    /// Other names and addresses that refer to this machine.
     pub accept_as: Vec<String>,
-    /// Where identity, queues and keys are kept.
+    /// The directory for the identity, queues and keys.
     pub state_dir: PathBuf,
-    /// TCP addresses to listen on. Never empty. `[::]` is all of this machine, those of IPv4 included.
+    /// TCP addresses to listen on. Never empty. `[::]` covers all local addresses, including IPv4.
     pub listen: Vec<SocketAddr>,
-    /// UDP addresses where pings are answered; empty switches that off.
+    /// UDP addresses on which pings are answered; empty to disable.
     pub ping: Vec<SocketAddr>,
-    /// Sessions at once; a connection beyond it is closed at once.
+    /// Maximum number of concurrent sessions. Further connections are closed immediately.
     pub max_sessions: usize,
-    /// Bytes of the largest packet that is taken, headers included.
+    /// Maximum packet size in bytes, including headers.
     pub max_message: u32,
     /// How far a sender's clock may be off before its messages count as expired.
     pub clock_skew: Duration,
     /// How long the handshake of a session may take (MS-MQQB 3.1.2.1).
     pub handshake_timeout: Duration,
-    /// How long the rest of a packet may take once its first byte has come.
+    /// How long the rest of a packet may take after its first byte has arrived.
     pub slow_sender_timeout: Duration,
     /// How long a session may be without messages before it is closed (MS-MQQB 3.1.2.2).
     pub idle_timeout: Duration,
-    /// How long after a failure a machine is called again; each further failure doubles it (MS-MQQB 3.1.2.3).
+    /// Delay before reconnecting to a machine; each further failure doubles it (MS-MQQB 3.1.2.3).
     pub retry_interval: Duration,
-    /// The longest wait that comes of that.
+    /// Upper limit of the reconnect delay.
     pub retry_interval_max: Duration,
-    /// Whether another machine is asked by ping before it is called (MS-MQQB 3.1.5.2.2).
+    /// Whether to ping another machine before connecting to it (MS-MQQB 3.1.5.2.2).
     pub ping_first: bool,
-    /// How long an address has to take a connection.
+    /// Timeout for connecting to one address.
     pub connect_timeout: Duration,
-    /// Whether the negative acknowledgments are sent that Windows holds back (MS-MQQB 3.1.7.15).
+    /// Whether to send the negative acknowledgments that Windows withholds for security (MS-MQQB 3.1.7.15).
     pub insecure_nacks: bool,
-    /// How long a stop waits for confirms that are owed and for connectors to close.
+    /// How long a shutdown waits for outstanding confirms and for connectors to close.
     pub shutdown_timeout: Duration,
 }
 
 impl QueueManagerConfig {
-    /// Whether a name or address means this machine: its own names, `.`, `localhost` and loopback addresses.
+    /// Returns whether a name or address refers to this machine: its own names, `.`, `localhost` and loopback
+    /// addresses.
     pub fn is_called(&self, address: &str) -> bool {
         let address = address.strip_suffix('.').filter(|rest| !rest.is_empty()).unwrap_or(address);
         if address == "." || address.eq_ignore_ascii_case("localhost") || address.eq_ignore_ascii_case(&self.name) {
@@ -71,37 +72,37 @@ impl QueueManagerConfig {
     }
 }
 
-/// `[store]`: the durable queues.
+/// `[store]`: quotas of the durable queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
-    /// Bytes in all queues together, beyond which nothing more is taken and nothing is dropped.
+    /// Maximum bytes in all queues together. Beyond it no messages are accepted, and none are dropped.
     pub quota: u64,
-    /// Bytes of copies in the journal of what was sent from here.
+    /// Maximum bytes in the journal of sent messages.
     pub journal_quota: u64,
-    /// Bytes in each of the two dead-letter queues and in that of unreadable packets, beyond which what would go there stays
-    /// where it is.
+    /// Maximum bytes in each of the two dead-letter queues and in the queue of unreadable packets. When one is full,
+    /// messages stay in their current queue.
     pub dead_letter_quota: u64,
 }
 
 /// `[keys]`: the keys that senders encrypt for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeysConfig {
-    /// The private key as PKCS#8 PEM; the one in the state directory when absent.
+    /// The private key as PKCS#8 PEM; the one in the state directory if `None`.
     pub private_key_file: Option<PathBuf>,
-    /// The providers of Windows that have another one.
+    /// Key files of the Windows cryptographic providers that use a different key.
     pub of_providers: BTreeMap<Provider, PathBuf>,
-    /// Keys that still open bodies and are not published any more, besides those in the state directory.
+    /// Keys that are no longer published but still decrypt bodies, in addition to those in the state directory.
     pub former_key_files: Vec<PathBuf>,
 }
 
-/// `[key_cache]`: keys of bodies that are kept, so that not every message costs an RSA operation.
+/// `[key_cache]`: the cache of body encryption keys, which avoids an RSA operation for each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyCacheConfig {
-    /// Sending machines at once.
+    /// Maximum number of sending machines in the cache.
     pub machines: NonZeroUsize,
-    /// Keys of each.
+    /// Maximum number of keys for each machine.
     pub keys_per_machine: NonZeroUsize,
-    /// How long a key is kept.
+    /// How long a key stays in the cache.
     pub lifetime: Duration,
 }
 
@@ -113,34 +114,35 @@ impl Default for KeyCacheConfig {
     }
 }
 
-/// `[admin]`: local control.
+/// `[admin]`: the control socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminConfig {
-    /// The Unix socket.
+    /// The path of the Unix socket.
     pub socket: PathBuf,
 }
 
-/// `[http]`: what probes, monitors and browsers ask.
+/// `[http]`: the listener for health probes, metrics and the status page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpConfig {
-    /// The TCP address.
+    /// The TCP address to listen on.
     pub listen: SocketAddr,
-    /// Whether the status page is served, besides what probes and monitors ask.
+    /// Whether to serve the status page in addition to probes and metrics.
     pub page: bool,
-    /// Names under which the status page is asked for, besides addresses and the names of this machine.
+    /// Host names accepted for the status page, in addition to IP addresses and this machine's names.
     pub hosts: Vec<String>,
-    /// Bytes of a body that the status page shows of messages that were set aside, with their labels; `None`: neither.
+    /// How many body bytes the status page shows of set-aside messages. With `None`, it shows neither bodies nor
+    /// labels.
     pub body_preview: Option<usize>,
 }
 
-/// `[log]`.
+/// `[log]`: log format, level and rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// For people or for programs, and where to.
+    /// The output format and destination.
     pub format: LogFormat,
-    /// The least important lines shown.
+    /// The lowest level that is logged.
     pub level: LogLevel,
-    /// Lines of one event and route in ten seconds, beyond which they are only counted.
+    /// Maximum lines for one event and route in ten seconds. Further ones are only counted.
     pub repeat_limit: u32,
 }
 
@@ -150,16 +152,16 @@ impl Default for LogConfig {
     }
 }
 
-/// How a line of the log looks.
+/// The format and destination of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// Fields in the journal when stderr is read by it, or else text.
+    /// Journal fields if stderr is connected to the journal, otherwise text.
     Auto,
-    /// Readable.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Fields in systemd's journal; readable on stderr while it is not there.
+    /// Fields in systemd's journal; text on stderr while the journal is unavailable.
     Journald,
 }
 
@@ -168,10 +170,10 @@ impl LogFormat {
         [("auto", Self::Auto), ("text", Self::Text), ("json", Self::Json), ("journald", Self::Journald)];
 }
 
-/// The least important lines shown.
+/// The lowest level that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// What needs somebody at once.
+    /// Failures that need an operator's immediate attention.
     Error,
     /// Every refusal and dead letter.
     Warn,
@@ -179,12 +181,12 @@ pub enum LogLevel {
     Info,
     /// Every message.
     Debug,
-    /// What the libraries do.
+    /// The internals of libraries.
     Trace,
 }
 
 impl LogLevel {
-    /// All of them, by their words.
+    /// All levels, by their names in the configuration.
     pub const WORDS: [(&'static str, Self); 5] = [
         (Self::Error.word(), Self::Error),
         (Self::Warn.word(), Self::Warn),
@@ -193,7 +195,7 @@ impl LogLevel {
         (Self::Trace.word(), Self::Trace),
     ];
 
-    /// The word for it.
+    /// Returns the name used in the configuration.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Error => "error",
@@ -205,9 +207,9 @@ impl LogLevel {
     }
 }
 
-/// No word for a level of the log.
+/// Error for an unknown log level name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the log shows error, warn, info, debug or trace")]
+#[error("the log level must be error, warn, info, debug or trace")]
 pub struct NotALogLevel;
 
 impl FromStr for LogLevel {
@@ -218,20 +220,20 @@ impl FromStr for LogLevel {
     }
 }
 
-/// Everything of `mqbridge.toml` but the connectors and the routes.
+/// The sections of `mqbridge.toml` except connectors and routes.
 pub(super) struct Process {
     pub(super) queue_manager: QueueManagerConfig,
     pub(super) store: StoreConfig,
     pub(super) keys: KeysConfig,
     pub(super) key_cache: KeyCacheConfig,
     pub(super) directory: Option<DirectoryConfig>,
-    /// Whether there is one, however it is written.
+    /// Whether there is a `[directory]` section, even an invalid one.
     pub(super) has_directory: bool,
     pub(super) admin: AdminConfig,
     pub(super) http: Option<HttpConfig>,
     pub(super) log: LogConfig,
     pub(super) routes_dir: Option<At<PathBuf>>,
-    /// The line of a password that stands in the file itself.
+    /// The line of a password that is written in the file itself.
     pub(super) secret_line: Option<u32>,
 }
 
@@ -239,7 +241,7 @@ const ONE_SECOND: Duration = Duration::from_secs(1);
 const ONE_HOUR: Duration = Duration::from_hours(1);
 const ONE_DAY: Duration = Duration::from_hours(24);
 
-/// Reads the sections of the process.
+/// Reads the process-wide sections.
 pub(super) fn read(root: &Section<'_>) -> Process {
     let queue_manager = read_queue_manager(&root.section("queue_manager"));
     let admin = read_admin(&root.section("admin"), &queue_manager);
@@ -270,7 +272,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     let state_dir = section.path("state_dir", FileUse::OurOwn);
     let listen = read_addresses(section, "listen", "[::]:1801");
     if section.is_empty_list("listen") {
-        section.fault("listen", "without an address nobody can send; write [\"[::]:1801\"]".to_owned());
+        section.fault("listen", "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned());
     }
     let timeout = |key, default| section.time(key, ONE_SECOND..=ONE_HOUR).map_or(default, |time| time.value);
     let config = QueueManagerConfig {
@@ -304,7 +306,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     config
 }
 
-/// A name or address by which senders know a machine.
+/// Validates a machine's name or IP address.
 fn machine_name(text: &str) -> Result<String, String> {
     if text.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
@@ -328,7 +330,7 @@ fn read_addresses(section: &Section<'_>, key: &'static str, default: &str) -> Ve
     for text in section.texts(key).unwrap_or_default() {
         let Some(address) = section.parsed(key, &text, |text| socket_address(text, default)) else { continue };
         if addresses.contains(&address.value) {
-            section.error(key, address.line, format!("{} is there twice", Quoted(&text.value)));
+            section.error(key, address.line, format!("{} is listed twice", Quoted(&text.value)));
             continue;
         }
         addresses.push(address.value);
@@ -370,7 +372,7 @@ fn read_keys(section: &Section<'_>) -> KeysConfig {
         section.finish();
         of_providers.extend(file.map(|file| (provider, file.value)));
     }
-    // It may have been any provider's.
+    // A former key may have belonged to any provider.
     let former = FileUse::PrivateKey { min_bits: PublicKey::MIN_BITS };
     let former_key_files: Vec<_> =
         section.paths("former_key_files", former).unwrap_or_default().into_iter().map(|path| path.value).collect();
@@ -412,7 +414,7 @@ fn read_admin(section: &Section<'_>, queue_manager: &QueueManagerConfig) -> Admi
 }
 
 fn read_http(section: &Section<'_>) -> Option<HttpConfig> {
-    /// Enough to see what a message is about.
+    /// Default preview size in bytes, enough to recognise a message.
     const PREVIEW: usize = 256;
     let listen = section.text("listen");
     if listen.is_none() && section.is_present() && !section.has("listen") {
@@ -429,7 +431,7 @@ fn read_http(section: &Section<'_>) -> Option<HttpConfig> {
         && !listen.value.ip().is_loopback()
     {
         let text = format!(
-            "whoever reaches {} can read labels and beginnings of messages there; it asks for no password",
+            "any client that reaches {} can read labels and the start of message bodies; the page has no password",
             listen.value
         );
         section.warning("body_preview", shown.line, text);
@@ -440,7 +442,7 @@ fn read_http(section: &Section<'_>) -> Option<HttpConfig> {
     listen.map(|address| HttpConfig { listen: address.value, page, hosts, body_preview: shown.map(|_| limit) })
 }
 
-/// A name as it stands in a browser's address bar.
+/// Validates a host name as used in a browser's address bar.
 fn host_name(text: &str) -> Result<String, String> {
     machine_name(text).map_err(|_| {
         format!("{} is not the name of a host such as \"status.corp.example\", without port", Quoted(text))

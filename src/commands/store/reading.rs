@@ -1,4 +1,4 @@
-//! Runs a long job on the store's file, with a progress bar, whether the bridge runs or not.
+//! Runs a long job on the store file with a progress bar, whether or not the bridge is running.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::store::recovery::{Meter, StoreFile};
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// Gives `job` a consistent view of the store.
+/// Runs `job` on a consistent snapshot of the store.
 pub(super) async fn read_store<T: Send + 'static>(
     state: &StatePaths,
     job: impl FnOnce(&StoreFile, &Meter) -> Result<T, Failure> + Send + 'static,
@@ -26,10 +26,11 @@ pub(super) async fn read_store<T: Send + 'static>(
         Err(error) => return Err(error.into()),
     };
     let pin = RemotePin::acquire(&state.socket).await;
-    let mut pin = pin.map_err(|error| Failure::Refused(format!("{in_use}. It can't be read meanwhile: {error}")))?;
+    let mut pin = pin.map_err(|error| Failure::Refused(format!("{in_use}. It can't be read while in use: {error}")))?;
     let file = StoreFile::pinned(&path)?;
     let job = move |meter: &Meter| {
-        // The bridge's messages come first. On Linux this concerns only the job's thread, and a refusal costs only speed.
+        // Lower the priority so that the bridge is not slowed. On Linux this affects only this thread, and a failure is
+        // harmless.
         let _ = rustix::process::nice(10);
         job(&file, meter)
     };
@@ -42,7 +43,8 @@ pub(super) async fn read_store<T: Send + 'static>(
     ))
 }
 
-/// Renews `pin` only as long as the job makes progress: a pin makes the store's file grow.
+/// Runs `job` with a progress bar. Renews `pin` only while the job makes progress, because a pin makes the store file
+/// grow.
 pub(super) async fn with_progress<T: Send + 'static>(
     mut pin: Option<&mut RemotePin>,
     job: impl FnOnce(&Meter) -> Result<T, Failure> + Send + 'static,

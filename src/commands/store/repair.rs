@@ -95,7 +95,7 @@ fn counts(intact: impl Display, lost: u64, may_repeat: u64, is_exact: bool) -> S
     format!("{intact} intact, {lost} lost, {may_repeat} may repeat")
 }
 
-/// Senders choose the names of outgoing queues.
+/// Replaces control characters, because senders choose the names of outgoing queues.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{FFFD}")
 }

@@ -23,7 +23,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     let Backup { origin, members, store } = Backup::open(path)?;
     let main = normalized(&args.config.config)?;
     let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
-    // Before a running bridge can see a restored route.
+    // Check first, so that a running bridge never sees a restored route.
     if main.exists() {
         require_empty(&locate(args, surroundings)?, &config_files)?;
     }
@@ -34,12 +34,12 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
         created.file(path, &member.contents[..], member.mode, member.owner)?;
     }
     let state_dir = require_empty(&locate(args, surroundings)?, &config_files)?;
-    // A directory that the package has made shows who runs the bridge here.
+    // If the package created the directory, its owner is the user that runs the bridge here.
     let user = fs::metadata(&state_dir).map(|it| Owner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);
     created.directory(&state_dir, 0o700, Some(user))?;
     let (messages, _lock) = restore_store(path, store, &state_dir, user, &mut created).await?;
     let mut state_files: Vec<_> = members.iter().filter_map(|it| Some((state_path(it)?, it))).collect();
-    // A state without its identity is recognisably incomplete.
+    // Write the identity last, so that an interrupted restore is recognisably incomplete.
     state_files.sort_by_key(|(name, _)| *name == Path::new(IDENTITY_FILE));
     for (name, member) in state_files {
         created.file(&state_dir.join(name), &member.contents[..], 0o600, user)?;
@@ -75,7 +75,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     Ok((Said::new(lines.join("\n") + "\n", json), Exit::Done))
 }
 
-/// Files beside and below the main configuration file move with it.
+/// Returns where to restore a configuration file. Files beside and below the main file move with it.
 fn config_path(member: &Member, origin: &Origin, main: &Path) -> Option<PathBuf> {
     let Location::Config(path) = &member.location else { return None };
     Some(match origin.config.parent().and_then(|directory| path.strip_prefix(directory).ok()) {
@@ -92,7 +92,7 @@ fn state_path(member: &Member) -> Option<&Path> {
     }
 }
 
-/// Returns the state directory.
+/// Checks that the state directory is empty and not in use, and returns its path.
 fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, Failure> {
     let state_dir = normalized(&state.directory)?;
     let is_locked = matches!(StoreFile::lock(&state_dir.join(STORE_FILE)), Err(StoreError::InUse { .. }));
@@ -121,7 +121,7 @@ fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Res
     }
 }
 
-/// Returns the number of messages, and a lock that keeps a bridge from starting.
+/// Restores and verifies the store. Returns the number of messages, and a lock that keeps a bridge from starting.
 async fn restore_store(
     backup: &Path,
     contents: impl Read + Send + 'static,
@@ -147,12 +147,12 @@ async fn restore_store(
         }
     })
     .await?;
-    // The unfinished name stays until the end, and keeps a bridge from starting on half a state.
+    // The temporary name stays until the end, and keeps a bridge from starting on an incomplete state.
     created.link(&unfinished, &path, user)?;
     Ok(restored)
 }
 
-/// Replaces a leftover.
+/// Writes and syncs a new file, replacing any leftover of an earlier attempt.
 fn write_new(path: &Path, mut contents: impl Read, mode: u32) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok() {
         fs::remove_file(path)?;
@@ -163,7 +163,7 @@ fn write_new(path: &Path, mut contents: impl Read, mode: u32) -> io::Result<()> 
     file.sync_all()
 }
 
-/// The files and directories that were created, with their owners. Dropped, it removes them.
+/// The files and directories that a restore created, with their owners. Dropping it removes them.
 #[derive(Default)]
 struct Created(Vec<(PathBuf, Option<Owner>)>);
 
@@ -173,7 +173,7 @@ impl Created {
             self.directory(parent, 0o755, None)?;
             DirBuilder::new().mode(mode).create(path).map_err(Failure::of("create", path))?;
             self.0.push((path.to_owned(), owner));
-            // Whatever the umask is: the bridge's user has to get in.
+            // Set the mode regardless of the umask, so that the bridge's user can enter the directory.
             fs::set_permissions(path, Permissions::from_mode(mode)).map_err(Failure::of("create", path))?;
         }
         Ok(())
@@ -183,7 +183,7 @@ impl Created {
         path.parent().map_or(Ok(()), |parent| self.directory(parent, 0o755, None))?;
         let unfinished = path.with_added_extension(RESTORING);
         self.0.push((unfinished.clone(), None));
-        // Only a secret of root may be readable by its group.
+        // A secret may be group-readable only if root owns it.
         let user = rustix::process::geteuid();
         let changes_owner = !user.is_root() && owner.uid != user.as_raw();
         let mode = if changes_owner && mode & 0o004 == 0 { mode & 0o600 } else { mode };
@@ -193,14 +193,15 @@ impl Created {
         fs::remove_file(&unfinished).map_err(Failure::of("remove", unfinished))
     }
 
-    /// Unlike a rename, a link replaces nothing.
+    /// Gives a file its final name. Unlike a rename, a link never replaces an existing file.
     fn link(&mut self, unfinished: &Path, path: &Path, owner: Owner) -> Result<(), Failure> {
         fs::hard_link(unfinished, path).map_err(Failure::of("write", path))?;
         self.0.push((path.to_owned(), Some(owner)));
         Ok(())
     }
 
-    /// Makes everything durable. Root also restores the owners; the bridge's user may have another number here.
+    /// Syncs everything and keeps it. As root, also restores the owners, mapping the bridge's former user id to the
+    /// local one.
     fn keep(mut self, former_user: Owner, user: Owner) -> Result<(), Failure> {
         let is_root = rustix::process::geteuid().is_root();
         let mapped = |id, former, present| Some(if id == former && former != 0 { present } else { id });
