@@ -1,4 +1,4 @@
-//! The record of every message, and the rules that hold across bridges.
+//! Records the fate of every simulated message, and checks the invariants that hold across bridges.
 
 use crate::mqqb::Moment;
 
@@ -13,7 +13,7 @@ pub(super) struct Record {
     pub(super) flaw: Option<Flaw>,
     /// The sender has deleted its copy.
     pub(super) is_acknowledged: bool,
-    /// The first thing that happened to it.
+    /// The first final outcome recorded for the message.
     pub(super) fate: Option<Fate>,
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Fate {
     Delivered,
     DeadLetter,
     Dropped,
-    /// An operator purged it, or restored a backup from before it came.
+    /// An operator purged the message, or restored a backup from before its arrival.
     Deleted,
 }
 

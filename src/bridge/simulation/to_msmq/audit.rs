@@ -1,4 +1,4 @@
-//! Judges a run by message bodies alone.
+//! Checks the result of a simulation run, using only message bodies.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use super::{Bridge, MESSAGES, QUEUES, World};
 pub(super) struct Audit {
     pub(super) published: Vec<u32>,
     pub(super) dead_letters: [Vec<u32>; QUEUES],
-    /// Handed to a session by any bridge.
+    /// Messages that any bridge has passed to a session.
     pub(super) sent: [BTreeSet<u32>; QUEUES],
-    /// Sent and unsettled when their channel ended.
+    /// Messages that were sent but unsettled when their channel ended.
     pub(super) in_doubt: [BTreeSet<u32>; QUEUES],
 }
 
-/// Every message is delivered, dead-lettered or still queued.
+/// Asserts that every message is delivered, dead-lettered or still queued.
 pub(super) fn check_nothing_is_lost(world: &World, bridges: &[Bridge]) {
     for queue in 0..QUEUES {
         let mut copies = [0_u32; MESSAGES as usize];

@@ -1,4 +1,4 @@
-//! A receiver written from MS-MQQB. It shares no rule with the bridge's own.
+//! A simulated Windows receiver, written from MS-MQQB independently of the bridge's own receiver.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -24,7 +24,7 @@ struct Sequence {
     id: TxSequenceId,
     number: u32,
     order_ack_at: Option<Moment>,
-    /// Recoverable messages: they stay until the sender has taken them.
+    /// Pending negative final acknowledgments. They are recoverable, so they stay until the sender has processed them.
     refusals: VecDeque<Place>,
 }
 
@@ -42,7 +42,7 @@ impl Windows {
     pub(super) fn receive(&mut self, queue: usize, message: &UserMessage, place: Option<Place>, now: Moment) {
         let body = number(&message.properties.body);
         let Some(place) = place else {
-            // 3.1.5.8.1: the id alone counts, whatever the queue.
+            // 3.1.5.8.1: duplicates are detected by id alone, across all queues.
             if self.history.insert(message.id()) {
                 self.queues[queue].push(body);
             }
