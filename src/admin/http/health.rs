@@ -1,4 +1,4 @@
-//! `/livez` and `/readyz`. A broker that is down makes the bridge not ready; it never makes it dead.
+//! `/livez` and `/readyz`. An unreachable broker fails the readiness check, never the liveness check.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use axum::routing::get;
 use crate::admin::turn::Turn;
 use crate::bridge::{Readiness, View};
 
-/// A bridge, and the turn of those who ask for what is on its disk.
+/// The shared state of the health endpoints: the bridge, and a gate that runs one disk read at a time.
 #[derive(Clone)]
 struct Patient {
     view: Arc<View>,
@@ -22,7 +22,7 @@ pub(super) fn router(view: Arc<View>) -> Router {
     Router::new().route("/livez", get(alive)).route("/readyz", get(ready)).with_state(patient)
 }
 
-/// Whether a restart would help. From memory: whoever asks is answered whatever the disk does.
+/// Handles `/livez`, which fails if a restart would help. It reads only memory, so a stuck disk does not block it.
 async fn alive(State(Patient { view, .. }): State<Patient>) -> (StatusCode, String) {
     match view.liveness() {
         Ok(()) => (StatusCode::OK, "alive\n".to_owned()),
@@ -30,7 +30,7 @@ async fn alive(State(Patient { view, .. }): State<Patient>) -> (StatusCode, Stri
     }
 }
 
-/// Whether it can do its work.
+/// Handles `/readyz`, which fails if a required route cannot forward.
 async fn ready(State(Patient { view, turn }): State<Patient>) -> (StatusCode, String) {
     match turn.read(move || view.readiness()).await {
         Ok(Readiness::Ready) => (StatusCode::OK, "ready\n".to_owned()),
@@ -53,7 +53,7 @@ mod tests {
     use crate::security::Keyring;
     use crate::store::{Store, StoreOptions};
 
-    /// A bridge without routes.
+    /// Starts a bridge without routes.
     async fn start() -> (tempfile::TempDir, Bridge, Store) {
         let folder = tempfile::tempdir().unwrap();
         let main = folder.path().join("mqbridge.toml");
@@ -95,7 +95,7 @@ mod tests {
         let (_folder, bridge, _store) = start().await;
         let view = bridge.view();
         assert_eq!(livez(&view).await, (200, "alive\n".to_owned()));
-        // What has stopped beats no more; here it was told to.
+        // Stopping the bridge ends the heartbeat, just as a hang would.
         bridge.stop().await.unwrap();
         pass(Duration::from_secs(20)).await;
         assert_eq!(livez(&view).await.0, 200, "not at once");
@@ -110,7 +110,7 @@ mod tests {
         let view = bridge.view();
         assert_eq!(livez(&view).await.0, 200);
         store.lose_its_writer();
-        let reason = "the thread that writes the store has ended by itself\n";
+        let reason = "the store's writer thread has ended unexpectedly\n";
         assert_eq!(livez(&view).await, (503, reason.to_owned()));
     }
 }

@@ -3,7 +3,7 @@ use crate::bridge::{Figures, RouteFigures, Terms};
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
-/// All metrics.
+/// Renders all metrics in the Prometheus text format.
 pub(super) fn write(figures: &Figures, dropped: &[(String, u64)], stalled: &[(String, u64)]) -> String {
     let mut text = Text::default();
     process(&mut text, figures);
@@ -21,13 +21,12 @@ pub(super) fn write(figures: &Figures, dropped: &[(String, u64)], stalled: &[(St
 
 fn process(text: &mut Text, figures: &Figures) {
     let (taken, faulty) = figures.reloads;
-    text.family("mqbridge_build_info", "Which mqbridge this is. Always 1.")
+    text.family("mqbridge_build_info", "The version and commit of this build. Always 1.")
         .sample(&[("version", RELEASE), ("commit", COMMIT)], 1);
-    text.family("mqbridge_start_time_seconds", "When the bridge was started, in seconds since 1970.")
-        .one(figures.started_at);
-    text.family("mqbridge_ready", "Whether every required route can work, as /readyz says.")
+    text.family("mqbridge_start_time_seconds", "Start time of the bridge, in Unix seconds.").one(figures.started_at);
+    text.family("mqbridge_ready", "1 while every required route can forward, as in /readyz.")
         .one(u8::from(figures.is_ready));
-    text.family("mqbridge_config_reloads_total", "Readings of the configuration while the bridge ran.")
+    text.family("mqbridge_config_reloads_total", "Configuration reloads, by result.")
         .by("result", [("ok", taken), ("failed", faulty)]);
 }
 
@@ -35,7 +34,7 @@ fn all_routes(figures: &Figures) -> impl Iterator<Item = &RouteFigures> + Clone 
     figures.routes.iter().chain(&figures.return_routes)
 }
 
-/// Counters of routes, each under its name.
+/// Writes the given counters for each route, labelled with the route name.
 fn counted<'a>(text: &mut Text, counters: &[RouteCounter], routes: impl Iterator<Item = &'a RouteFigures>) {
     let routes: Vec<_> = routes.collect();
     for family in counters.chunk_by(|one, next| one.metric().name == next.metric().name) {
@@ -51,7 +50,7 @@ fn counted<'a>(text: &mut Text, counters: &[RouteCounter], routes: impl Iterator
 }
 
 fn routes(text: &mut Text, figures: &Figures) {
-    let mut info = text.family("mqbridge_route_info", "The routes of the configuration. Always 1.");
+    let mut info = text.family("mqbridge_route_info", "The configured routes. Always 1.");
     let from = figures.routes.iter().map(|route| (route, "from-msmq"));
     for (route, direction) in from.chain(figures.return_routes.iter().map(|route| (route, "to-msmq"))) {
         let labels = [
@@ -63,7 +62,7 @@ fn routes(text: &mut Text, figures: &Figures) {
         ];
         info.sample(&labels, 1);
     }
-    let help = "Whether the connector of a route is connected and takes messages, and nothing is stuck.";
+    let help = "1 while the route's connector is connected and not blocked, and the route is not failing.";
     text.family("mqbridge_route_ready", help)
         .by("route", all_routes(figures).map(|route| (&route.name, u8::from(route.is_ready))));
 }
@@ -71,7 +70,7 @@ fn routes(text: &mut Text, figures: &Figures) {
 fn messages_in(text: &mut Text, figures: &Figures) {
     use RouteCounter::{Duplicates, Express, Held, ReceivedBytes, Recoverable, Transactional, UnreadBodies};
     counted(text, &[Express, Recoverable, Transactional, ReceivedBytes, Held, UnreadBodies], all_routes(figures));
-    let help = "Messages that were refused. An empty route: they were for none of the routes.";
+    let help = "Messages that were refused. The route label is empty if they matched no route.";
     let mut rejected = text.family("mqbridge_rejected_messages_total", help);
     for (refusal, count) in &figures.refusals {
         let class = refusal.class.to_string();
@@ -79,21 +78,21 @@ fn messages_in(text: &mut Text, figures: &Figures) {
     }
     let duplicates: u64 = all_routes(figures).map(|route| route.reading.duplicates).sum();
     text.counter(Duplicates.metric(), duplicates);
-    let help =
-        "Transactional messages whose turn it was not: ones before them are missing, or their sequence is given up.";
+    let help = "Transactional messages received out of sequence: earlier ones are missing, or their sequence is \
+         obsolete.";
     text.family("mqbridge_out_of_sequence_total", help).by("reason", figures.out_of_sequence.iter().copied());
 }
 
-/// From MSMQ to the foreign system.
+/// Writes the metrics of forwarding from MSMQ to the broker.
 fn messages_on(text: &mut Text, routes: &[RouteFigures], dropped: &[(String, u64)]) {
     use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
     counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
     text.family("mqbridge_dropped_messages_total", "Unroutable messages that a route dropped, as configured.")
         .by("route", dropped.iter().map(|(route, count)| (route, count)));
-    text.family("mqbridge_set_aside_messages", "Messages that are in the sub-queues of a route's queue now.")
+    text.family("mqbridge_set_aside_messages", "Messages currently set aside in the sub-queues of a route.")
         .by("route", routes.iter().map(|route| (&route.name, route.set_aside)));
     counted(text, &[InFlight], routes.iter());
-    let help = "How long messages took from the disk to the confirm of the foreign system.";
+    let help = "Time from storing a message to its confirm by the broker.";
     let mut latency = text.histogram("mqbridge_bridge_latency_seconds", help);
     for route in routes {
         if let Some(reading) = &route.latency {
@@ -104,21 +103,21 @@ fn messages_on(text: &mut Text, routes: &[RouteFigures], dropped: &[(String, u64
 
 fn queues(text: &mut Text, figures: &Figures) {
     let queues = &figures.queues;
-    text.family("mqbridge_queue_messages", "Messages in a queue now.")
+    text.family("mqbridge_queue_messages", "Messages currently in a queue.")
         .by("queue", queues.iter().map(|queue| (&queue.name, queue.messages)));
-    text.family("mqbridge_queue_bytes", "Bytes of the messages in a queue now.")
+    text.family("mqbridge_queue_bytes", "Total size of the messages currently in a queue.")
         .by("queue", queues.iter().map(|queue| (&queue.name, queue.bytes)));
-    text.family("mqbridge_queue_quota_bytes", "Bytes that the queue of a route may hold.")
+    text.family("mqbridge_queue_quota_bytes", "Size limit of a route's queue.")
         .by("queue", queues.iter().filter_map(|queue| Some((&queue.name, queue.quota?))));
-    let help = "How long the message at the head of a queue has been there; 0 when the queue is empty.";
+    let help = "Age of the message at the head of a queue; 0 when the queue is empty.";
     text.family("mqbridge_queue_oldest_seconds", help)
         .by("queue", queues.iter().map(|queue| (&queue.name, queue.oldest)));
 }
 
-/// To other machines.
+/// Writes the metrics of sending to other MSMQ machines.
 fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
     let outward = &figures.outward;
-    text.family("mqbridge_destinations", "Destinations that messages are sent to, by how the way there is.")
+    text.family("mqbridge_destinations", "Outgoing queues, by connection state.")
         .by("state", figures.destinations.iter().map(|(state, count)| (*state, *count)));
     let help = "How long an outgoing queue has had messages without any being acknowledged; 0 when it is empty.";
     text.family("mqbridge_outgoing_stalled_seconds", help)
@@ -129,91 +128,97 @@ fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
     let late: u64 = late.map(|(_, count)| count).sum();
     let waited: u64 = figures.routes.iter().map(|route| route.reading.expired).sum();
     text.counter(OutwardCounter::Expired.metric(), late + waited + outward.expired);
-    let help = "Transactional messages that were sent and not acknowledged in order.";
+    let help = "Transactional messages that were sent and have no order acknowledgment yet.";
     text.family("mqbridge_unacknowledged_messages", help).one(figures.unacknowledged);
-    let help = "Messages that were sent, taken in order, and wait for their final acknowledgment.";
+    let help = "Transactional messages that have their order acknowledgment and await their final acknowledgment.";
     text.family("mqbridge_final_acks_awaited", help).one(figures.final_acks_awaited);
-    let help = "Order and final acknowledgments that wait for the machines that sent transactional messages.";
+    let help = "Order and final acknowledgments waiting to be sent to the senders of transactional messages.";
     text.family("mqbridge_final_acks_owed", help).one(figures.final_acks_owed);
     text.counter(OutwardCounter::OrderAcks.metric(), outward.order_acks);
 }
 
 fn sessions(text: &mut Text, figures: &Figures) {
     let sessions = &figures.sessions;
-    text.family("mqbridge_sessions", "Open sessions: acceptor when the other side called, initiator when this did.")
+    text.family("mqbridge_sessions", "Open sessions: acceptor if the peer connected, initiator if the bridge did.")
         .by("role", sessions.open.iter().copied());
-    text.family("mqbridge_sessions_limit", "Sessions from other machines that may be open at once.")
+    text.family("mqbridge_sessions_limit", "Maximum number of concurrent sessions from other machines.")
         .one(sessions.places.open);
-    text.family("mqbridge_pending_connections", "Connections that have not become a session yet.")
+    text.family("mqbridge_pending_connections", "Connections that have not completed the MSMQ handshake.")
         .one(sessions.pending);
     text.family("mqbridge_session_opens_total", "Sessions that were opened.")
         .by("role", sessions.tally.opened.iter().copied());
-    let help = "Sessions that ended, and connections that were closed for cause before they became one.";
+    let help = "Closed sessions, and connections closed for an error or a limit before the handshake completed.";
     text.family("mqbridge_session_closes_total", help).by("cause", sessions.tally.closes.iter().copied());
-    text.family("mqbridge_parse_errors_total", "Packets that broke the layout, by the part that did.")
+    text.family("mqbridge_parse_errors_total", "Malformed packets, by the header that was invalid.")
         .by("header", sessions.tally.malformed.iter().copied());
-    let help = "Sessions that were opened under an identifier which another address was using.";
+    let help = "Sessions opened with a queue manager GUID that another address was using.";
     text.family("mqbridge_duplicate_queue_managers_total", help).one(sessions.tally.twins);
-    let help = "The largest difference between a sender's clock and this machine's that messages of the last ten minutes show.";
+    let help = "Largest difference between a sender's clock and this machine's, seen in messages of the last ten \
+         minutes.";
     text.family("mqbridge_clock_skew_seconds", help)
         .by("direction", [("ahead", figures.skew.ahead), ("behind", figures.skew.behind)]);
 }
 
 fn security(text: &mut Text, figures: &Figures) {
-    text.family("mqbridge_signature_checks_total", "Signatures that were looked into.")
+    text.family("mqbridge_signature_checks_total", "Signature checks, by result.")
         .by("result", figures.signatures.iter().copied());
-    let help = "Encrypted bodies of messages from other machines that were to be opened.";
+    let help = "Attempts to decrypt the body of a message from another machine, by result.";
     text.family("mqbridge_decrypt_total", help).by("result", figures.bodies.iter().copied());
     let cache = &figures.opener.cache;
-    text.family("mqbridge_key_cache_hits_total", "Encrypted bodies whose key was known.")
+    text.family("mqbridge_key_cache_hits_total", "Encrypted bodies whose session key was cached.")
         .one(cache.hits + cache.joined);
-    text.family("mqbridge_key_cache_misses_total", "Encrypted bodies whose key took an RSA operation.")
+    text.family("mqbridge_key_cache_misses_total", "Encrypted bodies whose session key needed an RSA operation.")
         .one(cache.misses);
-    text.family("mqbridge_key_cache_evictions_total", "Keys that went: for room, for age, or with the private key.")
-        .one(cache.evictions);
-    text.family("mqbridge_key_cache_keys", "Keys that are kept.").one(cache.keys);
-    text.family("mqbridge_key_cache_machines", "Machines whose keys are kept.").one(cache.machines);
-    text.family("mqbridge_rsa_operations_total", "RSA operations with a private key for encrypted bodies.")
+    text.family(
+        "mqbridge_key_cache_evictions_total",
+        "Session keys evicted for capacity, for age, or with their private key.",
+    )
+    .one(cache.evictions);
+    text.family("mqbridge_key_cache_keys", "Session keys in the cache.").one(cache.keys);
+    text.family("mqbridge_key_cache_machines", "Sending machines with cached session keys.").one(cache.machines);
+    text.family("mqbridge_rsa_operations_total", "RSA private key operations to decrypt session keys.")
         .one(cache.rsa_operations);
-    text.family("mqbridge_rsa_seconds_total", "How long those took, together.")
+    text.family("mqbridge_rsa_seconds_total", "Total time spent in RSA operations to decrypt session keys.")
         .one(figures.opener.rsa_time.as_secs_f64());
 }
 
 fn surroundings(text: &mut Text, figures: &Figures) {
     let connectors = &figures.connectors;
-    text.family("mqbridge_connector_up", "Whether all connections of a connector are there.")
+    text.family("mqbridge_connector_up", "1 while all connections of a connector are up.")
         .by("connector", connectors.iter().map(|connector| (&connector.name, u8::from(connector.is_up))));
-    text.family("mqbridge_connector_blocked", "Whether the foreign system takes nothing for now.")
+    text.family("mqbridge_connector_blocked", "1 while the broker blocks publishing.")
         .by("connector", connectors.iter().map(|connector| (&connector.name, u8::from(connector.is_blocked))));
-    let help = "How often a connection of a connector was there again after it was lost.";
+    let help = "Lost connections of a connector that were re-established.";
     text.family("mqbridge_reconnects_total", help)
         .by("connector", connectors.iter().map(|connector| (&connector.name, connector.reconnects)));
     let directory = figures.directory.as_ref();
-    text.family("mqbridge_directory_up", "Whether the directory can be asked. Without [directory]: nothing.")
+    text.family("mqbridge_directory_up", "1 while the directory is reachable. Absent without [directory].")
         .maybe(directory.map(|directory| u8::from(directory.is_up)));
     let cache = directory.and_then(|directory| directory.cache);
-    let help = "Questions to the directory that were answered from its cache.";
+    let help = "Directory lookups answered from the cache.";
     text.family("mqbridge_directory_cache_hits_total", help).maybe(cache.map(|cache| cache.hits));
-    text.family("mqbridge_directory_lookups_total", "Questions that went to the directory itself.")
+    text.family("mqbridge_directory_lookups_total", "Lookups sent to the directory server.")
         .maybe(cache.map(|cache| cache.lookups));
 }
 
 fn store(text: &mut Text, figures: &Figures) {
     let store = &figures.store;
-    text.family("mqbridge_store_bytes", "Bytes of the messages in all queues.").one(store.used);
-    text.family("mqbridge_store_quota_bytes", "Bytes of messages that the store may hold.").one(store.quota);
-    text.family("mqbridge_store_file_bytes", "Bytes that the file of the store takes; it does not shrink.")
-        .one(store.file);
-    text.family("mqbridge_store_commits_total", "Commits of the store.").one(store.commits);
-    text.family("mqbridge_store_failures_total", "How often the store could not write something.").one(store.failures);
-    let help = "Whether the file of the store is in its place, and what was to be written last could be.";
+    text.family("mqbridge_store_bytes", "Total size of the messages in all queues.").one(store.used);
+    text.family("mqbridge_store_quota_bytes", "Limit on the total size of the messages in the store.").one(store.quota);
+    text.family("mqbridge_store_file_bytes", "Size of the store file, which does not shrink.").one(store.file);
+    text.family("mqbridge_store_commits_total", "Transactions committed by the store.").one(store.commits);
+    text.family("mqbridge_store_failures_total", "Failed writes to the store.").one(store.failures);
+    let help = "1 while the store file is in place and the last write succeeded.";
     text.family("mqbridge_store_writable", help).one(u8::from(store.is_writable));
     let volume = store.volume;
-    text.family("mqbridge_state_volume_size_bytes", "Size of the volume of the state directory.")
+    text.family("mqbridge_state_volume_size_bytes", "Size of the volume that holds the state directory.")
         .maybe(volume.map(|volume| volume.size));
-    text.family("mqbridge_state_volume_free_bytes", "What is free of it, with what is held for removals.")
-        .maybe(volume.map(|volume| volume.free));
-    let help = "What is kept of it for removals: no message is taken any more when less is free.";
+    text.family(
+        "mqbridge_state_volume_free_bytes",
+        "Free space on the state volume, including the reserve for removals.",
+    )
+    .maybe(volume.map(|volume| volume.free));
+    let help = "Space on the state volume reserved for removals. No messages are accepted when less is free.";
     text.family("mqbridge_state_volume_reserve_bytes", help).maybe(volume.map(|volume| volume.reserve));
 }
 

@@ -1,5 +1,4 @@
-//! `/metrics`: what the bridge has done and holds, for Prometheus. The names are part of the contract with users; each is in
-//! docs/operations.md.
+//! `/metrics` for Prometheus. The metric names are a stable interface, documented in docs/monitoring.md.
 
 mod families;
 mod text;
@@ -16,7 +15,7 @@ use crate::admin::turn::Turn;
 use crate::bridge::View;
 use text::Text;
 
-/// A reading looks into the store.
+/// The shared state of `/metrics`: the bridge, and a gate that runs one scrape at a time, since each reads the store.
 #[derive(Clone)]
 struct Scrape {
     view: Arc<View>,
@@ -35,6 +34,6 @@ async fn metrics(State(Scrape { view, turn }): State<Scrape>) -> (StatusCode, [(
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, Text::MEDIA_TYPE)], text);
     }
-    let why = "the metrics could not be read; this is a defect, please report it\n".to_owned();
+    let why = "cannot collect the metrics; this is a bug, please report it\n".to_owned();
     (StatusCode::INTERNAL_SERVER_ERROR, [(CONTENT_TYPE, "text/plain; charset=utf-8")], why)
 }

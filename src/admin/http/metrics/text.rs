@@ -2,11 +2,11 @@ use std::fmt::{Display, Write};
 
 use crate::telemetry::Metric;
 
-/// Metrics in the text format of Prometheus, version 0.0.4.
+/// A writer for the Prometheus text format, version 0.0.4.
 #[derive(Debug, Default)]
 pub(super) struct Text(String);
 
-/// One family, whose samples follow.
+/// A writer for the samples of one metric family.
 pub(super) struct Family<'a> {
     text: &'a mut String,
     name: &'static str,
@@ -16,21 +16,21 @@ pub(super) struct Family<'a> {
 pub(super) type Labels<'a> = [(&'static str, &'a str)];
 
 impl Text {
-    /// The media type.
+    /// The `Content-Type` of the format.
     pub(super) const MEDIA_TYPE: &'static str = "text/plain; version=0.0.4; charset=utf-8";
 
-    /// Begins a family: a counter, which only grows until the next start and is called `_total`, or a gauge. Its samples belong
-    /// together, so that the next one begins when they are all there.
+    /// Begins a metric family: a counter if the name ends in `_total`, otherwise a gauge. Write all its samples before
+    /// beginning the next.
     pub(super) fn family(&mut self, name: &'static str, help: &str) -> Family<'_> {
         self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help)
     }
 
-    /// Begins a family that says how often something was within bounds.
+    /// Begins a histogram family.
     pub(super) fn histogram(&mut self, name: &'static str, help: &str) -> Family<'_> {
         self.begin(name, "histogram", help)
     }
 
-    /// A counter that is alone in its family.
+    /// Writes a counter family with a single sample.
     pub(super) fn counter(&mut self, Metric { name, help, .. }: Metric, count: u64) {
         self.family(name, help).one(count);
     }
@@ -41,26 +41,26 @@ impl Text {
         Family { text: &mut self.0, name }
     }
 
-    /// All of it.
+    /// Returns the rendered text.
     pub(super) fn finish(self) -> String {
         self.0
     }
 }
 
 impl Family<'_> {
-    /// Its only sample.
+    /// Writes the family's only sample.
     pub(super) fn one(mut self, value: impl Display) {
         self.sample(&[], value);
     }
 
-    /// Its only sample, where there is one.
+    /// Writes the family's only sample, if there is a value.
     pub(super) fn maybe(mut self, value: Option<impl Display>) {
         if let Some(value) = value {
             self.sample(&[], value);
         }
     }
 
-    /// All of its samples, which one label tells apart.
+    /// Writes one sample for each value of `label`.
     pub(super) fn by(
         mut self,
         label: &'static str,
@@ -71,13 +71,14 @@ impl Family<'_> {
         }
     }
 
-    /// A sample.
+    /// Writes a sample with the given labels.
     pub(super) fn sample(&mut self, labels: &Labels<'_>, value: impl Display) -> &mut Self {
         self.line("", labels, &value);
         self
     }
 
-    /// The samples of a histogram: `cumulative` counts up to each of the `bounds`, and one number more for all.
+    /// Writes the samples of a histogram. `cumulative` has the count up to each of the `bounds`, followed by the total
+    /// count.
     pub(super) fn distribution(&mut self, labels: &Labels<'_>, bounds: &[f64], cumulative: &[u64], sum: f64) {
         let bounds = bounds.iter().map(ToString::to_string).chain(["+Inf".to_owned()]);
         for (bound, count) in bounds.zip(cumulative) {

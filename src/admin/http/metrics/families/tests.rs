@@ -1,4 +1,4 @@
-//! Each number is under its name: all figures differ, and none is where another belongs.
+//! Checks that each value appears under the right metric name. All input values differ, so a swap is detected.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -97,13 +97,13 @@ fn figures() -> Figures {
     }
 }
 
-/// One is up, the other blocked.
+/// Builds a connector that is either up or blocked.
 fn connector(name: &str, is_up: bool, reconnects: u64) -> ConnectorFigures {
     let status = ConnectorStatus::default();
     ConnectorFigures { name: name.to_owned(), is_up, is_blocked: !is_up, reconnects, status }
 }
 
-/// One to MSMQ, unless more is said of it.
+/// Builds a route to MSMQ whose counters start at `base`.
 fn route(name: &str, base: u64) -> RouteFigures {
     RouteFigures {
         name: name.to_owned(),
