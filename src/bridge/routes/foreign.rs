@@ -13,15 +13,16 @@ use crate::mqqb::wire::{DirectName, Guid, Protocol};
 #[derive(Debug)]
 pub(crate) struct Computer {
     pub(crate) config: ForeignComputer,
-    /// Its name and a backslash. Also the key of its record, which no queue can have.
+    /// The computer's name followed by a backslash. Also the key of its stored record, which cannot collide with a
+    /// queue name.
     pub(crate) prefix: String,
-    /// Configured or derived. Senders may also use the directory's.
+    /// The configured or derived GUID. Senders may also use the one in the directory.
     pub(crate) guid: Guid,
     /// The directory's GUID that was last reported as wrong.
     reported: Mutex<Option<Guid>>,
 }
 
-/// Cheap to clone.
+/// The configured foreign computers, indexed by name and GUID. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Computers {
     by_name: Arc<BTreeMap<String, Arc<Computer>>>,
@@ -29,13 +30,13 @@ pub(crate) struct Computers {
     records: Records,
 }
 
-/// The [`Computer::prefix`] of a queue in the store; empty for the bridge's own queues.
+/// Returns the [`Computer::prefix`] of a queue name in the store; empty for the bridge's own queues.
 pub(in crate::bridge) fn prefix_of(queue: &str) -> &str {
     queue.split_inclusive('\\').next().filter(|first| first.ends_with('\\') && *first != "private$\\").unwrap_or("")
 }
 
 impl Computer {
-    /// The GUID that senders find.
+    /// Returns the GUID that senders use: the configured one, else the directory's, else the derived one.
     pub(super) fn current_guid(&self, records: &Records) -> Guid {
         self.config.guid.or_else(|| records.guid_of(&self.prefix)).unwrap_or(self.guid)
     }
@@ -59,7 +60,7 @@ impl Computers {
         self.by_name.get(name)
     }
 
-    /// The computer that a direct name means, with any domain or none.
+    /// Returns the computer that a direct name refers to, ignoring any domain.
     pub(crate) fn of_direct(&self, name: &DirectName) -> Option<&Arc<Computer>> {
         if self.by_name.is_empty() || !matches!(name.protocol, Protocol::Os | Protocol::Tcp) {
             return None;
@@ -100,7 +101,7 @@ impl Computers {
                 .learn(&computer.prefix, Shown { shown_as: &computer.config.name, guid, private_id: None });
         };
         if computer.reported.lock().unwrap_or_else(PoisonError::into_inner).replace(guid) != Some(guid) {
-            tracing::warn!(event = "guid_differs", reason = %reason, "the directory has another GUID for a foreign computer");
+            tracing::warn!(event = "guid_differs", reason = %reason, "the directory lists a different GUID for a foreign computer");
         }
     }
 }
