@@ -1,16 +1,17 @@
-//! Puts the commit into the binary: `MQBRIDGE_COMMIT` from the environment, or else what git says, or else `unknown`.
-//! Lists the files that `mqbridge new` writes.
+//! Embeds the commit (`MQBRIDGE_COMMIT`, else from git, else `unknown`) and the template files that `mqbridge new`
+//! writes.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// Each folder in it is a template.
+/// The folder that has one subfolder for each template.
 const EXAMPLES: &str = "config/examples";
-/// The template "pilot" also gets this folder.
+/// The folder of Windows scripts, which is added to the "pilot" template.
 const SCRIPTS: &str = "windows";
-/// Only such files are embedded, so that keys and messages from a trial in the work tree never are.
+/// Only files with these extensions are embedded, so that keys and messages from a trial run in the work tree never
+/// are.
 const EXTENSIONS: [&str; 6] = ["toml", "json", "ps1", "py", "md", "txt"];
 
 fn main() -> io::Result<()> {
@@ -23,7 +24,7 @@ fn main() -> io::Result<()> {
     fs::write(Path::new(&out_dir).join("templates.rs"), templates()?)
 }
 
-/// A Rust expression: the template, the path in it, and the content of each file.
+/// Returns a Rust expression that lists the template name, relative path and content of each file.
 fn templates() -> io::Result<String> {
     let mut list = "&[\n".to_owned();
     for root in [EXAMPLES, SCRIPTS] {
@@ -43,7 +44,7 @@ fn templates() -> io::Result<String> {
     Ok(list + "]\n")
 }
 
-/// Sorted, without hidden files and state directories.
+/// Returns the files below `folder` in sorted order, without hidden files and state directories.
 fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -63,7 +64,7 @@ fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn commit_of_work_tree() -> Option<String> {
-    // An unpacked source archive inside somebody else's repository is not that repository's commit.
+    // Ignore an unrelated repository that the source archive was unpacked into.
     let top = git(&["rev-parse", "--show-toplevel"])?;
     if Path::new(&top) != Path::new(env!("CARGO_MANIFEST_DIR")) {
         return None;

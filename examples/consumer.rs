@@ -1,6 +1,6 @@
-//! Reads what the bridge has published, and prints it: `cargo run --example consumer -- --help`.
+//! Consumes and prints the messages that the bridge publishes: `cargo run --example consumer -- --help`.
 //!
-//! Makes the exchange, the queue and the binding first, so the route needs no `declare = true`.
+//! Declares the exchange, the queue and the binding first, so the route needs no `declare = true`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
 use std::time::Duration;
@@ -41,7 +41,7 @@ async fn main() -> std::process::ExitCode {
     let result = if bounded {
         tokio::time::timeout(timeout, reading)
             .await
-            .unwrap_or_else(|_| Err(format!("the messages did not come in {timeout:?}").into()))
+            .unwrap_or_else(|_| Err(format!("the messages did not arrive within {timeout:?}").into()))
     } else {
         reading.await
     };
@@ -73,7 +73,7 @@ async fn consume(arguments: Arguments) -> Result<(), Box<dyn std::error::Error>>
         )
         .await?;
     if arguments.declare_only {
-        println!("exchange {} and queue {} are there", arguments.exchange, arguments.queue);
+        println!("exchange {} and queue {} are declared", arguments.exchange, arguments.queue);
         return Ok(());
     }
     let mut consumer = channel
@@ -119,7 +119,7 @@ fn show(value: &AMQPValue) -> String {
     }
 }
 
-/// Text, in UTF-8 or in the UTF-16 that MSMQ's own tools write; else the number of bytes.
+/// Returns the body as text if it is UTF-8 or the UTF-16 that MSMQ's tools write, otherwise its size.
 fn text(body: &[u8]) -> String {
     const SHOWN: usize = 100;
     let wide = body.len().is_multiple_of(2) && body.chunks_exact(2).all(|unit| unit[1] == 0 && unit[0] != 0);

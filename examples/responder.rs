@@ -48,7 +48,8 @@ async fn respond(uri: &str, requests: &str, answers: &str) -> Result<(), Box<dyn
         if let (Some(reply_to), Some(id)) = (request.reply_to(), request.message_id()) {
             let body = format!("the answer to: {}", String::from_utf8_lossy(&delivery.data));
             let answer = BasicProperties::default()
-                // By it the bridge knows an answer that comes twice. It is the same when this request is answered again.
+                // The bridge detects duplicate answers by this id, so it must be the same when a request is answered
+                // again.
                 .with_message_id(format!("answer-to-{id}").into())
                 .with_correlation_id(id.clone())
                 .with_content_type("text/plain".into())

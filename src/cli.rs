@@ -1,4 +1,4 @@
-//! The names that the command line had before it became [`crate::commands`].
+//! Re-exports of [`crate::commands`] under its former paths, for compatibility.
 
 mod bare_config;
 

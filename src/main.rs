@@ -1,4 +1,4 @@
-//! The program: the commands of the library, with the connector for RabbitMQ.
+//! The `mqbridge` program: the library's commands, with the RabbitMQ connector.
 
 use std::io;
 use std::process::ExitCode;
@@ -10,8 +10,8 @@ use mqbridge::commands::{BuiltIn, Invocation, Surroundings};
 use mqbridge::config::{ConnectorConfig, UriSource};
 use mqbridge::daemon;
 
-/// A message is received on one thread, stored on another and published on a third, which frees it. The C library's allocator
-/// has those threads wait for each other, and musl's all of them always (docs/performance.md, "The allocator").
+/// A message is allocated on one thread, stored on another and freed on a third. That causes lock contention in the C
+/// library's allocator, especially musl's (docs/performance.md, "The allocator").
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! Which version this is.
+//! The program's version and commit.
 
 /// The version of this package.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

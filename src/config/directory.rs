@@ -75,10 +75,10 @@ impl PasswordSource {
 pub struct Password(Zeroizing<String>);
 
 impl Password {
-    /// An LDAP server takes a login with an empty password for one by nobody, and lets it pass (RFC 4513, 5.1.2).
+    /// Rejects an empty password, which an LDAP server would accept as an anonymous login (RFC 4513, 5.1.2).
     ///
     /// # Errors
-    /// Says that it is empty.
+    /// The password is empty.
     pub fn new(text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Err("is empty; a password is required".to_owned());

@@ -1,4 +1,4 @@
-//! `from.queue`: any spelling that MSMQ has for a queue of this machine.
+//! Parses `from.queue`, in any notation that MSMQ has for a local queue.
 
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
@@ -6,11 +6,10 @@ use super::problem::{Quoted, Visible, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
 use super::raw::{At, Section};
 
-/// Reads the name of a queue that this machine is to receive for. While it isn't known which machine this is, any
-/// will do.
+/// Parses the name of a queue that this machine receives for. If `machine` is `None`, any machine name is accepted.
 ///
 /// # Errors
-/// A sentence that says what is wrong.
+/// The text is not the name of a local queue that can be sent to.
 pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, String> {
     parse_exactly(text, machine).map_err(|why| match stray_characters(text) {
         Some(hint) if parse_exactly(&tidied(text), machine).is_ok() => hint,
@@ -18,13 +17,13 @@ pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> R
     })
 }
 
-/// Why a valid name may not be the one that was meant.
+/// Returns a warning if a valid name is probably not what was meant.
 pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
     let Some(meant) = endpoint_meant(text) else {
         return local_misspelling(text, machine).or_else(|| stray_characters(text));
     };
     let (text, meant) = (Quoted(text), Visible(&meant));
-    Some(format!("{text} is taken as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
+    Some(format!("{text} is treated as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
 }
 
 fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
@@ -48,7 +47,7 @@ pub(crate) fn parse_with_hint<T>(
     Some(name)
 }
 
-/// Points out a doubled backslash, or a space around a part of the name.
+/// Returns a hint about a doubled backslash, or a space around a part of the name.
 fn stray_characters(text: &str) -> Option<String> {
     let what = if text.contains(r"\\") {
         "two backslashes in a row"
@@ -65,7 +64,7 @@ fn tidied(text: &str) -> String {
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\\")
 }
 
-/// Tabs and line breaks come from double quotes, and have a message of their own.
+/// Excludes tabs and line breaks, which come from escapes in double quotes and have their own message.
 fn is_space(character: char) -> bool {
     character.is_whitespace() && !breaks_lines(character)
 }
@@ -83,23 +82,23 @@ fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Que
         ));
     }
     let (name, suffix) = match &queue {
-        QueuePath::System(_) => return Err(format!("{} is a machine's own queue; nobody sends to it", Quoted(text))),
+        QueuePath::System(_) => return Err(format!("{} is a system queue, which can't be sent to", Quoted(text))),
         QueuePath::Private { name, suffix } | QueuePath::Public { name, suffix } => (name, suffix),
     };
     if suffix.is_some() {
-        return Err(format!("{} is a journal or sub-queue; nobody sends to it", Quoted(text)));
+        return Err(format!("{} is a journal or sub-queue, which can't be sent to", Quoted(text)));
     }
     check_name(name).map_err(|why| format!("{} is not the name of a queue: {why}", Quoted(text)))?;
     if matches!(queue, QueuePath::Private { .. }) && name.eq_ignore_ascii_case(ORDER_QUEUE) {
-        return Err(format!("{} is the queue manager's own, for acknowledgments", Quoted(text)));
+        return Err(format!("{} is reserved for the queue manager's order acknowledgments", Quoted(text)));
     }
     Ok(queue)
 }
 
-/// Finds the slips in the name of a private queue that make it another name.
+/// Detects misspellings that turn the name of a private queue into another name.
 ///
 /// # Errors
-/// A sentence with the name that was probably meant.
+/// A message with the name that was probably meant.
 pub(crate) fn check_spelling(text: &str) -> Result<(), String> {
     if let Some(why) = with_backslash(text) {
         return Err(why);
@@ -109,13 +108,13 @@ pub(crate) fn check_spelling(text: &str) -> Result<(), String> {
         return Err(format!("{text} is how {framework} writes the name of a queue; write '{meant}'"));
     }
     match private_queue_meant(text) {
-        Some(meant) => Err(format!("{} is no private queue; did you mean '{}'?", Quoted(text), Visible(&meant))),
+        Some(meant) => Err(format!("{} is not a private queue; did you mean '{}'?", Quoted(text), Visible(&meant))),
         None => Ok(()),
     }
 }
 
-/// Whose spelling a name has, and what it is here: frameworks have names of their own for private queues. A part behind the name
-/// of the machine is what decides; `bridge01\orders@2` is a public queue.
+/// Recognises a framework's own queue notation, and returns the framework with the equivalent MSMQ name. A name with a
+/// machine part is not one: `bridge01\orders@2` is a public queue.
 fn framework_meant(text: &str) -> Option<(&'static str, String)> {
     if let Some(rest) = after(text, "msmq.formatname:").or_else(|| after(text, "FormatName:")) {
         return Some(("System.Messaging or WCF", rest.to_owned()));
@@ -128,7 +127,7 @@ fn framework_meant(text: &str) -> Option<(&'static str, String)> {
     Some(("NServiceBus or Rebus", endpoint_meant(text)?))
 }
 
-/// The format name for `queue@machine`.
+/// Converts `queue@machine` to a format name.
 fn endpoint_meant(text: &str) -> Option<String> {
     let (queue, machine) = text.split_once('@').filter(|_| !text.contains(['\\', '/', '=']))?;
     (!queue.is_empty() && !machine.is_empty()).then(|| format!("DIRECT=OS:{machine}\\private$\\{queue}"))
@@ -138,10 +137,11 @@ fn after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.get(..start.len()).filter(|begin| begin.eq_ignore_ascii_case(start)).and(text.get(start.len()..))
 }
 
-/// `private$\orders` for `private\orders`, `private/orders`, `private$/orders` and `private$orders`, with or without a machine.
+/// Corrects `private\orders`, `private/orders`, `private$/orders` and `private$orders` to `private$\orders`, with or
+/// without a machine.
 fn private_queue_meant(text: &str) -> Option<String> {
     const PRIVATE: &str = "private$";
-    // Slashes are right in DIRECT=HTTP: names, and in a queue's own name, as WCF has them.
+    // Slashes are valid in DIRECT=HTTP: names and inside a queue name, where WCF uses them.
     let is_private = text.rsplit('\\').nth(1).is_some_and(|part| part.eq_ignore_ascii_case(PRIVATE));
     if is_private || text.contains("://") {
         return None;
@@ -163,59 +163,59 @@ fn private_queue_meant(text: &str) -> Option<String> {
     (!meant.eq_ignore_ascii_case(text)).then_some(meant)
 }
 
-/// Whether `full` is the machine `name` with a domain behind it, in any case.
+/// Returns whether `full` is `name` followed by a domain, ignoring case.
 pub(crate) fn is_with_domain(full: &str, name: &str) -> bool {
     let domain = full.get(..name.len()).filter(|start| start.eq_ignore_ascii_case(name)).and(full.get(name.len()..));
     domain.is_some_and(|domain| domain.len() > 1 && domain.starts_with('.'))
 }
 
-/// What Windows lets a queue be called (MS-MQMQ 2.1.1), letters of all languages included.
+/// Checks a queue name against the rules of Windows (MS-MQMQ 2.1.1). Letters of all languages are allowed.
 pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
     const MAX_CHARACTERS: usize = 124;
     if name.eq_ignore_ascii_case("private$") {
-        return Err("private$\\ and the queue's own name are expected");
+        return Err("private$\\ must be followed by the queue's name");
     }
     if name.encode_utf16().count() > MAX_CHARACTERS {
         return Err("it has more than 124 characters");
     }
     if name.chars().any(|character| breaks_lines(character) || matches!(character, '\\' | ';' | '+' | ',' | '"')) {
-        return Err("it can't hold a backslash, semicolon, plus, comma, quote or control character");
+        return Err("it can't contain a backslash, semicolon, plus, comma, quote or control character");
     }
     Ok(())
 }
 
-/// What a sub-queue can be called, without its semicolon (MS-MQMQ 2.1).
+/// Checks a sub-queue name, given without its semicolon (MS-MQMQ 2.1).
 ///
 /// # Errors
-/// What is wrong, as the end of a sentence.
+/// Why the name is invalid, worded to follow a colon.
 pub fn check_sub_queue(name: &str) -> Result<(), &'static str> {
     const MAX_CHARACTERS: usize = 32;
     if name.is_empty() || name.encode_utf16().count() > MAX_CHARACTERS {
-        return Err("it has 1 to 32 characters after the semicolon");
+        return Err("it must have 1 to 32 characters after the semicolon");
     }
     if ["journal", "deadletter", "deadxact"].iter().any(|taken| name.eq_ignore_ascii_case(taken)) {
-        return Err("that is the name of a queue of its own");
+        return Err("that name is reserved for a system queue");
     }
     if name.chars().any(|character| character.is_control() || matches!(character, '\\' | ';' | '+' | ',' | '"')) {
-        return Err("it can't hold a backslash, semicolon, plus, comma, quote or control character");
+        return Err("it can't contain a backslash, semicolon, plus, comma, quote or control character");
     }
     Ok(())
 }
 
-/// Where order acknowledgments go (MS-MQQB 2.2.4).
+/// The queue that receives order acknowledgments (MS-MQQB 2.2.4).
 const ORDER_QUEUE: &str = "order_queue$";
 
-/// The text by which two queues are told apart: MSMQ compares names without regard to case.
+/// Returns the key for comparing queues: MSMQ names are case-insensitive.
 pub(super) fn identity(queue: &QueuePath) -> String {
     queue.to_string().to_lowercase()
 }
 
-/// The machine in the name of a queue, if there is one.
+/// Returns the machine part of a queue name, if there is one.
 pub(super) fn machine_of(text: &str) -> Option<String> {
     split(text).ok()?.0
 }
 
-/// Splits off the machine, when one is named.
+/// Splits a name into its machine, if any, and its queue path.
 fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
     let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));
     if is_format_name {
@@ -224,7 +224,7 @@ fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
                 Ok((Some(name.address), name.queue))
             }
             Ok(FormatName::Direct(_)) => Err(format!(
-                "{} names a queue by a protocol that this bridge does not speak; write DIRECT=OS:",
+                "{} names a queue by a protocol that this bridge does not support; write DIRECT=OS:",
                 Quoted(text)
             )),
             Ok(FormatName::Public { .. } | FormatName::Private { .. }) => Err(format!(
@@ -235,7 +235,7 @@ fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
             Err(error) => Err(error.to_string()),
         };
     }
-    // `machine\queue`, unless what stands before the backslash is already part of the queue.
+    // `machine\queue`, unless the part before the backslash is `private$`.
     let (machine, path) = match text.split_once('\\') {
         Some((first, rest)) if !first.eq_ignore_ascii_case("private$") => (Some(first.to_owned()), rest),
         _ => (None, text),

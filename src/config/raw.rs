@@ -1,8 +1,8 @@
-//! What the files say: TOML with positions, read key by key.
+//! Reads TOML files key by key, keeping line numbers.
 //!
-//! A [`Section`] is asked for each key that it may have. Asking checks the type, puts environment variables in, and
-//! writes down what is wrong instead of stopping at it; whatever was never asked for is unknown, so there is no
-//! second list of the keys that could disagree with the code.
+//! The caller reads each allowed key from a [`Section`]. Reading checks the type, substitutes environment variables and
+//! records problems instead of stopping. Keys that were never read are reported as unknown, so no separate list of keys
+//! can get out of step with the code.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,46 +18,46 @@ use super::files::{FileUse, NamedFile};
 use super::problem::{Problem, Quoted, Severity, Visible, suggestion};
 use super::values::{self, Size, Time};
 
-/// Syntax errors shown of one file: the rest of them usually follow from the first.
+/// Maximum number of syntax errors shown for one file; later ones usually follow from the first.
 const SYNTAX_ERRORS_SHOWN: usize = 5;
 
-/// What all files of a configuration share while they are read.
+/// State shared by all files of a configuration while they are read.
 pub(crate) struct Context<'a> {
-    /// Environment variables by name.
+    /// Looks up an environment variable by name.
     pub(crate) environment: &'a dyn Fn(&str) -> Option<String>,
     /// The directory of the main file: paths are relative to it.
     pub(crate) directory: PathBuf,
-    /// What was found to be wrong so far.
+    /// The problems found so far.
     pub(crate) problems: RefCell<Vec<Problem>>,
-    /// The files that the configuration names.
+    /// The files that the configuration refers to.
     pub(crate) named_files: RefCell<Vec<NamedFile>>,
-    /// Every key that was asked for.
+    /// Every key that the code has tried to read.
     pub(crate) known: RefCell<BTreeSet<String>>,
 }
 
-/// One file.
+/// One configuration file.
 pub(crate) struct Document<'a> {
-    /// As it is shown.
+    /// The path, as shown in messages.
     pub(crate) path: &'a Path,
-    /// Its text.
+    /// The file's content.
     pub(crate) text: &'a str,
-    /// What it shares with the others.
+    /// State shared with the other files.
     pub(crate) context: &'a Context<'a>,
-    /// Where the line feeds are.
+    /// Byte offsets of the line feeds.
     line_feeds: Vec<usize>,
 }
 
-/// A value and the line it stands in.
+/// A configuration value with its line number.
 #[derive(Clone, Debug)]
 pub(crate) struct At<T> {
     pub(crate) value: T,
     pub(crate) line: u32,
-    /// It came from the environment, wholly or in part.
+    /// Whether the value came wholly or partly from the environment.
     pub(crate) from_environment: bool,
 }
 
 impl<T> At<T> {
-    /// Something else that stands there.
+    /// Returns another value with the same position.
     pub(crate) fn with<U>(&self, value: U) -> At<U> {
         At { value, line: self.line, from_environment: self.from_environment }
     }
@@ -85,7 +85,7 @@ impl<'a> Document<'a> {
         Self { path, text, context, line_feeds }
     }
 
-    /// Parses the text. `None` when it isn't TOML: what the rest of such a file means is anybody's guess.
+    /// Parses the text. Returns `None` on a syntax error, because the rest of the file can't be trusted.
     pub(crate) fn parse(&self) -> Option<Spanned<DeTable<'a>>> {
         let (root, errors) = DeTable::parse_recoverable(self.text);
         for error in errors.iter().take(SYNTAX_ERRORS_SHOWN) {
@@ -102,18 +102,19 @@ impl<'a> Document<'a> {
         errors.is_empty().then_some(root)
     }
 
-    /// What to do about an error of the parser, whose own words are those of the grammar. Nothing of a value is shown.
+    /// Returns a practical hint for a parser error. The hint never quotes a value.
     fn hint(&self, complaint: &str, at: Option<Range<usize>>) -> String {
         let at = at.map_or(0, |span| self.text.floor_char_boundary(span.start));
         let begin = self.text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |end| end + 1);
         let line = self.text.get(begin..).and_then(|text| text.lines().next()).unwrap_or_default();
         if complaint.contains("carriage return") {
-            return "; the file has the line ends of old Macs: save it with those of Unix or Windows".to_owned();
+            return "; the file has the line endings of classic Mac OS: save it with those of Unix or Windows"
+                .to_owned();
         }
         if line.starts_with("```") {
             return "; the lines with ``` belong to the page that this was copied from: remove them".to_owned();
         }
-        // Backslashes in double quotes are the mistake that people with queue names make.
+        // A backslash in double quotes is a common mistake in queue names.
         if complaint.contains("escape") || complaint.contains("unicode") {
             return "; in double quotes a backslash begins an escape: write 'private$\\orders' or 'CORP\\alice' in single \
                     quotes"
@@ -122,19 +123,22 @@ impl<'a> Document<'a> {
         if let Some(header) = header_before_more(line) {
             return format!("; write {} in a line of its own, and its keys in the lines below", Visible(header));
         }
-        // Before the value and behind it.
+        // Search only the text before and after the quoted value.
         let mut around = line.split(['"', '\'']);
         let around = around.next().into_iter().chain(around.next_back());
         match around.flat_map(str::chars).find(|letter| LOOK_ALIKES.contains(letter)) {
             Some(letter) if letter.is_whitespace() => {
-                format!("; the line has a space from a web page (U+{:04X}): write a usual one", u32::from(letter))
+                format!(
+                    "; the line has a space from a web page (U+{:04X}): replace it with a normal space",
+                    u32::from(letter)
+                )
             }
-            Some(letter) => format!("; {letter} is no quotation mark of TOML: write ' or \""),
+            Some(letter) => format!("; {letter} is not a quotation mark of TOML: write ' or \""),
             None => String::new(),
         }
     }
 
-    /// The section that holds all others.
+    /// Returns the file's root section.
     pub(crate) fn root<'s>(&'s self, table: &'s DeTable<'s>) -> Section<'s> {
         Section { document: self, path: String::new(), table: Some(table), line: None, asked: RefCell::default() }
     }
@@ -145,7 +149,7 @@ impl<'a> Document<'a> {
     }
 }
 
-/// A table of a file, or the place where one could be.
+/// A TOML table, possibly absent, that records which of its keys were read.
 pub(crate) struct Section<'a> {
     document: &'a Document<'a>,
     /// `connectors.rabbit`; empty for the root.
@@ -156,22 +160,22 @@ pub(crate) struct Section<'a> {
 }
 
 impl<'a> Section<'a> {
-    /// Whether the file has it.
+    /// Returns whether the file has this section.
     pub(crate) fn is_present(&self) -> bool {
         self.table.is_some()
     }
 
-    /// Whether the file has this key in it.
+    /// Returns whether the section has this key.
     pub(crate) fn has(&self, key: &'static str) -> bool {
         self.lookup(key).is_some()
     }
 
-    /// Whether this key is a list with nothing in it.
+    /// Returns whether the key's value is an empty list.
     pub(crate) fn is_empty_list(&self, key: &str) -> bool {
         self.lookup(key).and_then(|value| value.get_ref().as_array()).is_some_and(|items| items.is_empty())
     }
 
-    /// A section inside this one. Absent ones are empty.
+    /// Returns a nested section. An absent one behaves as empty.
     pub(crate) fn section(&self, key: &'static str) -> Section<'a> {
         let path = self.path_of(key);
         let found = self.value(key).and_then(|value| match value.get_ref() {
@@ -184,7 +188,7 @@ impl<'a> Section<'a> {
         self.inner(path, found)
     }
 
-    /// The sections inside this one that the user has named.
+    /// Returns the nested sections with user-defined names.
     pub(crate) fn entries(&self) -> Vec<(&'a str, Section<'a>)> {
         let mut entries = Vec::new();
         for (name, value) in self.table.into_iter().flatten() {
@@ -203,7 +207,7 @@ impl<'a> Section<'a> {
         entries
     }
 
-    /// The keys that the user has named, each with its line and its string or list of strings.
+    /// Returns the user-defined keys, each with its line and its string or list of strings.
     pub(crate) fn named_texts(&self) -> Vec<(&'a str, u32, Vec<At<String>>)> {
         const EXPECTED: &str = "a string or a list of strings";
         let mut entries = Vec::new();
@@ -222,7 +226,7 @@ impl<'a> Section<'a> {
         entries
     }
 
-    /// The sections of a list such as `[[user]]`.
+    /// Reads an array of tables, such as `[[user]]`.
     pub(crate) fn tables(&self, key: &'static str) -> Vec<Section<'a>> {
         let Some(value) = self.value(key) else { return Vec::new() };
         let expected = format!("a list of sections, [[{}]],", self.path_of(key));
@@ -240,7 +244,7 @@ impl<'a> Section<'a> {
         items.iter().filter_map(table).collect()
     }
 
-    /// Whether this key has a section for its value.
+    /// Returns whether the key's value is a table.
     pub(crate) fn has_section(&self, key: &str) -> bool {
         self.lookup(key).is_some_and(|value| value.get_ref().is_table())
     }
@@ -250,13 +254,13 @@ impl<'a> Section<'a> {
         Section { document: self.document, path, table, line, asked: RefCell::default() }
     }
 
-    /// A string.
+    /// Reads a string.
     pub(crate) fn text(&self, key: &'static str) -> Option<At<String>> {
         let value = self.value(key)?;
         self.string(key, value, "a string")
     }
 
-    /// A list of strings.
+    /// Reads a list of strings.
     pub(crate) fn texts(&self, key: &'static str) -> Option<Vec<At<String>>> {
         let value = self.value(key)?;
         match value.get_ref() {
@@ -270,24 +274,24 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// A truth value.
+    /// Reads a boolean.
     pub(crate) fn flag(&self, key: &'static str) -> Option<At<bool>> {
         self.choice(key, &[("true", true), ("false", false)])
     }
 
-    /// A whole number.
+    /// Reads an integer within `range`.
     pub(crate) fn integer(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<At<u64>> {
         let value = self.value(key)?;
         let number = self.number(key, value, "a whole number")?;
         if !range.contains(&number.value) {
-            let text = format!("{} is not from {} to {}", number.value, range.start(), range.end());
+            let text = format!("{} is not in the range {} to {}", number.value, range.start(), range.end());
             self.error(key, number.line, text);
             return None;
         }
         Some(number)
     }
 
-    /// A number of bytes.
+    /// Reads a size in bytes within `range`.
     pub(crate) fn size(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<At<u64>> {
         let value = self.value(key)?;
         let size = if value.get_ref().is_integer() {
@@ -297,27 +301,29 @@ impl<'a> Section<'a> {
             self.parsed(key, &text, values::parse_size)?
         };
         if !range.contains(&size.value) {
-            let text = format!("{} is not from {} to {}", Size(size.value), Size(*range.start()), Size(*range.end()));
+            let text =
+                format!("{} is not in the range {} to {}", Size(size.value), Size(*range.start()), Size(*range.end()));
             self.error(key, size.line, text);
             return None;
         }
         Some(size)
     }
 
-    /// A time.
+    /// Reads a duration within `range`.
     pub(crate) fn time(&self, key: &'static str, range: RangeInclusive<Duration>) -> Option<At<Duration>> {
         let value = self.value(key)?;
         let text = self.string(key, value, "a time such as \"30s\"")?;
         let time = self.parsed(key, &text, values::parse_time)?;
         if !range.contains(&time.value) {
-            let text = format!("{} is not from {} to {}", Time(time.value), Time(*range.start()), Time(*range.end()));
+            let text =
+                format!("{} is not in the range {} to {}", Time(time.value), Time(*range.start()), Time(*range.end()));
             self.error(key, time.line, text);
             return None;
         }
         Some(time)
     }
 
-    /// A time, or `"infinite"`, which is `None` in the result.
+    /// Reads a duration, or `"infinite"` as `None`.
     pub(crate) fn time_or_infinite(&self, key: &'static str) -> Option<At<Option<Duration>>> {
         let value = self.value(key)?;
         let text = self.string(key, value, "a time such as \"4d\" or \"infinite\"")?;
@@ -327,13 +333,13 @@ impl<'a> Section<'a> {
         })
     }
 
-    /// One of a few words; `true` and `false` among them stand for the truth values.
+    /// Reads one of the `valid` names. `true` and `false` among them match booleans.
     pub(crate) fn choice<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<At<T>> {
         let value = self.value(key)?;
         self.chosen(key, value, valid)
     }
 
-    /// Several of a few words.
+    /// Reads a list of the `valid` names.
     pub(crate) fn choices<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<Vec<At<T>>> {
         let value = self.value(key)?;
         match value.get_ref() {
@@ -345,24 +351,24 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// A path, relative to the directory of the main file.
+    /// Reads a path, relative to the directory of the main file.
     pub(crate) fn path(&self, key: &'static str, used_as: FileUse) -> Option<At<PathBuf>> {
         let text = self.text(key)?;
         if text.value.is_empty() {
-            self.error(key, text.line, "an empty path".to_owned());
+            self.error(key, text.line, "the path is empty".to_owned());
             return None;
         }
         Some(self.named(key, &text, used_as))
     }
 
-    /// A list of paths, each relative to the directory of the main file. `None` when there is none.
+    /// Reads a list of paths, each relative to the directory of the main file. Returns `None` if the key is absent.
     pub(crate) fn paths(&self, key: &'static str, used_as: FileUse) -> Option<Vec<At<PathBuf>>> {
         let mut paths: Vec<At<PathBuf>> = Vec::new();
         for text in self.texts(key)? {
             if text.value.is_empty() {
-                self.error(key, text.line, "an empty path".to_owned());
+                self.error(key, text.line, "the path is empty".to_owned());
             } else if paths.iter().any(|path| path.value == self.beside(&text.value)) {
-                self.error(key, text.line, format!("{} is there twice", Quoted(&text.value)));
+                self.error(key, text.line, format!("{} is listed twice", Quoted(&text.value)));
             } else {
                 paths.push(self.named(key, &text, used_as));
             }
@@ -384,12 +390,12 @@ impl<'a> Section<'a> {
         text.with(path)
     }
 
-    /// Where a relative path leads: from the directory of the main file.
+    /// Resolves a path relative to the directory of the main file.
     pub(crate) fn beside(&self, path: &str) -> PathBuf {
         self.document.context.directory.join(path)
     }
 
-    /// Reads with a function of the caller, whose error completes the problem.
+    /// Parses a value with `parse`, and reports its error as a problem of `key`.
     pub(crate) fn parsed<T, E: std::fmt::Display>(
         &self,
         key: &'static str,
@@ -413,23 +419,23 @@ impl<'a> Section<'a> {
         self.report(Severity::Warning, Some(line), self.path_of(key), text);
     }
 
-    /// A key that has to be there and is not.
+    /// Reports that a required key is missing.
     pub(crate) fn missing(&self, key: &str, remedy: &str) {
         self.fault(key, format!("is missing; {remedy}"));
     }
 
-    /// An error of a key, present or not.
+    /// Reports an error for a key, at the section's line if the key is absent.
     pub(crate) fn fault(&self, key: &str, text: String) {
         let line = self.lookup(key).map(|value| self.line_of(value)).or(self.line);
         self.report(Severity::Error, line, self.path_of(key), text);
     }
 
-    /// An error of the section itself.
+    /// Reports an error for the section itself.
     pub(crate) fn fault_here(&self, text: String) {
         self.report(Severity::Error, self.line, self.path.clone(), text);
     }
 
-    /// Reports the keys that nobody asked for.
+    /// Reports all keys that were never read as unknown.
     pub(crate) fn finish(&self) {
         let asked = self.asked.borrow();
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
@@ -475,7 +481,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// A number, or text that the environment has made one.
+    /// Reads a number, or a string that environment substitution turns into one.
     fn number(&self, key: &str, value: &Spanned<DeValue<'_>>, expected: &str) -> Option<At<u64>> {
         let line = self.line_of(value);
         match value.get_ref() {
@@ -548,7 +554,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Keys that land in the last section when they are appended to a route file.
+/// Top-level keys that end up in the last section when they are appended to a route file.
 const TOP_LEVEL_OF_ROUTES: [&str; 2] = ["declare", "required"];
 
 fn with_article(kind: &str) -> String {
@@ -556,10 +562,10 @@ fn with_article(kind: &str) -> String {
     format!("{article} {kind}")
 }
 
-/// What word processors and web pages put in the place of quotes and spaces.
+/// Characters that word processors and web pages substitute for quotes and spaces.
 const LOOK_ALIKES: [char; 11] = ['“', '”', '„', '‘', '’', '«', '»', '\u{A0}', '\u{2007}', '\u{202F}', '\u{3000}'];
 
-/// The `[http]` of a line such as `[http] listen = "127.0.0.1:9180"`.
+/// Returns the `[http]` of a line such as `[http] listen = "127.0.0.1:9180"`.
 fn header_before_more(line: &str) -> Option<&str> {
     let line = line.trim();
     let closing = if line.starts_with("[[") { "]]" } else { "]" };

@@ -12,23 +12,23 @@ use super::route::{Acknowledge, SecurityMode, Surroundings, check_connector};
 use super::settings::ReturnOptions;
 use crate::security::{Cipher, SignatureForm};
 
-/// A way from a queue of a foreign system to queues of other MSMQ machines.
+/// A route from a broker queue to queues of other MSMQ machines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturnRoute {
-    /// The name of its file, without `.toml`.
+    /// The route's name: its file name without `.toml`.
     pub name: String,
-    /// Where messages come from.
+    /// The broker queue to consume from.
     pub from: AmqpSource,
-    /// Where they go.
+    /// The MSMQ destination and message options.
     pub to: MsmqTarget,
-    /// What the bridge does for what is inside.
+    /// How messages are signed and encrypted.
     pub protection: Protection,
     /// Whether the bridge counts as ready only while this route works.
     pub required: bool,
 }
 
 impl ReturnRoute {
-    /// Whether the bridge signs its messages.
+    /// Returns whether the bridge signs this route's messages.
     pub const fn signs(&self) -> bool {
         matches!(self.protection, Protection::Own { sign: Some(_), .. })
     }
@@ -37,13 +37,13 @@ impl ReturnRoute {
 /// `[security]` of a route from AMQP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
-    /// What signs and encrypts a message comes with it, in its headers, and goes on as it came.
+    /// Signature and encryption data arrive in the message's headers and are passed on unchanged.
     Transparent,
-    /// The bridge is the sender.
+    /// The bridge signs and encrypts as the sender.
     Own {
-        /// `sign` and `signature_form`: signed, in this form; `None` for unsigned.
+        /// The signature form (`sign` and `signature_form`); `None` for unsigned messages.
         sign: Option<SignatureForm>,
-        /// `encrypt`: with this cipher; `None` for in clear.
+        /// The cipher (`encrypt`); `None` for unencrypted messages.
         encrypt: Option<Cipher>,
     },
 }
@@ -53,80 +53,80 @@ pub enum Protection {
 pub struct AmqpSource {
     /// The connector's name.
     pub connector: String,
-    /// The queue there.
+    /// The broker queue.
     pub queue: String,
-    /// Deliveries that may be open at a time.
+    /// Maximum number of unacknowledged deliveries.
     pub prefetch: u16,
-    /// After this long a delivery is settled although the destination has not acknowledged it: it is on our disk.
+    /// Time after which a delivery that is stored on disk is settled, even without the destination's acknowledgment.
     pub settle_after: Duration,
 }
 
 /// `[to]` of a route to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MsmqTarget {
-    /// Which queue.
+    /// The destination queue.
     pub queue: Destination,
-    /// How messages are delivered; as the foreign message says when absent.
+    /// The delivery mode; if `None`, that of the broker's message.
     pub delivery: Option<Delivery>,
-    /// How long a message may take to reach its queue; `None` for ever.
+    /// How long a message may take to reach its queue; `None` for no limit.
     pub time_to_reach_queue: Option<Duration>,
-    /// How long it may take to be read there; `None` for as long as the foreign message says.
+    /// How long a message may take to be read; if `None`, the expiration of the broker's message.
     pub time_to_be_received: Option<Duration>,
-    /// The type of the body; by header and content type when absent.
+    /// The MSMQ body type; if `None`, derived from the header or content type.
     pub body_type: Option<u32>,
-    /// How bodies are converted; `None` for not at all. Never on a transparent route.
+    /// The body conversion, if any. Never set on a transparent route.
     pub body: Option<BodyConversion<msmq_bodies::Target>>,
-    /// Whether a copy of what was delivered is kept.
+    /// Whether delivered messages are copied to the journal.
     pub journal: bool,
     /// Whether a message that can't be delivered is kept as a dead letter.
     pub dead_letter: bool,
-    /// Which acknowledgment messages are asked for.
+    /// The acknowledgment messages to request.
     pub acknowledgments: AckWanted,
-    /// Whether properties without a place in MSMQ go into the extension.
+    /// Whether properties that MSMQ has no field for go into the extension.
     pub carry_headers: bool,
-    /// In which framework's form the headers of a message go into its extension.
+    /// The framework format in which headers are written to the extension.
     pub pack: Option<Framework>,
-    /// Bytes that may wait for one destination.
+    /// Maximum bytes queued for one destination.
     pub quota: u64,
 }
 
-/// `to.queue`.
+/// `to.queue`: the destination of a route to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Always this one.
+    /// The same queue for all messages.
     Fixed(FormatName),
-    /// `{reply_to}`: the one that the message names.
+    /// `{reply_to}`: the queue that each message names.
     ReplyTo,
 }
 
-/// `to.delivery`.
+/// `to.delivery`: the MSMQ delivery mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// May be lost with a machine.
+    /// Kept in memory; lost if a machine fails.
     Express,
-    /// On disk everywhere.
+    /// Stored on disk at every hop.
     Recoverable,
-    /// On disk everywhere, exactly once and in order.
+    /// Stored on disk at every hop, and delivered exactly once and in order.
     Transactional,
 }
 
-/// `to.ack`.
+/// `to.ack`: the acknowledgment messages to request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AckWanted {
-    /// Whether it reached its queue.
+    /// Request an acknowledgment when the message reaches its queue.
     pub reach: bool,
-    /// Whether it was read.
+    /// Request an acknowledgment when the message is read.
     pub receive: bool,
 }
 
 impl AckWanted {
-    /// Whether any is.
+    /// Returns whether any acknowledgment is requested.
     pub const fn any(self) -> bool {
         self.reach || self.receive
     }
 }
 
-/// What MSMQ calls `LONG_LIVED`, the time that messages have to reach their queue when nobody says otherwise.
+/// MSMQ's `LONG_LIVED`: the default time to reach the queue.
 const LONG_LIVED: Duration = Duration::from_hours(4 * 24);
 
 /// The default of `from.prefetch`.
@@ -134,13 +134,13 @@ const PREFETCH: u16 = 256;
 /// Transactional deliveries stay open until the order acknowledgment, which Windows delays by 500 ms.
 const TRANSACTIONAL_PREFETCH: u16 = 2048;
 
-/// The word that stands for the message's own destination.
+/// The placeholder for a destination that each message names.
 const REPLY_TO: &str = "{reply_to}";
 
 /// Body types that have a name: `VT_ARRAY | VT_UI1`, `VT_BSTR`, `VT_LPSTR`, `VT_LPWSTR` (MS-MQMQ 2.2.12).
 const BODY_TYPES: [(&str, u32); 4] = [("bytes", 0x1011), ("bstr", 8), ("lpstr", 30), ("lpwstr", 31)];
 
-/// Reads `[from]` and `[to]`; `None` when something is missing or wrong.
+/// Reads a route to MSMQ. Returns `None` if a key is missing or invalid.
 pub(super) fn read(
     name: String,
     root: &Section<'_>,
@@ -163,7 +163,7 @@ pub(super) fn read(
         && let Some(computer) = foreign.of_queue(name)
     {
         let text = format!(
-            "{name} is a queue of foreign computer {}, which is this bridge; a route leads to queues of others",
+            "{name} is a queue of foreign computer {}, which is this bridge; a route must lead to another machine",
             computer.name
         );
         to.fault("queue", text);
@@ -191,8 +191,8 @@ fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Sur
     let form = [("property", SignatureForm::Property), ("wire", SignatureForm::Wire)];
     let form = security.choice("signature_form", &form);
     if mode == SecurityMode::Transparent {
-        let both =
-            "a transparent route passes on what its messages bring; remove it, or write mode = \"non-transparent\"";
+        let both = "a transparent route passes signatures and encryption on unchanged; remove this key, or write mode \
+             = \"non-transparent\"";
         for (key, line) in [("sign", sign.map(|sign| sign.line)), ("encrypt", encrypt.map(|encrypt| encrypt.line))] {
             if let Some(line) = line {
                 security.error(key, line, both.to_owned());
@@ -217,7 +217,7 @@ fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_p
     match &connector {
         Some(connector) => check_connector(from, connector, connectors),
         None if !from.has("connector") => {
-            from.missing("connector", "write the name of a section [connectors.NAME] to take messages from");
+            from.missing("connector", "write the name of a section [connectors.NAME] to consume messages from");
         }
         None => {}
     }
@@ -304,7 +304,8 @@ fn body_type(text: &str) -> Result<u32, String> {
         None => text.parse().ok(),
     };
     named.or_else(number).ok_or_else(|| {
-        "is no body type: \"bytes\", \"bstr\", \"lpstr\", \"lpwstr\" or a number such as \"0x1011\" is expected"
+        "is not a body type: \"bytes\", \"bstr\", \"lpstr\", \"lpwstr\" or a number such as \"0x1011\" is \
+         expected"
             .to_owned()
     })
 }
@@ -325,15 +326,15 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
     if let (FormatName::Direct(direct), Some(machine)) = (&name, machine)
         && machine.is_called(&direct.address)
     {
-        return Err(format!("{name} is a queue of this machine; a route leads to queues of others"));
+        return Err(format!("{name} is a queue of this machine; a route must lead to another machine"));
     }
     Ok(Destination::Fixed(name))
 }
 
-/// Whether messages can be sent to a queue from here.
+/// Checks that the bridge can send to a queue.
 ///
 /// # Errors
-/// A sentence that says why not.
+/// The name is read-only, a sub-queue, not a single queue, or uses an unsupported protocol.
 pub fn check_sendable(name: &FormatName) -> Result<(), String> {
     let is_sub_queue = |path: &QueuePath| {
         matches!(
@@ -343,14 +344,14 @@ pub fn check_sendable(name: &FormatName) -> Result<(), String> {
         )
     };
     match name {
-        name if name.is_read_only() => Err(format!("{name} is a journal or dead-letter queue; nobody sends to it")),
+        name if name.is_read_only() => Err(format!("{name} is a journal or dead-letter queue, which can't be sent to")),
         FormatName::Direct(direct) if is_sub_queue(&direct.queue) => {
             Err(format!("{name} is a sub-queue; other machines can't send to it"))
         }
         FormatName::Direct(direct) if matches!(direct.protocol, Protocol::Os | Protocol::Tcp) => Ok(()),
-        FormatName::Direct(_) => Err(format!(
-            "{name} names a protocol that this bridge does not speak; DIRECT=OS: and DIRECT=TCP: can be reached"
-        )),
+        FormatName::Direct(_) => {
+            Err(format!("{name} names a protocol that this bridge does not support; use DIRECT=OS: or DIRECT=TCP:"))
+        }
         FormatName::Public { suffix: None, .. } | FormatName::Private { suffix: None, .. } => Ok(()),
         _ => Err(format!("{name} is not one queue; DIRECT=, PRIVATE= and PUBLIC= names can be sent to")),
     }

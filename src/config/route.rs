@@ -20,34 +20,35 @@ use super::settings::{ReturnOptions, RouteOptions};
 use super::strength::{CipherChoice, Hash, Signature};
 use super::topology;
 
-/// A way from a queue of this machine to a foreign system.
+/// A route from an MSMQ queue of this machine to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The name of its file, without `.toml`.
+    /// The route's name: its file name without `.toml`.
     pub name: String,
-    /// Where messages come from.
+    /// The MSMQ queue and its admission rules.
     pub from: MsmqSource,
-    /// Where they go.
+    /// The broker target and publishing options.
     pub to: AmqpTarget,
-    /// What the bridge may do with what is inside.
+    /// Whether the bridge decrypts bodies or passes them on encrypted.
     pub mode: SecurityMode,
-    /// Whom bodies are encrypted for again; `None` for in clear. Never on a transparent route.
+    /// The machine that bodies are re-encrypted for; `None` to publish them unencrypted. Never set on a transparent
+    /// route.
     pub reseal: Option<Reseal>,
-    /// Where a message goes that the foreign system refuses, or that has no form there.
+    /// Where a message goes that the broker refuses, or that can't be represented in AMQP.
     pub refused: Aside,
-    /// What happens to a message that the foreign system has no place for.
+    /// What happens to a message that the broker can't route to any queue.
     pub unroutable: Unroutable,
     /// Whether the bridge counts as ready only while this route works.
     pub required: bool,
 }
 
 impl Route {
-    /// Where a message goes that has expired, or that `to.extension_policy` gives up.
+    /// Returns where a message goes that has expired or that `to.extension_policy` dead-letters.
     pub(crate) fn dead_letters(&self) -> &Aside {
         if self.from.acknowledge == Acknowledge::Confirmed { &self.refused } else { &Aside::DeadLetter }
     }
 
-    /// What may surprise about the exchanges in `[on_failure]`.
+    /// Returns a warning if an exchange in `[on_failure]` has a surprising effect.
     fn refusal_warning(&self) -> Option<&'static str> {
         if self.refusal_exchanges().any(|name| name == self.to.exchange) {
             return Some(
@@ -56,12 +57,12 @@ impl Route {
         }
         let reseals_clear_bodies = self.reseal.is_some() && self.from.privacy != Privacy::Required;
         (reseals_clear_bodies && self.refusal_exchanges().next().is_some()).then_some(
-            "the exchange gets packets as they came, so clear bodies reach the broker in spite of reseal_for; \
-             write from.privacy = \"required\"",
+            "the exchange gets packets unchanged, so unencrypted bodies reach the broker in spite of \
+             reseal_for; write from.privacy = \"required\"",
         )
     }
 
-    /// The exchanges that `[on_failure]` names.
+    /// Returns the exchanges that `[on_failure]` names.
     pub(crate) fn refusal_exchanges(&self) -> impl Iterator<Item = &str> {
         let unroutable = match &self.unroutable {
             Unroutable::Retry => None,
@@ -79,79 +80,80 @@ impl Route {
 pub struct MsmqSource {
     /// The queue, private or public, without a suffix.
     pub queue: QueuePath,
-    /// The number of a private queue in `PRIVATE=` names; given once and kept in the state when absent.
+    /// The number of a private queue in `PRIVATE=` names. If `None`, the bridge assigns one and stores it.
     pub private_id: Option<u32>,
-    /// The identifier of the queue in `PUBLIC=` names; see [`MsmqSource::guid_at`] where it is absent.
+    /// The queue's GUID in `PUBLIC=` names. If `None`, see [`MsmqSource::guid_at`].
     pub guid: Option<Guid>,
-    /// Which kind of messages.
+    /// Whether the queue accepts transactional messages, non-transactional ones or both.
     pub accepts: Accepts,
-    /// When a sender hears that its message is stored.
+    /// When a message is acknowledged to its sender.
     pub acknowledge: Acknowledge,
     /// Whether messages must be signed.
     pub authenticate: Authenticate,
     /// Whether messages must be encrypted, or must not be.
     pub privacy: Privacy,
-    /// Who may send.
+    /// The permitted senders.
     pub senders: Senders,
-    /// Whether what the directory has of the queue counts: who may send, and which messages. Without that the route alone says
-    /// it.
+    /// Whether the queue's directory entry also restricts senders and messages. If not, only the route's settings
+    /// apply.
     pub in_directory: bool,
-    /// The weakest hash of a signature that proves anything.
+    /// The weakest hash accepted in a signature.
     pub min_hash: Hash,
-    /// The version of a signature that covers enough.
+    /// The oldest accepted signature version.
     pub min_signature: Signature,
-    /// Files with the authorities that external certificates may come from; none: whose they are is not looked at.
+    /// Files with the CAs that may issue external certificates. If empty, issuers are not checked.
     pub trust: Vec<PathBuf>,
-    /// The ciphers of bodies that are opened, and `rsa512` for keys below 1024 bits.
+    /// The accepted body ciphers, and `rsa512` to allow keys below 1024 bits.
     pub ciphers: Vec<CipherChoice>,
-    /// Bytes that may wait in the queue.
+    /// Maximum bytes in the queue.
     pub quota: u64,
-    /// What happens when that is full.
+    /// What happens when the quota is reached.
     pub on_quota: OnQuota,
     /// Whether expired messages are delivered.
     pub ignore_expiry: bool,
-    /// Bytes of the journal, for copies of what was forwarded; `None` for no journal.
+    /// Quota in bytes of the journal of forwarded messages; `None` for no journal.
     pub journal: Option<u64>,
 }
 
 impl MsmqSource {
-    /// The identifier of the queue at the queue manager `own`: the one that is fixed, else one made of that and of its name,
-    /// so that it stays the same as long as both do.
+    /// Returns the configured GUID, or else a stable one derived from the queue manager's GUID `own` and the queue's
+    /// name.
     pub fn guid_at(&self, own: Guid) -> Guid {
         self.guid.unwrap_or_else(|| Guid::derived(own, &self.queue.to_string().to_lowercase()))
     }
 
-    /// Whether only a directory can prove who its senders are. Authorities stand for senders without a sender id.
+    /// Returns whether the route needs a directory to verify senders. With `trust`, senders without a sender id are
+    /// verified by a CA instead.
     pub fn is_proven_by_directory(&self) -> bool {
         self.authenticate == Authenticate::Required && self.trust.is_empty()
     }
 }
 
-/// `from.transactional`: which kind of messages a queue takes.
+/// `from.transactional`: the kinds of messages that a queue accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accepts {
-    /// Only those outside a transaction.
+    /// Only non-transactional messages.
     NonTransactional,
-    /// Only those of a transaction.
+    /// Only transactional messages.
     Transactional,
-    /// Either, which no queue of Windows does.
+    /// Both kinds, which no Windows queue accepts.
     Both,
 }
 
-/// `from.acknowledge`: when a sender hears that its message is stored.
+/// `from.acknowledge`: when a message is acknowledged to its sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// When it is on this disk.
+    /// When the message is on the bridge's disk.
     Stored,
-    /// When the broker has confirmed it or it is on this disk, whichever is first.
+    /// When the broker has confirmed the message or it is on the bridge's disk, whichever is first.
     #[default]
     Safe,
-    /// When the broker has confirmed it.
+    /// When the broker has confirmed the message.
     Confirmed,
 }
 
 impl Acknowledge {
-    /// As the end of a sentence about a message.
+    /// Returns a description, worded to follow "acknowledges a message".
     pub(crate) const fn when(self) -> &'static str {
         match self {
             Self::Stored => "when it is on this disk",
@@ -161,32 +163,32 @@ impl Acknowledge {
     }
 }
 
-/// `from.authenticate`.
+/// `from.authenticate`: whether messages must be signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authenticate {
     /// Unsigned messages pass as unauthenticated.
     Optional,
-    /// Unsigned and unproven messages are refused.
+    /// Unsigned and unverified messages are refused.
     Required,
 }
 
-/// `from.privacy`.
+/// `from.privacy`: whether messages must be encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Privacy {
-    /// Encrypted or not.
+    /// Encrypted and unencrypted messages are accepted.
     Optional,
     /// Encrypted messages are refused.
     None,
-    /// Clear messages are refused.
+    /// Unencrypted messages are refused.
     Required,
 }
 
-/// `from.on_quota`.
+/// `from.on_quota`: what happens when a queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnQuota {
-    /// Sessions that bring more are closed; senders keep what they have.
+    /// Sessions that send more are closed, and senders keep their messages.
     Hold,
-    /// Messages are refused as `Q_EXCEED_QUOTA`, as MSMQ does it.
+    /// Messages are refused with `Q_EXCEED_QUOTA`, as in MSMQ.
     Refuse,
 }
 
@@ -195,61 +197,61 @@ pub enum OnQuota {
 pub struct AmqpTarget {
     /// The connector's name.
     pub connector: String,
-    /// The exchange; empty for the default one, which takes the routing key for a queue's name.
+    /// The exchange; empty for the default exchange, which treats the routing key as a queue name.
     pub exchange: String,
-    /// How the routing key is made.
+    /// The template for the routing key.
     pub routing_key: RoutingKeyTemplate,
     /// Whether the connector speaks AMQP 1.0. Then `routing_key` is `to.address`, and `exchange` is empty.
     pub is_address: bool,
-    /// How the group id of AMQP 1.0 is made.
+    /// The template for the AMQP 1.0 group id.
     pub group_id: Option<RoutingKeyTemplate>,
-    /// The content type; by body type when absent.
+    /// The content type; if `None`, derived from the body type.
     pub content_type: Option<String>,
-    /// How bodies are converted; `None` for not at all. Never on a transparent route.
+    /// The body conversion, if any. Never set on a transparent route.
     pub body: Option<BodyConversion<msmq_bodies::Wanted>>,
-    /// Messages that may be on their way to the broker unconfirmed.
+    /// Maximum number of published but unconfirmed messages.
     pub max_in_flight: u16,
     /// Whether a message is published only after the one before it was confirmed.
     pub strict_order: bool,
-    /// Bytes of the longest extension that is passed on as a header.
+    /// Maximum size in bytes of an extension that is passed on as a header.
     pub extension_limit: u64,
-    /// What happens to a message with a longer one.
+    /// What happens to a message whose extension exceeds that limit.
     pub extension_policy: ExtensionPolicy,
-    /// Whose headers in the extension become headers of AMQP.
+    /// The framework whose headers in the extension become AMQP headers.
     pub unpack: Option<Unpack>,
 }
 
-/// `to.extension_policy`.
+/// `to.extension_policy`: what happens to a message whose extension is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtensionPolicy {
-    /// The message goes on without it, marked with the size of what is missing.
+    /// The message is published without the extension, with a header that gives its size.
     Omit,
     /// The message becomes a dead letter.
     DeadLetter,
 }
 
-/// `security.mode`.
+/// `security.mode`: whether the bridge decrypts bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityMode {
-    /// Encrypted bodies pass unopened, with what their receiver needs to open them.
+    /// Bodies stay encrypted, and travel with the data that their receiver needs to decrypt them.
     Transparent,
-    /// The bridge is the receiver: it opens and verifies.
+    /// The bridge is the receiver: it decrypts bodies and verifies signatures.
     NonTransparent,
 }
 
-/// `security.reseal_for` and `security.reseal_as`.
+/// `security.reseal_for` and `security.reseal_as`: re-encryption of bodies for another machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reseal {
-    /// The machine in the directory for whose key it is done.
+    /// The machine in the directory whose public key is used.
     pub machine: String,
-    /// In which form.
+    /// The format of the encrypted body.
     pub form: ResealForm,
 }
 
-/// `security.reseal_as`.
+/// `security.reseal_as`: the format of a re-encrypted body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResealForm {
-    /// As MSMQ does it, with AES of 256 bits, and the headers of a transparent route.
+    /// MSMQ's format with AES-256, and the headers of a transparent route.
     Msmq,
     /// A compact JWE with RSA-OAEP-256 and A256GCM.
     Jwe,
@@ -258,23 +260,23 @@ pub enum ResealForm {
 /// `on_failure.refused`: where a message goes that can't be forwarded, so that the next one proceeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Aside {
-    /// It becomes a dead letter, and its sender is told.
+    /// The message becomes a dead letter, and its sender is notified.
     DeadLetter,
-    /// Into this sub-queue of its queue. It is still there, and its sender is told nothing.
+    /// The message moves to this sub-queue of its queue. Its sender is not notified.
     SubQueue(String),
-    /// Its packet is published to this exchange, and its sender is told.
+    /// The message's packet is published to this exchange, and its sender is notified.
     Exchange(String),
 }
 
 impl Aside {
-    /// The sub-queue for refused messages when no other place is named, or takes them.
+    /// The sub-queue for refused messages if no other destination is configured or accepts them.
     pub(crate) const FAILED: &str = "failed";
 }
 
-/// `on_failure.unroutable`.
+/// `on_failure.unroutable`: what happens to a message that the broker can't route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unroutable {
-    /// The route waits and tries again: nothing is lost, nothing overtakes.
+    /// The route waits and retries, so no message is lost or overtaken.
     Retry,
     /// The message is set aside and the next one proceeds.
     SetAside(Aside),
@@ -287,12 +289,12 @@ pub(super) enum AnyRoute {
     ToMsmq(Box<ReturnRoute>, ReturnOptions),
 }
 
-/// A route as its file has it, with what the checks across files need.
+/// A parsed route file, with the positions that the checks across files need.
 pub(super) struct RouteDraft {
     route: Option<AnyRoute>,
     name: String,
     file: PathBuf,
-    /// The queue, once its spelling was understood.
+    /// The queue, if its name was valid.
     queue: Option<At<QueuePath>>,
     /// The foreign computer that has the queue.
     computer: Option<String>,
@@ -300,7 +302,7 @@ pub(super) struct RouteDraft {
     guid: Option<At<Guid>>,
 }
 
-/// What of the main file a route is checked against; nothing when that could not be read.
+/// The parts of the main file that a route is checked against; all `None` if it could not be read.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Surroundings<'a> {
     pub(super) machine: Option<&'a QueueManagerConfig>,
@@ -311,7 +313,7 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl Surroundings<'_> {
-    /// Reports a key that is of no use without a directory.
+    /// Reports an error for a key that needs a directory, if there is none.
     pub(super) fn need_directory(&self, section: &Section<'_>, key: &str, line: u32) {
         if self.has_directory == Some(false) {
             let text = "needs the receiver's public key, and there is no [directory] in the main file to look it up in";
@@ -325,10 +327,8 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
     let connectors = surroundings.connectors;
     let name = document.path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
     if !is_name(&name) {
-        let text = format!(
-            "{} can't be the name of a route: it has letters, digits, \"-\" and \"_\" only, and at most 64 of them",
-            Quoted(&name)
-        );
+        let text =
+            format!("{} can't be the name of a route: use at most 64 letters, digits, \"-\" and \"_\"", Quoted(&name));
         document.context.report(Severity::Error, document.path, None, None, text);
     }
     let (from, to) = (root.section("from"), root.section("to"));
@@ -350,7 +350,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Su
         private_id: None,
         guid: None,
     };
-    // Whoever forgets where messages come from has said where they go.
+    // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
         let route = return_route::read(name, root, &security, mode, surroundings, required);
         draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), options));
@@ -396,7 +396,7 @@ fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Op
     }
 }
 
-/// Also returns the foreign computer that has the queue.
+/// Reads `from.queue`. Also returns the foreign computer that has the queue.
 fn read_queue(
     from: &Section<'_>,
     mode: SecurityMode,
@@ -448,7 +448,7 @@ fn read_guid(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<At<Gui
     let text = from.text("guid")?;
     let guid = from.parsed("guid", &text, str::parse::<Guid>)?;
     if guid.value.is_null() {
-        from.error("guid", guid.line, "the null GUID identifies nothing".to_owned());
+        from.error("guid", guid.line, "the null GUID is not a valid identity".to_owned());
     }
     if let Some(QueuePath::Private { .. }) = queue.map(|queue| &queue.value) {
         from.error("guid", guid.line, "a private queue has no GUID of its own; write private_id".to_owned());
@@ -510,8 +510,8 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: Surround
     }
     let trust = from.paths("trust", FileUse::Authorities);
     if from.is_empty_list("trust") {
-        let text =
-            "nobody is trusted; name files with certificates of authorities, or remove it to trust whoever signs";
+        let text = "the list is empty, so no signer is trusted; list files with CA certificates, or remove the key to \
+             accept any issuer";
         from.fault("trust", text.to_owned());
     }
     from.finish();
@@ -602,7 +602,7 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
         None if !to.has("exchange") => {
             to.missing(
                 "exchange",
-                "write exchange = \"\" for the default exchange, which takes the routing key for a queue",
+                "write exchange = \"\" for the default exchange, which treats the routing key as a queue name",
             );
         }
         _ => {}
@@ -622,7 +622,7 @@ fn read_address(to: &Section<'_>) -> Option<RoutingKeyTemplate> {
 }
 
 pub(super) fn check_connector(section: &Section<'_>, connector: &At<String>, connectors: Option<&Connectors>) {
-    // Without a readable main file nobody knows which there are.
+    // Without a readable main file, the connectors are unknown.
     let Some(connectors) = connectors else { return };
     if connectors.names.contains(&connector.value) {
         return;
@@ -640,7 +640,7 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroun
             security.error(
                 "reseal_as",
                 form.line,
-                "says how, and reseal_for does not say for which machine".to_owned(),
+                "needs reseal_for, which names the machine to encrypt for".to_owned(),
             );
         }
         return None;
@@ -649,7 +649,8 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroun
         security.error("reseal_for", machine.line, "write the name of a machine in the directory".to_owned());
     }
     if mode == SecurityMode::Transparent {
-        let text = "a transparent route opens nothing that could be encrypted again; write mode = \"non-transparent\"";
+        let text = "a transparent route does not decrypt bodies, so it can't re-encrypt them; write mode = \
+             \"non-transparent\"";
         security.error("reseal_for", machine.line, text.to_owned());
         return None;
     }
@@ -657,7 +658,7 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroun
     Some(Reseal { machine: machine.value, form: form.map_or(ResealForm::Msmq, |form| form.value) })
 }
 
-/// The flag is set for `unroutable = "drop"`.
+/// Reads `[on_failure]`. The returned flag is set for `unroutable = "drop"`.
 fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
@@ -689,13 +690,15 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unrouta
     (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)
 }
 
-/// Reads `"dead-letter"`, `"exchange:NAME"` or the name of a sub-queue with its semicolon. `others` are words that would do, too.
+/// Parses `"dead-letter"`, `"exchange:NAME"` or a sub-queue name with its semicolon. `others` lists further valid
+/// values for the error message.
 fn aside(text: &str, others: &str) -> Result<Aside, String> {
     if text == "dead-letter" {
         return Ok(Aside::DeadLetter);
     }
     if let Some(name) = text.strip_prefix("exchange:") {
-        // The default exchange would put packets into the queue that is called as the route is: often that of its messages.
+        // The default exchange would put raw packets into the queue with the route's name, which often holds its normal
+        // messages.
         if name.is_empty() || name.len() > 255 || name.trim() != name {
             return Err(format!(
                 "{} needs a name of 1 to 255 bytes after the colon, without spaces around it",
@@ -714,7 +717,7 @@ fn aside(text: &str, others: &str) -> Result<Aside, String> {
     Ok(Aside::SubQueue(name.to_lowercase()))
 }
 
-/// Checks what concerns several routes: no two may receive for the same queue, whatever it is called.
+/// Checks for conflicts between routes: no two may receive for the same queue under any of its names.
 pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundings: Surroundings<'_>) {
     let mut names: HashMap<String, &RouteDraft> = HashMap::new();
     let mut queues: HashMap<(Option<&str>, String), &RouteDraft> = HashMap::new();
@@ -728,7 +731,7 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
         if let Some(other) = names.insert(draft.name.to_lowercase(), draft) {
             report(None, None, "the file's name differs only in case from that".to_owned(), other);
         }
-        // Without knowing who we are, queues of two machines can't be told apart.
+        // Without the bridge's name, queues of different machines can't be distinguished.
         if surroundings.machine.is_some()
             && let Some(queue) = &draft.queue
             && let Some(other) = queues.insert((draft.computer.as_deref(), queue_name::identity(&queue.value)), draft)
@@ -755,12 +758,12 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
 }
 
 impl RouteDraft {
-    /// The route's name, and the foreign computer that has its queue.
+    /// Returns the route's name and the foreign computer that has its queue, if any.
     pub(super) fn foreign_computer(&self) -> Option<(String, String)> {
         Some((self.name.clone(), self.computer.clone()?))
     }
 
-    /// The route, when nothing was missing in its file.
+    /// Returns the route, unless a required key was missing or invalid.
     pub(super) fn into_route(self) -> Option<AnyRoute> {
         self.route
     }

@@ -3,7 +3,7 @@ use std::str::FromStr;
 
 use super::problem::{Quoted, suggestion};
 
-/// How the routing key of a message is made: fixed text and placeholders, such as `orders.{label}`.
+/// A template for routing keys: fixed text and placeholders, such as `orders.{label}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutingKeyTemplate(Vec<Part>);
 
@@ -14,7 +14,7 @@ enum Part {
     Value(Placeholder),
 }
 
-/// What a routing key can take from a message.
+/// A message field that can be inserted into a routing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Placeholder {
     /// `{label}`: the message's label.
@@ -23,9 +23,9 @@ pub enum Placeholder {
     Queue,
     /// `{class}`: the message class, by name or number.
     Class,
-    /// `{app_specific}`: the application's number.
+    /// `{app_specific}`: the application-specific number.
     AppSpecific,
-    /// `{sender_machine}`: the GUID of the queue manager that sent the message first.
+    /// `{sender_machine}`: the GUID of the queue manager that originally sent the message.
     SenderMachine,
 }
 
@@ -38,13 +38,13 @@ impl Placeholder {
         ("sender_machine", Self::SenderMachine),
     ];
 
-    /// As it is written between the braces.
+    /// Returns the name that is written between the braces.
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(_, placeholder)| *placeholder == self).map_or("", |(name, _)| name)
     }
 }
 
-/// Text that is not a routing key template; says what is wrong.
+/// Error for an invalid routing key template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadRoutingKey(String);
@@ -53,7 +53,7 @@ impl RoutingKeyTemplate {
     /// Routing keys are short strings (AMQP 0-9-1, 4.2.5.3).
     pub const MAX_LENGTH: usize = 255;
 
-    /// The key of every message, when it takes nothing from them.
+    /// Returns the key if the template has no placeholders.
     pub fn fixed(&self) -> Option<String> {
         match self.0.as_slice() {
             [] => Some(String::new()),
@@ -62,12 +62,12 @@ impl RoutingKeyTemplate {
         }
     }
 
-    /// The text before the first placeholder.
+    /// Returns the text before the first placeholder.
     pub(super) fn beginning(&self) -> &str {
         if let Some(Part::Text(text)) = self.0.first() { text } else { "" }
     }
 
-    /// Makes the key of one message. May come out longer than [`RoutingKeyTemplate::MAX_LENGTH`], because labels do.
+    /// Builds the key for one message. A long label can make it exceed [`RoutingKeyTemplate::MAX_LENGTH`].
     pub fn render(&self, mut value: impl FnMut(Placeholder) -> String) -> String {
         let mut key = String::new();
         for part in &self.0 {
@@ -104,7 +104,7 @@ impl FromStr for RoutingKeyTemplate {
                 parts.push(Part::Value(placeholder(name)?));
                 rest = after;
             } else {
-                let why = format!("{} has a single brace; write {{{{ or }}}} for a brace itself", Quoted(text));
+                let why = format!("{} has a single brace; write {{{{ or }}}} for a literal brace", Quoted(text));
                 return Err(BadRoutingKey(why));
             }
         }
@@ -129,7 +129,7 @@ fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
     })
 }
 
-/// As it is written in the file.
+/// Prints the template in the syntax of the configuration.
 impl fmt::Display for RoutingKeyTemplate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for part in &self.0 {

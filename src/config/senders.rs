@@ -4,17 +4,17 @@ use crate::security::{Access, AccessEntry, AccessList, Trustee};
 use super::problem::{Quoted, breaks_lines, with_backslash};
 use super::raw::{At, Section};
 
-/// `from.senders`.
+/// `from.senders`: the senders that a route admits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Senders {
-    /// Whoever reaches the port.
+    /// Any sender that reaches the port.
     Everyone,
-    /// These SIDs, and users and groups by the names that the directory has for them.
+    /// These SIDs, and users and groups by their names in the directory.
     Listed(Vec<String>),
 }
 
 impl Senders {
-    /// Those that only a directory knows: groups, and users by name.
+    /// Returns the entries that need a directory: groups, and users by name.
     pub fn named(&self) -> impl Iterator<Item = &str> {
         let listed = match self {
             Self::Everyone => [].as_slice(),
@@ -23,7 +23,8 @@ impl Senders {
         listed.iter().map(String::as_str).filter(|name| !is_meant_as_sid(name))
     }
 
-    /// `None` for everyone. SIDs are users or groups; anything else is a name in the directory.
+    /// Returns the access list, or `None` for everyone. SIDs are users or groups; any other entry is a name in the
+    /// directory.
     pub(crate) fn access_list(&self) -> Option<AccessList> {
         let Self::Listed(listed) = self else { return None };
         let entry = |text: &String| {
@@ -34,10 +35,14 @@ impl Senders {
     }
 }
 
-/// What is written there. Only a directory knows whose name `DOMAIN\name` is.
+/// Validates the entries of `from.senders`. A `DOMAIN\name` entry needs a directory.
 pub(super) fn read(from: &Section<'_>, senders: Vec<At<String>>, has_directory: bool) -> Senders {
     if from.is_empty_list("senders") {
-        from.fault("senders", "nobody may send; write senders = [\"everyone\"] or remove the route".to_owned());
+        from.fault(
+            "senders",
+            "the list is empty, so no sender is admitted; write senders = [\"everyone\"] or remove the route"
+                .to_owned(),
+        );
     }
     if senders.iter().any(|sender| sender.value.eq_ignore_ascii_case("everyone")) {
         return Senders::Everyone;
@@ -57,7 +62,7 @@ pub(super) fn read(from: &Section<'_>, senders: Vec<At<String>>, has_directory: 
     Senders::Listed(senders.into_iter().map(|sender| sender.value).collect())
 }
 
-/// In double quotes `CORP\bob` is the domain, a backspace, and the rest of the name.
+/// Explains a control character in a name: in double quotes, the `\b` of `CORP\bob` is a backspace.
 fn why_not_a_name(text: &str) -> String {
     match with_backslash(text) {
         Some(why) => why,
@@ -68,7 +73,7 @@ fn why_not_a_name(text: &str) -> String {
     }
 }
 
-/// Whether something is no name but a SID, with or without a slip in it.
+/// Returns whether an entry is meant as a SID, even an invalid one.
 fn is_meant_as_sid(text: &str) -> bool {
     text.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("S-1-"))
 }

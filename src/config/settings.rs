@@ -31,7 +31,7 @@ pub(crate) struct RouteOptions {
     pub(crate) drop_unroutable: bool,
     /// `to.transactional_order`: transactional messages keep their order after a negative confirm.
     pub(crate) transactional_order: bool,
-    /// `declare = true`: the route creates what it lacks in the broker.
+    /// `declare = true`: the route creates its missing exchanges and queues in the broker.
     pub(crate) declare: bool,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_message_id: bool,
     /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
     pub(crate) keep_expired: bool,
-    /// `declare = true`: the route creates what it lacks in the broker.
+    /// `declare = true`: the route creates its missing queue in the broker.
     pub(crate) declare: bool,
 }
 
@@ -108,8 +108,8 @@ impl Deref for Settings {
 }
 
 impl Options {
-    /// `route import` writes `declare`, and its files have always loaded. Without the key's effect a route waits for its
-    /// exchange or queue, and loses nothing.
+    /// Warns that `declare` has no effect. This is not an error, because files from `route import` have always loaded;
+    /// the route waits for its exchange or queue and loses nothing.
     fn undeclared(&self, config: &Config) -> Vec<Problem> {
         let from_msmq = self.routes.iter().filter(|(_, options)| options.declare).map(|(route, _)| route);
         let to_msmq = self.return_routes.iter().filter(|(_, options)| options.declare).map(|(route, _)| route);
@@ -140,7 +140,7 @@ impl Default for RouteOptions {
 }
 
 impl RouteOptions {
-    /// The keys that differ from the default.
+    /// Returns the keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
         let Self { drop_unroutable, transactional_order, declare: _ } = self;
         selected(&[("on_failure.unroutable", drop_unroutable), ("to.transactional_order", !transactional_order)])
@@ -154,7 +154,7 @@ impl Default for ReturnOptions {
 }
 
 impl ReturnOptions {
-    /// The keys that differ from the default.
+    /// Returns the keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
         let Self { acknowledge, keep_message_id, keep_expired: _, declare: _ } = self;

@@ -1,13 +1,13 @@
-//! What signatures and ciphers have to be worth to a route.
+//! The hashes, signature versions and ciphers that a route can require.
 
 use crate::security::Cipher;
 
-/// `from.min_hash`, weakest first.
+/// `from.min_hash`: a signature's hash algorithm, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
-    /// Not computed here: nothing is weaker.
+    /// MD2. Signatures with it are always refused.
     Md2,
-    /// Not computed here.
+    /// MD4. Signatures with it are always refused.
     Md4,
     /// MD5.
     Md5,
@@ -19,14 +19,14 @@ pub enum Hash {
     Sha512,
 }
 
-/// `from.min_signature`, that which covers least first.
+/// `from.min_signature`: a signature version. Later versions cover more of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signature {
-    /// 1.0.
+    /// Version 1.0.
     V1,
-    /// 2.0.
+    /// Version 2.0.
     V2,
-    /// 3.0.
+    /// Version 3.0.
     V3,
 }
 
@@ -43,12 +43,12 @@ pub enum CipherChoice {
     Rc2,
     /// RC4.
     Rc4,
-    /// Any of the others under an RSA key of less than 1024 bits.
+    /// Allows the other ciphers with an RSA key of less than 1024 bits.
     Rsa512,
 }
 
 impl CipherChoice {
-    /// What is allowed when nothing is written.
+    /// The default of `from.ciphers`.
     pub const DEFAULT: [Self; 3] = [Self::Aes128, Self::Aes192, Self::Aes256];
 
     /// The shortest RSA key that `rsa512` admits.
@@ -64,13 +64,13 @@ impl CipherChoice {
         }
     }
 
-    /// `None` for `rsa512`, which is a key length.
+    /// Returns the cipher, or `None` for `rsa512`, which is a key length.
     pub(crate) fn cipher(self) -> Option<Cipher> {
         Cipher::ALL.into_iter().find(|cipher| Self::of(*cipher) == self)
     }
 }
 
-/// The line of a route file that allows these.
+/// Returns the `from.ciphers` line that allows these choices.
 pub(crate) fn ciphers_line(choices: impl Iterator<Item = CipherChoice>) -> String {
     let words: Vec<_> =
         choices.map(|choice| format!("\"{}\"", choice.cipher().map_or("rsa512", Cipher::name))).collect();

@@ -16,7 +16,7 @@ use super::topology;
 use super::values::{Size, Time};
 use super::{AnyConnector, Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
 
-/// What a [`Config`] comes to, for people: canonical names, defaults filled in, no secrets.
+/// A readable summary of a [`Config`], with canonical names and defaults, and without secrets.
 pub struct Summary<'a>(pub &'a Config);
 
 impl fmt::Display for Summary<'_> {
@@ -26,7 +26,7 @@ impl fmt::Display for Summary<'_> {
 }
 
 impl Settings {
-    /// The [`Summary`], including the options, and notes on default senders that the routes refuse.
+    /// Returns the [`Summary`] including the options, with notes on default senders that the routes refuse.
     pub fn summary(&self) -> impl fmt::Display {
         fmt::from_fn(|f| {
             Summary(&self.config).write(f, &self.options)?;
@@ -40,7 +40,7 @@ impl Summary<'_> {
         let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, warnings, .. } = self.0;
         write!(f, "queue manager {}", queue_manager.name)?;
         if !queue_manager.accept_as.is_empty() {
-            write!(f, ", also called {}", queue_manager.accept_as.join(", "))?;
+            write!(f, ", also named {}", queue_manager.accept_as.join(", "))?;
         }
         writeln!(f)?;
         writeln!(f, "  listens on {}", list(&queue_manager.listen))?;
@@ -50,7 +50,7 @@ impl Summary<'_> {
             writeln!(f, "  answers pings on {}", list(&queue_manager.ping))?;
         }
         if queue_manager.ping_first {
-            writeln!(f, "  asks other machines by ping before it calls them")?;
+            writeln!(f, "  pings other machines before it connects to them")?;
         }
         writeln!(f, "  keeps at most {} in {}", Size(store.quota), queue_manager.state_dir.display())?;
         writeln!(f, "  is controlled by {}", admin.socket.display())?;
@@ -66,7 +66,7 @@ impl Summary<'_> {
             None => {}
         }
         for (machine, addresses) in options.addresses.iter() {
-            writeln!(f, "  calls {machine} at {}", list(addresses))?;
+            writeln!(f, "  connects to {machine} at {}", list(addresses))?;
         }
         for computer in options.foreign.iter() {
             write!(f, "foreign computer {}: GUID ", computer.name)?;
@@ -103,7 +103,7 @@ impl Summary<'_> {
                 route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
             }
         }
-        // At the end, where it is seen: the warning stands above all this.
+        // Repeat these at the end, because the warnings above the summary are easily missed.
         for warning in warnings {
             if let Some(meant) = meant_as(&warning.file) {
                 writeln!(f, "NOT READ: {}; rename it to {}", warning.file.display(), meant.display())?;
@@ -123,7 +123,11 @@ fn write_http(f: &mut fmt::Formatter<'_>, http: &HttpConfig) -> fmt::Result {
     }
     match http.body_preview {
         Some(limit) => {
-            writeln!(f, "; whoever asks there sees labels and {} of the bodies that were set aside", Size(limit as u64))
+            writeln!(
+                f,
+                "; any client of the page sees labels and {} of the bodies that were set aside",
+                Size(limit as u64)
+            )
         }
         None => writeln!(f),
     }
@@ -132,13 +136,13 @@ fn write_http(f: &mut fmt::Formatter<'_>, http: &HttpConfig) -> fmt::Result {
 fn write_keys(f: &mut fmt::Formatter<'_>, keys: &KeysConfig) -> fmt::Result {
     let KeysConfig { private_key_file, of_providers, former_key_files } = keys;
     if let Some(path) = private_key_file {
-        writeln!(f, "  opens bodies with the key in {}", path.display())?;
+        writeln!(f, "  decrypts bodies with the key in {}", path.display())?;
     }
     for (provider, path) in of_providers {
         writeln!(f, "  has a key of its own for the {provider} provider in {}", path.display())?;
     }
     for path in former_key_files {
-        writeln!(f, "  still opens what was encrypted for the former key in {}", path.display())?;
+        writeln!(f, "  still decrypts bodies for the former key in {}", path.display())?;
     }
     Ok(())
 }
@@ -174,19 +178,19 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions,
         Privacy::None => "not encrypted",
         Privacy::Required => "encrypted",
     };
-    writeln!(f, "  takes {accepts} from {senders}, {authenticate}, {privacy}")?;
+    writeln!(f, "  accepts {accepts} from {senders}, {authenticate}, {privacy}")?;
     if !from.trust.is_empty() {
         let files: Vec<_> = from.trust.iter().map(|file| file.display()).collect();
-        writeln!(f, "  takes signatures with external certificates only from the authorities in {}", list(&files))?;
+        writeln!(f, "  accepts signatures with external certificates only from the authorities in {}", list(&files))?;
     }
     match from.min_signature {
         Signature::V1 => {}
-        Signature::V2 => f.write_str("  takes signatures of 2.0 and later only\n")?,
-        Signature::V3 => f.write_str("  takes signatures of 3.0 only\n")?,
+        Signature::V2 => f.write_str("  accepts signatures of 2.0 and later only\n")?,
+        Signature::V3 => f.write_str("  accepts signatures of 3.0 only\n")?,
     }
     f.write_str(match mode {
-        SecurityMode::Transparent => "  transparent: bodies and signatures pass as they came\n",
-        SecurityMode::NonTransparent => "  non-transparent: signatures are verified and bodies are opened\n",
+        SecurityMode::Transparent => "  transparent: bodies and signatures pass unchanged\n",
+        SecurityMode::NonTransparent => "  non-transparent: signatures are verified and bodies are decrypted\n",
     })?;
     if let Some(Reseal { machine, form }) = reseal {
         let form = match form {
@@ -261,13 +265,13 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     write!(f, "route {name}: queue \"{}\" of {} to ", from.queue, from.connector)?;
     match &to.queue {
         Destination::Fixed(queue) => writeln!(f, "{queue}")?,
-        Destination::ReplyTo => writeln!(f, "wherever each message says")?,
+        Destination::ReplyTo => writeln!(f, "the queue that each message names")?,
     }
     let delivery = match to.delivery {
         Some(Delivery::Express) => "express",
         Some(Delivery::Recoverable) => "recoverable",
         Some(Delivery::Transactional) => "transactional, once and in order",
-        None => "express or recoverable as it comes",
+        None => "express or recoverable, as each message specifies",
     };
     write!(f, "  sends {delivery}")?;
     for (limit, aim) in [(to.time_to_reach_queue, "reach its queue"), (to.time_to_be_received, "be received")] {
@@ -287,7 +291,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         writeln!(f, "  keeps a copy of what was delivered")?;
     }
     match protection {
-        Protection::Transparent => writeln!(f, "  transparent: bodies and signatures pass as they came")?,
+        Protection::Transparent => writeln!(f, "  transparent: bodies and signatures pass unchanged")?,
         Protection::Own { sign, encrypt } => {
             let sign = if sign.is_some() { "signed by the bridge" } else { "not signed" };
             match encrypt {
@@ -311,10 +315,10 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         writeln!(f, "  {}", body.describe())?;
     }
     if to.carry_headers {
-        writeln!(f, "  headers without a place in MSMQ go into the extension")?;
+        writeln!(f, "  headers that MSMQ has no field for go into the extension")?;
     }
     if let Some(framework) = to.pack {
-        writeln!(f, "  headers go into the extension as {} has them", framework.word())?;
+        writeln!(f, "  headers go into the extension in the format of {}", framework.word())?;
     }
     let asked = [(to.acknowledgments.reach, "their arrival"), (to.acknowledgments.receive, "their being read")];
     let asked: Vec<_> = asked.iter().filter(|(wanted, _)| *wanted).map(|(_, what)| *what).collect();

@@ -1,4 +1,4 @@
-//! `declare = true`: the names of what a route creates in its broker.
+//! `declare = true`: the exchanges and queues that a route creates in its broker.
 
 use connector_api::QueueDeclaration;
 
@@ -8,13 +8,13 @@ use super::route::AnyRoute;
 use super::{Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings};
 use crate::mqqb::wire::QueuePath;
 
-/// Appended to a queue's name for the exchange and the queue of its dead letters.
+/// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
 const DEAD_LETTERS: &str = ".dead";
-/// Stands for a value that differs from message to message.
+/// Marks a part of a routing key that varies from message to message.
 const VARIABLE: char = '\0';
 
 impl Route {
-    /// What the route creates with `declare = true`.
+    /// Returns the queues and bindings that the route creates with `declare = true`.
     pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
         let main = match self.to.exchange.as_str() {
             "" => queue(&self.key_pattern()),
@@ -26,7 +26,7 @@ impl Route {
         queues
     }
 
-    /// The routing key, with [`VARIABLE`] for what messages bring.
+    /// Returns the routing key with [`VARIABLE`] in place of per-message values.
     fn key_pattern(&self) -> String {
         self.to.routing_key.render(|placeholder| match (placeholder, &self.from.queue) {
             (Placeholder::Queue, QueuePath::Private { name, .. } | QueuePath::Public { name, .. }) => name.clone(),
@@ -36,14 +36,14 @@ impl Route {
 }
 
 impl ReturnRoute {
-    /// What the route creates with `declare = true`.
+    /// Returns the queue that the route creates with `declare = true`.
     pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
         vec![queue(&self.from.queue)]
     }
 }
 
 impl Settings {
-    /// What all routes of a connector create.
+    /// Returns the queues that all routes of a connector create.
     pub(crate) fn topology(&self, connector: &str) -> Vec<QueueDeclaration> {
         let from_msmq = self.routes.iter().filter(|route| route.to.connector == connector);
         let from_msmq = from_msmq.filter(|route| self.options.route(&route.name).declare);
@@ -57,7 +57,8 @@ fn queue(name: &str) -> QueueDeclaration {
     QueueDeclaration::new(name).with_dead_letters(format!("{name}{DEAD_LETTERS}"))
 }
 
-/// A topic pattern for all keys of a route. A value may contain dots, so its word becomes `#`, not `*`.
+/// Returns a topic pattern that matches all keys of a route. A value may contain dots, so its word becomes `#`, not
+/// `*`.
 fn binding_key(pattern: &str) -> String {
     let any = QueueDeclaration::ANY_KEY;
     let mut words: Vec<_> = pattern.split('.').map(|word| if word.contains(VARIABLE) { any } else { word }).collect();
@@ -65,7 +66,7 @@ fn binding_key(pattern: &str) -> String {
     words.join(".")
 }
 
-/// Why the route can't have `declare = true`.
+/// Returns an error message if the route can't use `declare = true`.
 pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Option<String> {
     let (connector, queues) = match route {
         AnyRoute::ToAmqp(route, _) => (&route.to.connector, route.topology()),
@@ -94,7 +95,7 @@ pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Opt
     }
 }
 
-/// A line for `mqbridge check`.
+/// Describes a declaration in one line, for `mqbridge check`.
 pub(super) fn describe(queue: &QueueDeclaration) -> String {
     let bound = queue.binding.as_ref().map(|(exchange, key)| format!(", bound to exchange {exchange:?} with {key:?}"));
     let dead = queue.dead_letters.as_ref().map(|name| format!(", dead letters in {name:?}"));

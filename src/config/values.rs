@@ -1,9 +1,9 @@
-//! Sizes and times as people write them.
+//! Parses and formats sizes and durations, such as `4 MiB` and `30s`.
 
 use std::fmt;
 use std::time::Duration;
 
-/// Text that is not a size or a time; says what is expected.
+/// Error for text that is not a valid size or duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NotAQuantity(String);
@@ -13,11 +13,11 @@ const SIZE_UNITS: [(&str, u64); 5] = [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 2
 const TIME_UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1000), ("m", 60 * 1000), ("h", 60 * 60 * 1000), ("d", 24 * 60 * 60 * 1000)];
 
-/// Reads a number of bytes such as `4 MiB`; a bare number is bytes.
+/// Parses a size such as `4 MiB`; a bare number is bytes.
 ///
 /// # Errors
-/// Decimal units such as `MB` are refused with the binary one that was probably meant, because queue managers and
-/// brokers count in powers of two.
+/// Decimal units such as `MB` are refused with a suggestion of the binary unit, because queue managers and brokers
+/// count in powers of two.
 pub fn parse_size(text: &str) -> Result<u64, NotAQuantity> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
@@ -39,10 +39,10 @@ pub fn parse_size(text: &str) -> Result<u64, NotAQuantity> {
     number.checked_mul(*factor).ok_or_else(|| expected("it is too large"))
 }
 
-/// Reads a time such as `30s`, `500ms`, `12h` or `4d`.
+/// Parses a duration such as `30s`, `500ms`, `12h` or `4d`.
 ///
 /// # Errors
-/// A bare number is refused: nobody knows whether it is seconds.
+/// A bare number is refused, because its unit is ambiguous.
 pub fn parse_time(text: &str) -> Result<Duration, NotAQuantity> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
@@ -61,7 +61,7 @@ pub fn parse_time(text: &str) -> Result<Duration, NotAQuantity> {
     number.checked_mul(*factor).map(Duration::from_millis).ok_or_else(|| expected("it is too long"))
 }
 
-/// A size in the largest unit that divides it, as it is written in the files.
+/// Displays a size in the largest unit that divides it, in the syntax of the configuration.
 pub(super) struct Size(pub(super) u64);
 
 impl fmt::Display for Size {
@@ -74,7 +74,7 @@ impl fmt::Display for Size {
     }
 }
 
-/// A time in the largest unit that divides it, as it is written in the files.
+/// Displays a duration in the largest unit that divides it, in the syntax of the configuration.
 pub(super) struct Time(pub(super) Duration);
 
 impl fmt::Display for Time {
@@ -95,7 +95,7 @@ fn split(text: &str) -> (&str, &str) {
     (number, unit.trim_start())
 }
 
-/// `MB` for `MiB` and the like.
+/// Returns whether `unit` is the decimal form of `binary`, such as `MB` for `MiB`.
 fn is_decimal_form(unit: &str, binary: &str) -> bool {
     binary.len() == 3 && unit.len() == 2 && unit.eq_ignore_ascii_case(&format!("{}B", &binary[..1]))
 }
