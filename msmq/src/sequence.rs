@@ -1,8 +1,8 @@
-//! Exactly once, in order: the sequences of transactional messages (MS-MQQB 3.1.1.5).
+//! Exactly-once, in-order delivery of transactional messages (MS-MQQB 3.1.1.5).
 //!
-//! A sequence lies above sessions: it goes on over any number of them, and over restarts of both sides. Its messages are
-//! acknowledged by `OrderAck` packets, which are sent here when [`OrderAckSchedule`] says so, and waited for as
-//! [`ResendSchedule`] says.
+//! A sequence is independent of sessions: it continues across any number of them, and across restarts of both sides.
+//! Its messages are acknowledged by `OrderAck` packets. [`OrderAckSchedule`] decides when to send one, and
+//! [`ResendSchedule`] how long to wait for one.
 
 mod outgoing;
 
@@ -15,49 +15,49 @@ use super::wire::{TransactionHeader, TxSequenceId};
 
 pub use outgoing::{Acknowledged, OutgoingSequence, Step};
 
-/// Where a transactional message stands in its sequence (MS-MQMQ 2.2.20.5).
+/// The position of a transactional message in its sequence (MS-MQMQ 2.2.20.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The sequence.
+    /// The sequence id.
     pub id: TxSequenceId,
-    /// The message's number in it, from 1.
+    /// The message's sequence number, from 1.
     pub number: u32,
-    /// The number before it; 0 when there is none. Numbers between the two are of messages that expired unsent.
+    /// The previous message's number; 0 if there is none. Numbers in between belong to messages that expired unsent.
     pub previous: u32,
 }
 
 impl Place {
-    /// Of a message with this header.
+    /// Returns the position given in a transaction header.
     pub const fn of(header: &TransactionHeader) -> Self {
         Self { id: header.sequence_id, number: header.sequence_number, previous: header.previous_sequence_number }
     }
 }
 
-/// How far a sequence has come, at its receiver (`IncomingTxSequenceID`, `IncomingTxSequenceNumber`). It moves on with
-/// each message that is accepted or refused, and with none that is out of turn.
+/// The receiver's position in a sequence (`IncomingTxSequenceID`, `IncomingTxSequenceNumber`). It advances with each
+/// message that is accepted or refused, but not with one that is out of order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IncomingSequence {
-    /// The sequence; the first of all begins after 0.
+    /// The current sequence id; 0 before the first sequence.
     pub id: TxSequenceId,
-    /// The last message taken, 0 when there was none. What an `OrderAck` says.
+    /// The number of the last message received in order, or 0. An `OrderAck` reports this number.
     pub number: u32,
 }
 
-/// Whether it is a message's turn (3.1.5.8.6).
+/// The result of checking a transactional message against the receiver's position (3.1.5.8.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// It is the next one.
+    /// The message is the next in order.
     Now,
-    /// It was taken before, or one behind it was.
+    /// This message or a later one was already received.
     Past,
-    /// One before it is missing.
+    /// An earlier message is missing.
     NotYet,
-    /// It is of a sequence that was given up for a later one.
+    /// The message belongs to a sequence that a later one has replaced.
     Stale,
 }
 
 impl IncomingSequence {
-    /// Whether it is the turn of the message at `place`.
+    /// Checks whether the message at `place` is the next in order.
     pub fn turn(self, place: Place) -> Turn {
         if place.id == self.id {
             match (place.number > self.number, place.previous <= self.number) {
@@ -74,14 +74,14 @@ impl IncomingSequence {
         }
     }
 
-    /// How far the sequence has come with the message at `place`.
+    /// Returns the receiver's position after the message at `place`.
     pub const fn after(place: Place) -> Self {
         Self { id: place.id, number: place.number }
     }
 }
 
-/// When an `OrderAck` is due (Order Ack Send Timer, 3.1.2.7, 3.1.1.6.2): half a second after the last message, but no
-/// longer than a second after the last one that was sent.
+/// Decides when to send an `OrderAck` (Order Ack Send Timer, 3.1.2.7, 3.1.1.6.2): half a second after the last message.
+/// Further messages stop postponing it one second after the previous `OrderAck`.
 #[derive(Clone, Copy, Debug)]
 pub struct OrderAckSchedule {
     due: Option<Moment>,
@@ -91,38 +91,40 @@ pub struct OrderAckSchedule {
 impl OrderAckSchedule {
     /// `OrderAckTimeout` (3.1.3.2).
     pub const DELAY: Duration = Duration::from_millis(500);
-    /// `MaximumOrderAckDelay` (3.1.3.2), which should be ten seconds. A steady stream is acknowledged more often here, so
-    /// that its sender has less to keep, and less to send again when one of us dies young.
+    /// `MaximumOrderAckDelay` (3.1.3.2), specified as ten seconds. Shorter here, so that the sender of a steady stream
+    /// has less to keep, and less to resend after a crash.
     pub const LONGEST: Duration = Duration::from_secs(1);
 
-    /// Nothing is due. `LastOrderAckSendTime` begins with now (3.1.3.2).
+    /// Creates a schedule with nothing due. `LastOrderAckSendTime` starts at `now` (3.1.3.2).
     pub const fn new(now: Moment) -> Self {
         Self { due: None, last_sent: now }
     }
 
-    /// A message came.
+    /// Records a received transactional message.
     pub fn on_message(&mut self, now: Moment) {
         if self.due.is_none() || now.saturating_since(self.last_sent) < Self::LONGEST {
             self.due = Some(now + Self::DELAY);
         }
     }
 
-    /// When the next one is due.
+    /// Returns when the next `OrderAck` is due.
     pub const fn due(&self) -> Option<Moment> {
         self.due
     }
 
-    /// It was sent.
+    /// Records that an `OrderAck` was sent.
     pub const fn on_sent(&mut self, now: Moment) {
         self.due = None;
         self.last_sent = now;
     }
 }
 
-/// When messages that no `OrderAck` has come for are sent again (Transactional Ack Wait Timer, 3.1.2.6, and
-/// `ResendTimerTable`, 3.1.3.1): three times after 30 s, three times after 5 min, three times after 30 min, and every 6 h
-/// from then on. 3.1.5.6 moves on in the table with each acknowledgment that comes; here it does with each time that none
-/// has come, and begins anew with each that does (what Windows documents for its resend intervals).
+/// Decides when to resend messages that have no `OrderAck` (Transactional Ack Wait Timer, 3.1.2.6, and
+/// `ResendTimerTable`, 3.1.3.1): three times after 30 s, three times after 5 min, three times after 30 min, then every
+/// 6 h.
+///
+/// Section 3.1.5.6 advances in the table with each acknowledgment. Here each timeout advances and each acknowledgment
+/// resets, which is how Windows documents its resend intervals.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ResendSchedule {
     index: usize,
@@ -143,44 +145,47 @@ impl ResendSchedule {
         Duration::from_hours(6),
     ];
 
-    /// A message was sent: unless the timer runs it starts.
+    /// Records a sent message, and starts the timer unless it is running.
     pub fn on_sent(&mut self, now: Moment) {
         if self.due.is_none() {
             self.due = Some(now + self.interval());
         }
     }
 
-    /// An acknowledgment has brought the sequence on; `more` messages are still without one.
+    /// Resets the schedule after an acknowledgment advanced the sequence. `more` is whether unacknowledged messages
+    /// remain.
     pub fn on_progress(&mut self, now: Moment, more: bool) {
         self.index = 0;
         self.due = more.then(|| now + self.interval());
     }
 
-    /// The timer has ended: everything without an acknowledgment is sent again.
+    /// Records that the timer expired and moves to the next interval. The caller resends all unacknowledged messages.
     pub fn on_due(&mut self, now: Moment) {
         self.index = (self.index + 1).min(Self::TABLE.len() - 1);
         self.due = Some(now + self.interval());
     }
 
-    /// The session is over: what is sent on the next one starts the timer, and its place in the table stays.
+    /// Stops the timer until something is sent on the next session. The current interval is kept.
     pub const fn on_session_end(&mut self) {
         self.due = None;
     }
 
-    /// When the timer ends.
+    /// Returns when the timer expires.
     pub const fn due(&self) -> Option<Moment> {
         self.due
     }
 
-    /// `ResendInterval`.
+    /// Returns the current `ResendInterval`.
     pub fn interval(&self) -> Duration {
         Self::TABLE.get(self.index).copied().unwrap_or(Duration::from_hours(6))
     }
 }
 
-/// When the lives of a store began: the first running number of each, and a time in seconds since 1970, later than those
-/// of the lives before. A store that was restored from a copy does not know what happened after that was made, and gives
-/// running numbers a second time: a sequence never goes on into another life.
+/// The epochs of a store: for each, its first arrival number and a strictly increasing start time in seconds since
+/// 1970.
+///
+/// A store restored from a backup reuses the arrival numbers issued after that backup, so a sequence never continues
+/// into another epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lives(Arc<[(u64, u32)]>);
 
@@ -192,33 +197,33 @@ impl Lives {
         Self(lives.into())
     }
 
-    /// These and the `later` ones, which replace those with the same first running number.
+    /// Merges in the `later` epochs, which replace those with the same first arrival number.
     fn merged(&self, later: &Self) -> Self {
         Self::new(self.0.iter().chain(&*later.0).copied().collect::<BTreeMap<_, _>>())
     }
 
-    /// The time stamp of the current one.
+    /// Returns the start time of the current epoch.
     fn current(&self) -> u32 {
         self.0.last().map_or(0, |(_, stamp)| *stamp)
     }
 
-    /// The one in which a message came.
+    /// Returns the epoch that contains an arrival number.
     fn of(&self, arrival: u64) -> (u64, u32) {
         let behind = self.0.partition_point(|(first, _)| *first <= arrival);
         self.0.get(behind.saturating_sub(1)).copied().unwrap_or_default()
     }
 
-    /// The one that began then.
+    /// Returns the epoch with this start time.
     fn begun(&self, stamp: u32) -> Option<(u64, u32)> {
         self.0.iter().copied().find(|(_, begun)| *begun == stamp)
     }
 }
 
-/// How the messages of one outgoing queue are numbered. Their numbers come from running numbers of the store, which it
-/// never gives out twice in a life: so no number is used again, whatever happens to the process, and none has to be kept.
+/// Maps the store's arrival numbers to the sequence ids and numbers of one outgoing queue. The store never reuses an
+/// arrival number within an epoch, so sequence numbers are unique across crashes without being stored.
 ///
-/// A running number is too long for a sequence number: the sequences of a queue follow each other, at least one in each
-/// life, and the messages of one may only be sent when all of those before it are acknowledged.
+/// Arrival numbers are wider than sequence numbers, so a queue uses consecutive sequences, at least one per epoch. A
+/// sequence's messages may be sent only when all messages of earlier sequences are acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Numbering {
     lives: Lives,
@@ -226,43 +231,44 @@ pub struct Numbering {
 }
 
 impl Numbering {
-    /// Queues are numbered below this.
+    /// The exclusive upper bound of queue numbers.
     pub const QUEUES: u32 = 1 << Self::QUEUE_BITS;
     const QUEUE_BITS: u32 = 20;
-    /// Numbers of one sequence: 1 to 0xFFFFFFFF.
+    /// The count of numbers in one sequence: 1 to 0xFFFFFFFF.
     const NUMBERS: u64 = u32::MAX as u64;
 
-    /// Of the queue with this number, below [`Self::QUEUES`].
+    /// Creates the numbering for a queue number below [`Self::QUEUES`].
     pub const fn new(lives: Lives, queue: u32) -> Self {
         Self { lives, queue }
     }
 
-    /// The queue that a sequence is of, when it is one of the store's.
+    /// Returns the queue number of a sequence, if the sequence belongs to one of these epochs.
     pub fn queue(lives: &Lives, id: TxSequenceId) -> Option<u32> {
         lives.begun(id.timestamp).map(|_| Self::queue_of(id))
     }
 
-    /// The queue that a sequence is of, even if it began in a life that a restore has removed.
+    /// Returns the queue number of a sequence, even if a restore has removed its epoch.
     pub const fn queue_of(id: TxSequenceId) -> u32 {
         id.ordinal & (Self::QUEUES - 1)
     }
 
-    /// The sequence of the message with this running number.
+    /// Returns the sequence of the message with this arrival number.
     pub fn sequence(&self, arrival: u64) -> TxSequenceId {
         let (first, stamp) = self.lives.of(arrival);
-        // 2^44 messages are more than any store sees.
+        // Overflows only after 2^44 messages, which no store reaches.
         let epoch = (arrival.saturating_sub(first) / Self::NUMBERS) as u32;
         TxSequenceId { timestamp: stamp, ordinal: epoch << Self::QUEUE_BITS | self.queue }
     }
 
-    /// The place of the message with this running number, sent behind `previous`, which is not acknowledged.
+    /// Returns the sequence position of the message with this arrival number. `previous` is the unacknowledged message
+    /// sent before it.
     pub fn place(&self, arrival: u64, previous: Option<u64>) -> Place {
         let id = self.sequence(arrival);
         let previous = previous.filter(|previous| self.sequence(*previous) == id);
         Place { id, number: self.number(arrival), previous: previous.map_or(0, |previous| self.number(previous)) }
     }
 
-    /// The running number of the message with this number in a sequence; `None` when the queue has no such message.
+    /// Returns the arrival number for a sequence id and number; `None` if they do not belong to this queue.
     pub fn arrival(&self, id: TxSequenceId, number: u32) -> Option<u64> {
         let (first, _) = self.lives.begun(id.timestamp)?;
         let epoch = id.ordinal >> Self::QUEUE_BITS;
@@ -318,7 +324,7 @@ mod tests {
         assert_eq!(numbering.place(101 + WRAP, Some(100 + WRAP)).previous, 1);
     }
 
-    /// The copy was made when 100 had not come yet; the other side has taken it and those behind it since.
+    /// The backup was made before message 100 arrived; the receiver has since accepted 100 and later ones.
     #[test]
     fn what_a_restored_store_sends_is_not_taken_for_what_its_lost_life_has_sent() {
         let lost = Numbering::new(Lives::new([(1, 5), (90, 6)]), 1);
@@ -355,7 +361,7 @@ mod tests {
             (place(id(1), 0, 1), Turn::Past),
             (place(id(1), 2, 3), Turn::NotYet),
             (place(id(1), 1, 2), Turn::Now),
-            // 3 to 5 expired with their sender.
+            // 3 to 5 expired at the sender.
             (place(id(1), 2, 6), Turn::Now),
             // Sent again, with the gap bridged.
             (place(id(1), 0, 7), Turn::Now),

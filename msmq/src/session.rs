@@ -1,28 +1,27 @@
 //! One TCP session between two queue managers (MS-MQQB 3.1.1.3.1, 3.1.1.4, 3.1.1.6.1, 3.1.5).
 //!
 //! # Driver contract
-//! A [`Session`] does no I/O and reads no clock. Whoever drives it
-//! 1. tells it what happened: [`Session::handle_frame`], [`Session::handle_timeout`], [`Session::send`],
+//! A [`Session`] does no I/O and reads no clock. The code that drives it must:
+//! 1. report each input: [`Session::handle_frame`], [`Session::handle_timeout`], [`Session::send`],
 //!    [`Session::settle`], [`Session::close`];
-//! 2. after each of these, or after several of them, drains [`Session::poll_event`] and
-//!    [`Session::poll_transmit`] until both are empty;
-//! 3. arms one timer at [`Session::deadline`] and calls [`Session::handle_timeout`] when it is reached.
+//! 2. after one or several inputs, drain [`Session::poll_event`] and [`Session::poll_transmit`] until both are empty;
+//! 3. arm one timer at [`Session::deadline`] and call [`Session::handle_timeout`] when it expires.
 //!
-//! Moments passed in never go back. A stream that can't be cut into frames is reported with [`Session::close`] and
-//! [`CloseCause::Malformed`]. A driver that stops reading while [`Session::unsettled`] is a window or more lets TCP
-//! slow down a sender that keeps to no window. One that can keep messages that break the layout asks for them with
-//! [`Session::handle_readable_frame`]; without that they end the session.
+//! The moments passed in must not decrease. Report a framing error with [`Session::close`] and
+//! [`CloseCause::Malformed`]. Pausing reads while [`Session::unsettled`] is a window or more lets TCP slow down a
+//! sender that ignores the window. A driver that can store malformed messages uses [`Session::handle_readable_frame`];
+//! otherwise they end the session.
 //!
-//! # What the driver may rely on
-//! * Nothing is acknowledged before its receipt has come back, nor before the receipts of all messages that came
-//!   before it; only an express message does not wait for recoverable ones. Receipts may come back late and in any order.
-//! * While receipts are out the session is not idle, and sends a `SessionAck` every 10 s so that its sender waits. A driver
-//!   that loses a receipt closes the session.
-//! * Settling is cheap and acknowledging is put off until [`Session::poll_transmit`]: a batch of receipts that come
-//!   back together costs one acknowledgment packet for every 32 recoverable messages.
-//! * Each token of [`Session::send`] comes back in [`Event::Acknowledged`] at most once. When the session closes,
-//!   those that have not come back are to be sent again on the next one; the other side may have got them.
-//! * [`Event::Closed`] comes once and last.
+//! # Guarantees
+//! * A message is acknowledged only after its receipt and those of all earlier messages are settled, except that an
+//!   express message does not wait for recoverable ones. Receipts may be settled late and in any order.
+//! * While receipts are outstanding the session is not idle, and it sends a `SessionAck` every 10 s to keep the sender
+//!   waiting. A driver that loses a receipt must close the session.
+//! * Settling is cheap, and acknowledging is deferred to [`Session::poll_transmit`]: receipts settled together cost one
+//!   acknowledgment packet per 32 recoverable messages.
+//! * Each token of [`Session::send`] is returned in [`Event::Acknowledged`] at most once. When the session closes, the
+//!   remaining messages must be resent on the next one; the peer may already have received them.
+//! * [`Event::Closed`] is emitted once, as the last event.
 
 mod close_cause;
 mod event;
@@ -47,23 +46,23 @@ pub use close_cause::CloseCause;
 pub use event::{Event, Outgoing, Receipt, SendToken, Settled};
 pub use settings::SessionSettings;
 
-/// One session, in either role.
+/// The I/O-free state machine of one session, as acceptor or initiator.
 #[derive(Debug)]
 pub struct Session {
     settings: SessionSettings,
-    /// Tells this session's receipts from all others.
+    /// A unique id that distinguishes this session's receipts from those of others.
     identity: u64,
     state: State,
     remote: Option<Guid>,
     timers: Timers,
-    /// The last moment we were told.
+    /// The latest moment passed in.
     clock: Moment,
     events: VecDeque<Event>,
     transmit: VecDeque<Bytes>,
     tally: Tally,
 }
 
-/// Where a session is (MS-MQQB 3.1.1.3.1, `SessionState`).
+/// The protocol state of a session (MS-MQQB 3.1.1.3.1, `SessionState`).
 ///
 /// ```text
 ///   acceptor                                                initiator
@@ -78,15 +77,15 @@ pub struct Session {
 ///                                  | UserMessage, SessionAck: stays open
 ///                                  v
 ///   every state ---------------> Closed (CLOSED)
-///     any other packet, a refusal, a timer, a lying count, our own wish
+///     any other packet, a refusal, a timeout, a count mismatch, a local close
 /// ```
 ///
-/// `WAITING_RECONNECT` belongs to the one who makes sessions.
+/// `WAITING_RECONNECT` is handled by the code that creates sessions.
 #[derive(Debug)]
 enum State {
     /// The acceptor waits for `EstablishConnection`.
     WaitingForRequest {
-        /// Why it will be refused, when it will be.
+        /// The reason to refuse the session, if it is to be refused.
         refusal: Option<String>,
     },
     /// The acceptor has answered and waits for `ConnectionParameters`.
@@ -94,21 +93,21 @@ enum State {
         /// Whether the session was made for a direct format name.
         direct: bool,
     },
-    /// The initiator has called and waits for the answer.
+    /// The initiator has sent `EstablishConnection` and waits for the answer.
     WaitingForAnswer {
-        /// The queue manager called; null for a direct format name.
+        /// The expected queue manager; null for a direct format name.
         server: Guid,
-        /// When.
+        /// When the request was sent.
         asked: Moment,
     },
     /// The initiator has sent its parameters and waits for the answer.
     WaitingForAnsweredParameters {
-        /// What it has sent.
+        /// The timeouts that it proposed.
         timeouts: Timeouts,
     },
-    /// Messages go both ways.
+    /// Messages can flow in both directions.
     Open(Box<Open>),
-    /// Nothing happens any more.
+    /// The session has ended.
     Closed,
 }
 
@@ -125,44 +124,46 @@ impl State {
     }
 }
 
-/// What has gone over a session.
+/// The message counts of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Messages received.
     pub received: u64,
-    /// Those of them whose receipts came back as [`Settled::Stored`].
+    /// Received messages that were settled as [`Settled::Stored`].
     pub stored: u64,
-    /// Those of them whose receipts came back as [`Settled::Rejected`].
+    /// Received messages that were settled as [`Settled::Rejected`].
     pub rejected: u64,
     /// Messages sent.
     pub sent: u64,
-    /// Those of them that the other side has acknowledged.
+    /// Sent messages that the peer has acknowledged.
     pub acknowledged: u64,
 }
 
 impl Session {
-    /// The side that was called (3.1.5.10). The handshake must be done within the initialization time-out.
+    /// Creates the session for an incoming connection (3.1.5.10). The handshake must finish within the initialization
+    /// timeout.
     pub fn acceptor(settings: SessionSettings, now: Moment) -> Self {
         Self::new(settings, State::WaitingForRequest { refusal: None }, now)
     }
 
-    /// The side that was called and can't take another session (2.2.1, `InternalHeader.Flags.CS`): answers the
-    /// request with a refusal, and closes as [`CloseCause::Local`] with this `reason`.
+    /// Creates an acceptor that refuses the session (2.2.1, `InternalHeader.Flags.CS`) and then closes with
+    /// [`CloseCause::Local`] and this `reason`.
     pub fn refusing_acceptor(settings: SessionSettings, reason: String, now: Moment) -> Self {
         Self::new(settings, State::WaitingForRequest { refusal: Some(reason) }, now)
     }
 
-    /// Makes an acceptor that has not answered yet another queue manager.
+    /// Sets the queue manager that an acceptor answers as. Must be called before it has answered.
     pub(crate) const fn answer_as(&mut self, local: Guid) {
         self.settings.local = local;
     }
 
-    /// The side that calls (3.1.5.2.3). `server` is the queue manager called, null for a direct name.
+    /// Creates the session for an outgoing connection (3.1.5.2.3). `server` is the expected queue manager, or null for
+    /// a direct format name.
     pub fn initiator(settings: SessionSettings, server: Guid, now: Moment) -> Self {
         Self::calling(settings, server, false, now)
     }
 
-    /// The side that calls after its ping was answered (3.1.5.2.2), which it says.
+    /// Like `initiator`, and indicates to the peer that a ping preceded the connection (3.1.5.2.2).
     pub fn initiator_after_ping(settings: SessionSettings, server: Guid, now: Moment) -> Self {
         Self::calling(settings, server, true, now)
     }
@@ -190,18 +191,18 @@ impl Session {
         }
     }
 
-    /// A packet came.
+    /// Processes a received packet.
     pub fn handle_frame(&mut self, now: Moment, frame: Frame) {
         if let Err(packet) = self.handle_readable_frame(now, frame) {
             self.end(packet.why().into());
         }
     }
 
-    /// A packet came; a driver that can keep what can't be read calls this in place of [`Session::handle_frame`].
+    /// Like [`Session::handle_frame`], for a driver that can store messages that cannot be decoded.
     ///
     /// # Errors
-    /// Gives back a message that is framed well and can't be read, when the session is open. Nothing has happened yet: the
-    /// driver goes on with [`Session::receive_unreadable`] or closes the session.
+    /// Returns a correctly framed but undecodable message if the session is open. The message has not been counted: the
+    /// driver must call [`Session::receive_unreadable`] or close the session.
     pub fn handle_readable_frame(&mut self, now: Moment, frame: Frame) -> Result<(), Unreadable> {
         self.advance(now);
         if self.is_closed() {
@@ -221,15 +222,15 @@ impl Session {
         Ok(())
     }
 
-    /// Receives a message that can't be read as one that can: it counts, and is acknowledged once its receipt returns. `None`
-    /// when the session is over. [`Session::handle_acknowledgment`] is to be told what came with it.
+    /// Counts an undecodable message like any other, to be acknowledged once its receipt is settled. Returns `None` if
+    /// the session has ended. Pass any `SessionHeader` that it carried to [`Session::handle_acknowledgment`].
     pub fn receive_unreadable(&mut self, now: Moment, packet: &Unreadable) -> Option<Receipt> {
         self.advance(now);
         let receipt = self.receive(packet.is_recoverable());
         receipt.map_err(|cause| self.end(cause)).ok()
     }
 
-    /// An acknowledgment of our messages came, with a message that can't be read.
+    /// Processes the `SessionHeader` carried by an undecodable message.
     pub fn handle_acknowledgment(&mut self, now: Moment, header: &SessionHeader) {
         self.advance(now);
         if self.is_open() {
@@ -238,7 +239,7 @@ impl Session {
         }
     }
 
-    /// The deadline was reached.
+    /// Runs the timers that have expired.
     pub fn handle_timeout(&mut self, now: Moment) {
         self.advance(now);
         if self.next_keep_alive().is_some_and(|next| next <= now) {
@@ -258,8 +259,8 @@ impl Session {
         }
     }
 
-    /// A receipt returns. It is acknowledged when [`Session::poll_transmit`] finds it due.
-    #[expect(clippy::needless_pass_by_value, reason = "a receipt is spent here: that is its point")]
+    /// Settles a received message. [`Session::poll_transmit`] emits the acknowledgment when it is due.
+    #[expect(clippy::needless_pass_by_value, reason = "taking the receipt by value prevents settling it twice")]
     pub fn settle(&mut self, now: Moment, receipt: Receipt, settled: Settled) {
         self.advance(now);
         let State::Open(open) = &mut self.state else { return };
@@ -273,11 +274,11 @@ impl Session {
         }
     }
 
-    /// Sends a message now.
+    /// Sends a message immediately.
     ///
     /// # Errors
-    /// Gives the message back when the session is not open yet ([`Event::Opened`] will come), when the window is full
-    /// ([`Event::Writable`] will come), or when the session is closed.
+    /// Returns the message if the session is not open yet (wait for [`Event::Opened`]), the window is full (wait for
+    /// [`Event::Writable`]), or the session is closed.
     pub fn send(&mut self, now: Moment, message: Outgoing) -> Result<(), Outgoing> {
         self.advance(now);
         let State::Open(open) = &mut self.state else { return Err(message) };
@@ -286,13 +287,13 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session from our side. What was received and settled is acknowledged first.
+    /// Closes the session locally, after acknowledging the settled messages.
     pub fn close(&mut self, now: Moment, cause: CloseCause) {
         self.advance(now);
         self.end(cause);
     }
 
-    /// Bytes for the other side, in order.
+    /// Returns the next bytes to write to the peer.
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         if let Some(packet) = self.transmit.pop_front() {
             return Some(packet);
@@ -303,17 +304,17 @@ impl Session {
         }
     }
 
-    /// What the driver has to react to, in order.
+    /// Returns the next event for the driver.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// When [`Session::handle_timeout`] is wanted; `None` when the session is closed.
+    /// Returns when to call [`Session::handle_timeout`]; `None` if the session is closed.
     pub fn deadline(&self) -> Option<Moment> {
         self.timers.next().into_iter().chain(self.next_keep_alive()).min()
     }
 
-    /// How many more messages may be sent now.
+    /// Returns how many more messages the window allows now.
     pub fn window_left(&self) -> usize {
         match &self.state {
             State::Open(open) => open.outbound.window_left(),
@@ -321,7 +322,7 @@ impl Session {
         }
     }
 
-    /// How many received messages can't be acknowledged yet, because their receipts or earlier ones are still out.
+    /// Returns how many received messages cannot be acknowledged yet, because they or earlier ones are unsettled.
     pub fn unsettled(&self) -> usize {
         match &self.state {
             State::Open(open) => open.inbound.unsettled(),
@@ -329,22 +330,22 @@ impl Session {
         }
     }
 
-    /// The other queue manager, once it has named itself.
+    /// Returns the remote queue manager, once the handshake has identified it.
     pub const fn remote(&self) -> Option<Guid> {
         self.remote
     }
 
-    /// Whether the handshake is done and nothing has ended the session.
+    /// Returns whether the handshake is complete and the session has not ended.
     pub const fn is_open(&self) -> bool {
         matches!(self.state, State::Open(_))
     }
 
-    /// Whether the session is over.
+    /// Returns whether the session has ended.
     pub const fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed)
     }
 
-    /// What has gone over the session so far.
+    /// Returns the session's message counts so far.
     pub const fn tally(&self) -> Tally {
         self.tally
     }

@@ -3,25 +3,25 @@ use std::net::SocketAddr;
 
 use crate::wire::{Frame, Guid, UserMessage};
 
-/// A message that came in, and from whom.
+/// A received message and the peer that sent it.
 #[derive(Debug)]
 pub struct Arrival {
-    /// The message.
+    /// The decoded message.
     pub message: Box<UserMessage>,
-    /// The bytes it came in.
+    /// The raw packet.
     pub frame: Frame,
-    /// The machine that brought it.
+    /// The remote end of the session that delivered it.
     pub peer: Peer,
 }
 
 /// The machine at the other end of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Where it is.
+    /// The remote address.
     pub address: SocketAddr,
-    /// The address of ours that it called.
+    /// The local address of the connection.
     pub local: SocketAddr,
-    /// Who it says it is; null before it has said so.
+    /// The queue manager GUID that the peer claims; null before the handshake.
     pub queue_manager: Guid,
 }
 

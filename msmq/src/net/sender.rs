@@ -15,15 +15,16 @@ const STRING: u32 = 8;
 
 /// Sends messages to one queue over one session.
 ///
-/// A message is yours until the call that sends it has returned `Ok`: the other machine has then stored or refused it. A
-/// `Sender` does not reconnect, and machines close a session after some idle minutes. After an error, connect again and pass
-/// the same [`UserMessage`] to [`Sender::send_all`]; the receiver recognises a repeat by its id.
+/// The caller is responsible for a message until the call that sends it returns `Ok`; the remote machine has then
+/// stored or refused it. A `Sender` does not reconnect, and machines close a session after a few idle minutes. After an
+/// error, connect again and pass the same [`UserMessage`] to [`Sender::send_all`]; the receiver detects duplicates by
+/// message id.
 #[derive(Debug)]
 pub struct Sender {
     session: Dialed,
     clock: Clock,
     last: MessageId,
-    /// Null for a direct name.
+    /// The destination queue manager; null for a direct format name.
     machine: Guid,
     destination: QueueField,
     sent: u64,
@@ -31,26 +32,26 @@ pub struct Sender {
     has_failed: bool,
 }
 
-/// Why a [`Sender`] failed.
+/// An error of a [`Sender`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SenderError {
     /// The queue's name is not a format name.
     #[error(transparent)]
     Name(#[from] FormatNameError),
-    /// The name is of a kind that this protocol can't send to.
+    /// The format name is of a kind that this protocol cannot send to.
     #[error("{0} can't be sent to; use a DIRECT=OS:, DIRECT=TCP:, PRIVATE= or PUBLIC= name of a queue")]
     Unsupported(String),
-    /// The name has no host in it.
-    #[error("{0} does not say where its machine is; use Sender::connect_at")]
+    /// The format name contains no host.
+    #[error("{0} does not name a host; use Sender::connect_at")]
     NoHost(String),
-    /// The host has no address.
+    /// The host name could not be resolved.
     #[error("{0}")]
     Resolve(String),
-    /// The message can't be encoded, for example because it is too large. The session goes on.
-    #[error("the message can't be built: {0}")]
+    /// The message cannot be encoded, for example because it is too large. The session stays open.
+    #[error("the message can't be encoded: {0}")]
     Message(#[from] Malformed),
-    /// There is no session, or it has ended.
+    /// The session could not be opened, or has ended.
     #[error(transparent)]
     Session(#[from] DialError),
 }
@@ -67,14 +68,16 @@ impl Sender {
         Self::connect_with(Clock::start(), &queue, &addresses, new_machine()).await
     }
 
-    /// Connects to `address`, whichever machine the name has. This also reaches `PRIVATE=` and `PUBLIC=` names.
+    /// Connects to `address`, regardless of the machine in the name. This also works for `PRIVATE=` and `PUBLIC=`
+    /// names.
     pub async fn connect_at(queue: &str, address: SocketAddr) -> Result<Self, SenderError> {
         Self::connect_with(Clock::start(), &queue.parse()?, &[address], new_machine()).await
     }
 
     /// Connects to the first of `addresses` that answers, as the queue manager `settings.local`.
     ///
-    /// Message ids count from 1. If that GUID has sent before, set the ids yourself, or messages are dropped as repeats.
+    /// Message ids count from 1. If that GUID has sent before, set the ids yourself, or messages are dropped as
+    /// duplicates.
     pub async fn connect_with(
         clock: Clock,
         queue: &FormatName,
@@ -97,7 +100,8 @@ impl Sender {
         self.send_all([message]).await
     }
 
-    /// An empty recoverable message for the queue, with the next id. Fill it in and pass it to [`Sender::send_all`].
+    /// Returns an empty recoverable message for the queue, with the next id. Fill it in and pass it to
+    /// [`Sender::send_all`].
     pub fn message(&mut self) -> UserMessage {
         self.last.ordinal = self.last.ordinal.wrapping_add(1);
         let now = u32::try_from(self.clock.unix_now()).unwrap_or(u32::MAX);
@@ -122,17 +126,17 @@ impl Sender {
         Ok(())
     }
 
-    /// How many messages have been acknowledged since the connection was made.
+    /// Returns the number of messages acknowledged since connecting.
     pub const fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
 
-    /// The session, to read what the other machine sends back. Send only through the `Sender`.
+    /// Returns the session, for reading what the remote machine sends back. Send only through the `Sender`.
     pub const fn session(&mut self) -> &mut Dialed {
         &mut self.session
     }
 
-    /// Closes the connection. Dropping the sender closes it too, without acknowledging what came back.
+    /// Closes the connection. Dropping the sender also closes it, but without acknowledging received messages.
     pub async fn close(self) {
         self.session.close().await;
     }
@@ -152,7 +156,7 @@ fn new_machine() -> SessionSettings {
     SessionSettings::new(Guid::from_random(rand::random()))
 }
 
-/// The queue manager to call, null for whichever answers, and the queue as packets name it.
+/// Returns the expected queue manager (null for any) and the queue's field for the `UserHeader`.
 fn destination(queue: &FormatName) -> Result<(Guid, QueueField), SenderError> {
     let server = match queue {
         FormatName::Private { machine, .. } => *machine,

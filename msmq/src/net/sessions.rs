@@ -8,37 +8,37 @@ use super::{Lane, Peer};
 use crate::Moment;
 use crate::wire::{Guid, Malformed};
 
-/// Who is connected. Bounds the sessions, and the connections that have not become one yet.
+/// The registry of sessions. Limits both open sessions and connections that have not completed the handshake.
 #[derive(Clone, Debug)]
 pub struct Sessions {
     state: Arc<Mutex<State>>,
     places: Places,
-    /// Changes with every session that opens.
+    /// Signaled whenever a session opens.
     opened: Arc<watch::Sender<()>>,
     pub(super) tally: Arc<Tally>,
 }
 
-/// How many connections there may be.
+/// The limits on incoming connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Places {
-    /// For open sessions.
+    /// The maximum number of open sessions.
     pub open: usize,
-    /// For connections that have not become a session yet.
+    /// The maximum number of connections that have not completed the handshake.
     pub pending: usize,
 }
 
-/// Open files that are not for senders.
+/// File descriptors reserved for uses other than MSMQ connections.
 const RESERVED_FILES: u64 = 64 /* health checks */ + 16 /* control socket */ + 32 /* brokers, name look-ups */
     + 16 /* store, log, ports, event loop */;
 
 impl Places {
-    /// At most `max` open sessions, and as many connections that have not become one yet.
+    /// Allows `max` open sessions, and as many connections in the handshake.
     pub fn new(max: usize) -> Self {
         Self { open: max.max(1), pending: max.max(1) }
     }
 
-    /// The same within a limit of open files: each connection is one. Open sessions go first; an eighth of the room is
-    /// kept for connections that want to become one.
+    /// Like `new`, but within a limit of open files, of which each connection needs one. Open sessions have priority;
+    /// an eighth of the capacity is kept for connections in the handshake.
     pub fn within(max: usize, open_files: u64) -> Self {
         let room = open_files.saturating_sub(RESERVED_FILES).max(open_files / 2);
         let room = usize::try_from(room).unwrap_or(usize::MAX);
@@ -55,7 +55,7 @@ struct State {
     open: BTreeMap<u64, OpenSession>,
     /// The numbers of the open sessions, by the queue manager at the other end.
     by_peer: BTreeSet<(Guid, u64)>,
-    /// Open sessions that the other side opened. Those opened from here are bounded by what there is to send.
+    /// The number of open incoming sessions. Outgoing sessions do not count against the limit.
     accepted: usize,
 }
 
@@ -66,7 +66,7 @@ struct OpenSession {
 }
 
 impl State {
-    /// The open sessions with a queue manager, the oldest first.
+    /// Returns the open sessions with a queue manager, oldest first.
     fn with(&self, queue_manager: Guid) -> impl Iterator<Item = &OpenSession> {
         let numbers = self.by_peer.range((queue_manager, 0)..=(queue_manager, u64::MAX));
         numbers.filter_map(|(_, number)| self.open.get(number))
@@ -94,30 +94,30 @@ impl State {
     }
 }
 
-/// One open session, for `status`.
+/// A snapshot of one open session, for `status`.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionReport {
-    /// The other end.
+    /// The remote end.
     pub peer: Peer,
-    /// Who called whom.
+    /// This side's role.
     pub role: SessionRole,
-    /// When it was opened.
+    /// When the session was opened.
     pub since: Moment,
-    /// Messages received on it.
+    /// The number of messages received on the session.
     pub received: u64,
 }
 
-/// Who opened a session.
+/// This side's role in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionRole {
-    /// The other side.
+    /// The peer opened the session.
     Acceptor,
-    /// This side.
+    /// This side opened the session.
     Initiator,
 }
 
 impl SessionRole {
-    /// The word for `status` and the log: what this side is.
+    /// Returns the role's name in `status`, logs and metrics.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Acceptor => "acceptor",
@@ -126,7 +126,7 @@ impl SessionRole {
     }
 }
 
-/// A place in the list; given up when dropped.
+/// A connection's entry in the session registry; removed when dropped.
 #[derive(Debug)]
 pub(super) struct Seat {
     sessions: Sessions,
@@ -135,43 +135,43 @@ pub(super) struct Seat {
 }
 
 impl Sessions {
-    /// With room for so many.
+    /// Creates an empty registry with these limits.
     pub fn new(places: Places) -> Self {
         Self { state: Arc::default(), places, opened: Arc::default(), tally: Arc::default() }
     }
 
-    /// How many there may be.
+    /// Returns the limits.
     pub const fn places(&self) -> Places {
         self.places
     }
 
-    /// Whether one more session would be accepted.
+    /// Returns whether one more incoming session would be accepted.
     pub fn has_room(&self) -> bool {
         self.locked().accepted < self.places.open
     }
 
-    /// The open sessions.
+    /// Returns a snapshot of the open sessions.
     pub fn report(&self) -> Vec<SessionReport> {
         self.locked().open.values().map(|session| session.report).collect()
     }
 
-    /// What became of sessions, since the start.
+    /// Returns the session counters since startup.
     pub fn tally(&self) -> SessionTally {
         self.tally.read()
     }
 
-    /// How many connections have not become a session yet.
+    /// Returns the number of connections that have not completed the handshake.
     pub fn pending(&self) -> usize {
         self.locked().pending.len()
     }
 
-    /// How many sessions are open.
+    /// Returns the number of open sessions.
     pub fn open(&self) -> usize {
         self.locked().open.len()
     }
 
-    /// Takes a place for a new connection. When all places of connections without a handshake are taken, the oldest
-    /// of them is sent away: whoever connects and speaks at once gets in, however many connect and stay silent.
+    /// Registers a new incoming connection. At the limit, evicts the oldest connection without a handshake, so that
+    /// silent connections cannot lock out a real sender.
     pub(super) fn admit(&self) -> Seat {
         let mut state = self.locked();
         if state.pending.len() >= self.places.pending {
@@ -185,7 +185,7 @@ impl Sessions {
         Seat { sessions: self.clone(), number, evicted }
     }
 
-    /// A place for a connection that we made.
+    /// Registers an outgoing connection.
     pub(super) fn own(&self) -> Seat {
         let mut state = self.locked();
         let number = state.next;
@@ -194,24 +194,25 @@ impl Sessions {
         Seat { sessions: self.clone(), number, evicted: Arc::default() }
     }
 
-    /// An open session with a queue manager, whoever opened it: messages go both ways on it.
+    /// Returns an open session with a queue manager, incoming or outgoing. Sessions are bidirectional.
     pub fn lane_to(&self, queue_manager: Guid) -> Option<Lane> {
         self.lanes_to(queue_manager).into_iter().next()
     }
 
-    /// All open sessions with a queue manager, the oldest first. It may have several addresses, and others may claim to be it.
+    /// Returns all open sessions with a queue manager, oldest first. It may have several addresses, and other machines
+    /// may claim its GUID.
     pub fn lanes_to(&self, queue_manager: Guid) -> Vec<Lane> {
         let state = self.locked();
         let sessions = state.with(queue_manager);
         sessions.filter(|session| session.lane.is_open()).map(|session| session.lane.clone()).collect()
     }
 
-    /// Resolves when a session with a queue manager opens after this call, whoever opens it. Cancel safe.
+    /// Resolves when the next session with a queue manager opens, incoming or outgoing. Cancel safe.
     pub fn opened(&self, queue_manager: Guid) -> impl Future<Output = ()> + use<> {
         let (sessions, mut opened) = (self.clone(), self.opened.subscribe());
         async move {
             loop {
-                // The other end lives in the list, which is held here: this can't fail.
+                // Cannot fail: `sessions` keeps the sender alive.
                 let _ = opened.changed().await;
                 if sessions.lane_to(queue_manager).is_some() {
                     return;
@@ -220,19 +221,20 @@ impl Sessions {
         }
     }
 
-    /// Sends the oldest connection without a handshake away: the system has no room for another.
+    /// Evicts the oldest connection without a handshake, to free resources after a failed `accept`.
     pub(super) fn make_room(&self) {
         self.locked().evict_oldest();
     }
 
     fn locked(&self) -> std::sync::MutexGuard<'_, State> {
-        // The list stays usable after a panic elsewhere: each change to it is a single step.
+        // Poisoning is harmless: no change leaves the state half updated.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Seat {
-    /// The handshake is done. Other addresses under the same identity are reported: two machines with one GUID.
+    /// Marks the handshake as complete. Returns another peer that uses the same GUID from a different address, if there
+    /// is one.
     pub(super) fn open(&self, peer: Peer, since: Moment, role: SessionRole, lane: Lane) -> Option<Peer> {
         let mut state = self.sessions.locked();
         let twin =
@@ -248,7 +250,8 @@ impl Seat {
         twin
     }
 
-    /// It is over, and the log says so: port scans and health checks, which connect and leave, are not counted.
+    /// Counts a closed session by cause. Not called for port scans and health checks, which connect and disconnect
+    /// silently.
     pub(super) fn ended(&self, cause: &str, malformed: Option<&Malformed>) {
         self.sessions.tally.closed(cause);
         if let Some(malformed) = malformed {
@@ -256,7 +259,7 @@ impl Seat {
         }
     }
 
-    /// A packet that breaks the layout did not end the session.
+    /// Counts a malformed packet that did not end the session.
     pub(super) fn malformed(&self, malformed: &Malformed) {
         self.sessions.tally.malformed(malformed);
     }
@@ -272,7 +275,8 @@ impl Seat {
     }
 }
 
-/// A machine may call from its IPv4 address and from its IPv6 one.
+/// Returns whether two peers claim one GUID from different addresses. Only addresses of one family are compared, since
+/// a machine may use both IPv4 and IPv6.
 fn is_twin(other: &Peer, peer: &Peer) -> bool {
     other.queue_manager == peer.queue_manager
         && other.queue_manager != Guid::NULL

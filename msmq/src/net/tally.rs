@@ -5,30 +5,30 @@ use super::words::WordCounters;
 use crate::session::CloseCause;
 use crate::wire::Malformed;
 
-/// What became of sessions, counted since the start.
+/// Session counters since startup.
 #[derive(Debug)]
 pub(super) struct Tally {
     opened: WordCounters,
     closes: WordCounters,
     malformed: WordCounters,
-    /// Sessions under an identifier that another address had open.
+    /// Sessions opened with a GUID that another address was using.
     twins: AtomicU64,
 }
 
-/// A reading of it.
+/// A snapshot of the session counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionTally {
-    /// Sessions that were opened, by this side's [role](SessionRole::word).
+    /// Opened sessions, by this side's [role](SessionRole::word).
     pub opened: Vec<(&'static str, u64)>,
-    /// Sessions that ended, and connections that were closed for cause before they became one, by cause.
+    /// Closed sessions, and connections that failed during the handshake, by cause.
     pub closes: Vec<(&'static str, u64)>,
-    /// Packets that broke the layout, by the [part](Malformed::part) of the packet.
+    /// Malformed packets, by the [part](Malformed::part) of the packet.
     pub malformed: Vec<(&'static str, u64)>,
-    /// How often a session was opened under the identifier of a queue manager that had one open from another address.
+    /// Sessions opened with a queue manager GUID that already had a session from another address.
     pub twins: u64,
 }
 
-/// Why a link ends, where that is no [`CloseCause`]; the words for metrics.
+/// Metric label values for the close reasons that are not a [`CloseCause`].
 pub(super) mod cause {
     pub(in crate::net) const PEER_CLOSED: &str = "peer-closed";
     pub(in crate::net) const CONNECTION_LOST: &str = "connection-lost";

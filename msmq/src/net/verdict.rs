@@ -6,35 +6,37 @@ use super::{Arrival, Peer};
 use crate::session::{Receipt, Settled};
 use crate::wire::{Guid, Unreadable};
 
-/// What happens to the messages that come in. Implemented by the program that receives.
+/// The receiving application's handler for incoming sessions.
 pub trait Reception: Send + Sync + 'static {
-    /// A session has begun: its messages are received by what this gives.
+    /// Creates the message handler for a new session.
     fn begin(&self) -> Box<dyn Intake>;
 
-    /// Resolves when there is room for more: nothing is read from any connection before. Cancel safe.
+    /// Resolves when the application can accept more messages. No connection is read until then. Cancel safe.
     fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
-    /// Whether this program also answers as the queue manager `server`, which a caller asks for (MS-MQQB 3.1.5.3.1).
+    /// Returns whether this program also answers as the queue manager `server`, which a peer has asked for (MS-MQQB
+    /// 3.1.5.3.1).
     fn stands_in_for(&self, _server: Guid) -> bool {
         false
     }
 }
 
-/// What happens to the messages of one session.
+/// The handler for the incoming messages of one session.
 pub trait Intake: Send {
-    /// A message came, after all those that came before. Must be quick: the verdict may be given later, from anywhere.
+    /// Handles the next message, in arrival order. Must return quickly; the verdict may be settled later, from any
+    /// task.
     fn receive(&mut self, arrival: Arrival, verdict: Verdict);
 
-    /// A message came that is framed well and can't be read. Says whether it is taken, which its verdict then tells; if not, the
-    /// session ends, and its sender sends it again. Must be as quick.
+    /// Handles a correctly framed message that cannot be decoded. Return `true` to accept it and settle the verdict
+    /// later; on `false` the session closes and the sender resends it. Must return quickly.
     fn receive_unreadable(&mut self, packet: Unreadable, peer: Peer, verdict: Verdict) -> bool {
         drop((packet, peer, verdict));
         false
     }
 }
 
-/// A message's fate, to be told exactly once. Dropped untold, it closes the session without an acknowledgment, so that
-/// the sender sends the message again.
+/// The handle that settles one received message, exactly once. Dropping it unsettled closes the session without an
+/// acknowledgment, so that the sender resends the message.
 #[derive(Debug)]
 #[must_use = "a verdict that is dropped closes the session"]
 pub struct Verdict {
@@ -42,29 +44,29 @@ pub struct Verdict {
     to: mpsc::UnboundedSender<Told>,
 }
 
-/// Closes a session later, for what one of its messages was told. Cheap to keep: it does not keep the session.
+/// A handle that can close a message's session later. It does not keep the session alive.
 #[derive(Clone, Debug)]
 pub struct SessionEnd(mpsc::UnboundedSender<Told>);
 
 impl SessionEnd {
-    /// Closes it, so that the sender begins another one with the oldest message that it has.
+    /// Closes the session, so that the sender reconnects and resends from its oldest message.
     pub fn close(&self, why: String) {
-        // A link that is gone has nothing left to close.
+        // An error means that the session has already ended.
         let _ = self.0.send(Told::Hold(why));
     }
 
-    /// Resolves when it is over. Cancel safe.
+    /// Resolves when the session has ended. Cancel safe.
     pub async fn over(&self) {
         self.0.closed().await;
     }
 
-    /// Whether it is over already.
+    /// Returns whether the session has ended.
     pub fn is_over(&self) -> bool {
         self.0.is_closed()
     }
 }
 
-/// A verdict on its way to the link.
+/// A settlement or close request sent to the connection's task.
 #[derive(Debug)]
 pub(super) enum Told {
     Settled { receipt: Receipt, size: usize, how: Settled },
@@ -76,31 +78,31 @@ impl Verdict {
         Self { told: Some((receipt, size)), to }
     }
 
-    /// What can close the session of this message once the verdict is given.
+    /// Returns a handle that can close this message's session after the verdict is settled.
     pub fn session_end(&self) -> SessionEnd {
         SessionEnd(self.to.clone())
     }
 
-    /// It is safe, on disk or with its next holder, or known as a duplicate of one that is.
+    /// Settles the message as safe: on disk, confirmed by the next hop, or a duplicate of such a message.
     pub fn stored(mut self) {
         self.settle(Settled::Stored);
     }
 
-    /// It is refused, and that is on record.
+    /// Settles the message as refused. The refusal must already be recorded.
     pub fn rejected(mut self) {
         self.settle(Settled::Rejected);
     }
 
-    /// It can't be taken now: the session is closed and nothing is acknowledged, so that the sender keeps it.
+    /// Declines the message for now: closes the session without acknowledging it, so that the sender keeps it.
     pub fn hold(mut self, why: String) {
         self.told = None;
-        // A link that is gone has nothing left to close.
+        // An error means that the session has already ended.
         let _ = self.to.send(Told::Hold(why));
     }
 
     fn settle(&mut self, how: Settled) {
         if let Some((receipt, size)) = self.told.take() {
-            // A link that is gone can't acknowledge any more; the sender sends again, and the history knows it.
+            // If the session has ended, the sender resends the message and duplicate detection catches it.
             let _ = self.to.send(Told::Settled { receipt, size, how });
         }
     }
@@ -109,7 +111,7 @@ impl Verdict {
 impl Drop for Verdict {
     fn drop(&mut self) {
         if self.told.take().is_some() {
-            let _ = self.to.send(Told::Hold("a message could not be judged".to_owned()));
+            let _ = self.to.send(Told::Hold("a received message was dropped without being settled".to_owned()));
         }
     }
 }

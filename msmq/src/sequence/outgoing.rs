@@ -4,26 +4,25 @@ use super::{Lives, Numbering, Place, ResendSchedule};
 use crate::Moment;
 use crate::wire::TxSequenceId;
 
-/// How far the transactional messages of one outgoing queue have come (`TxOutgoingSequence`, MS-MQQB 3.1.1.3.1). Messages are
-/// told by their running numbers in the store, which are in order.
+/// The send state of the transactional messages of one outgoing queue (`TxOutgoingSequence`, MS-MQQB 3.1.1.3.1).
+/// Messages are identified by their ascending arrival numbers in the store.
 ///
-/// Nothing of it is kept over a restart: what is in the queue then is sent again, and the other side says how far it has
-/// come.
+/// This state is not persisted: after a restart the whole queue is resent, and the receiver reports its position.
 #[derive(Debug)]
 pub struct OutgoingSequence {
     numbering: Numbering,
     schedule: ResendSchedule,
-    /// Sent in this life of the process, and not acknowledged.
+    /// Messages sent since startup that have no order acknowledgment.
     sent: BTreeMap<u64, Sent>,
-    /// Up to this one all are acknowledged.
+    /// All messages up to this arrival number are acknowledged.
     acknowledged: Option<u64>,
-    /// Those behind it that are done with nevertheless: their final acknowledgment came first.
+    /// Later messages that are already complete, because their final acknowledgment came first.
     finished: BTreeSet<u64>,
-    /// The last one sent since the queue is read from its head.
+    /// The last message sent in the current pass over the queue.
     previous: Option<u64>,
-    /// How often it was.
+    /// The number of passes over the queue, each starting at its head.
     pass: u64,
-    /// The last one sent in this life of the process.
+    /// The highest arrival number sent since startup.
     furthest: Option<u64>,
     /// Messages before this sequence and number are in doubt.
     in_doubt_before: (TxSequenceId, u32),
@@ -35,33 +34,33 @@ struct Sent {
     awaits_final: bool,
 }
 
-/// A message that an acknowledgment takes out of the queue.
+/// A message that an order acknowledgment removes from the outgoing queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
-    /// Its running number.
+    /// The message's arrival number.
     pub arrival: u64,
-    /// It is kept until its final acknowledgment has come.
+    /// Whether the message must be kept until its final acknowledgment arrives.
     pub awaits_final: bool,
 }
 
-/// What is to be done with a message at the head of the queue.
+/// The action to take for the next message of a transactional outgoing queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is sent.
+    /// Send the message at this sequence position.
     Send(Place),
-    /// It is acknowledged, and on its way out of the store.
+    /// Skip the message: it is acknowledged and is being removed from the store.
     Skip,
-    /// It has to wait for acknowledgments of those before it.
+    /// Wait until earlier messages are acknowledged.
     Wait,
 }
 
-/// Messages without an acknowledgment at a time. A receiver may take ten seconds to acknowledge a steady stream.
+/// The maximum number of unacknowledged messages. A receiver may take ten seconds to acknowledge a steady stream.
 const MOST_SENT: usize = 100_000;
-/// Messages that are remembered as done with while they leave the store.
+/// The maximum number of completed messages remembered while they are being removed from the store.
 const MOST_FINISHED: usize = 10_000;
 
 impl OutgoingSequence {
-    /// Nothing was sent in this life of the process.
+    /// Creates the state with nothing sent.
     pub fn new(numbering: Numbering) -> Self {
         Self {
             numbering,
@@ -76,18 +75,19 @@ impl OutgoingSequence {
         }
     }
 
-    /// The store has begun another life. To be called before any message of that life is read.
+    /// Adds the store's new epochs. Must be called before any message of those epochs is read.
     pub fn add_lives(&mut self, lives: &Lives) {
         self.numbering.lives = self.numbering.lives.merged(lives);
     }
 
-    /// Whether a message can no longer be acknowledged, and may or may not have arrived. It must not be sent.
+    /// Returns whether a message is in doubt: it can no longer be acknowledged, and may or may not have arrived. It
+    /// must not be sent.
     pub fn is_in_doubt(&self, arrival: u64) -> bool {
         let Place { id, number, .. } = self.numbering.place(arrival, None);
         (id, number) < self.in_doubt_before && !self.is_done(arrival)
     }
 
-    /// The oldest message that was sent and has no acknowledgment.
+    /// Returns the oldest sent message that is not acknowledged.
     pub fn first_unacknowledged(&self) -> Option<u64> {
         self.sent.first_key_value().map(|(arrival, _)| *arrival)
     }
@@ -104,15 +104,15 @@ impl OutgoingSequence {
         self.acknowledged.is_some_and(|acknowledged| arrival <= acknowledged) || self.finished.contains(&arrival)
     }
 
-    /// The queue is read from its head again: what was sent is sent again.
+    /// Starts a new pass from the head of the queue, which resends the unacknowledged messages.
     pub const fn begin(&mut self) {
         self.previous = None;
         self.pass += 1;
     }
 
-    /// The message that is read next.
+    /// Returns the action for the next message read from the queue.
     pub fn step(&mut self, arrival: u64) -> Step {
-        // What was sent before and has not been met again by now is not in the queue any more: nobody waits for it.
+        // Messages of an earlier pass that this pass has not seen by now have left the queue; stop waiting for them.
         while let Some(first) = self.sent.first_entry()
             && *first.key() < arrival
             && first.get().pass != self.pass
@@ -125,7 +125,8 @@ impl OutgoingSequence {
         if self.sent.len() >= MOST_SENT && !self.sent.contains_key(&arrival) {
             return Step::Wait;
         }
-        // A new sequence begins when nothing of the one before is missing: its first message asks for nothing before it.
+        // A new sequence may start only when the previous one is fully acknowledged, because its first message names no
+        // predecessor.
         let place = self.numbering.place(arrival, self.previous.filter(|previous| self.is_open(*previous)));
         match self.sent.first_key_value() {
             Some((first, _)) if self.numbering.sequence(*first) != place.id => Step::Wait,
@@ -133,23 +134,23 @@ impl OutgoingSequence {
         }
     }
 
-    /// Whether a message that was sent is without an acknowledgment.
+    /// Returns whether a message was sent and is not acknowledged.
     fn is_open(&self, arrival: u64) -> bool {
         self.sent.contains_key(&arrival)
     }
 
-    /// The message was handed to a session.
+    /// Records that a message was handed to a session.
     pub fn sent(&mut self, arrival: u64, awaits_final: bool, now: Moment) {
         self.previous = Some(arrival);
         self.furthest = self.furthest.max(self.previous);
-        // Its acknowledgment has overtaken us.
+        // Its acknowledgment may already have arrived.
         if self.step(arrival) != Step::Skip {
             self.sent.insert(arrival, Sent { pass: self.pass, awaits_final });
             self.schedule.on_sent(now);
         }
     }
 
-    /// The queue was read to its end. What was sent before and was not met again is not in it any more.
+    /// Ends a pass. Forgets messages of earlier passes that were not seen again, since they have left the queue.
     pub fn read_to_the_end(&mut self, now: Moment) {
         let pass = self.pass;
         let before = self.sent.len();
@@ -159,10 +160,11 @@ impl OutgoingSequence {
         }
     }
 
-    /// An order acknowledgment has come (3.1.5.6): what it takes out of the queue, in order. Nothing that was not sent.
+    /// Processes an order acknowledgment (3.1.5.6). Returns the sent messages that it covers, in order.
     ///
-    /// One for an unknown sequence or number shows that the store was restored from a copy. The receiver ignores all messages
-    /// before that one (3.1.5.8.6), and they may have been skipped instead of sent: they are [in doubt](Self::is_in_doubt).
+    /// An unknown sequence or number shows that the store was restored from a backup. The receiver ignores all messages
+    /// before that position (3.1.5.8.6), although it may never have received them, so they are [in
+    /// doubt](Self::is_in_doubt).
     pub fn on_order_ack(&mut self, id: TxSequenceId, number: u32, now: Moment) -> Vec<Acknowledged> {
         let Some(arrival) = self.numbering.arrival(id, number) else {
             if Numbering::queue_of(id) == self.numbering.queue && !self.sent.is_empty() {
@@ -174,10 +176,10 @@ impl OutgoingSequence {
         let rest = self.sent.split_off(&arrival.saturating_add(1));
         let done = std::mem::replace(&mut self.sent, rest);
         let before = self.acknowledged;
-        // Of what is not sent yet it says nothing.
+        // An acknowledgment never covers messages that have not been sent yet.
         self.acknowledged = self.acknowledged.max(self.furthest.map(|furthest| furthest.min(arrival)));
         self.finished.retain(|finished| Some(*finished) > self.acknowledged);
-        // It is progress even if final acknowledgments have taken out all that it covers.
+        // This counts as progress even if final acknowledgments have already removed every message that it covers.
         if done.is_empty() && self.acknowledged == before {
             return Vec::new();
         }
@@ -185,12 +187,12 @@ impl OutgoingSequence {
         done.into_iter().map(|(arrival, sent)| Acknowledged { arrival, awaits_final: sent.awaits_final }).collect()
     }
 
-    /// A message is done with before its order acknowledgment: its final one has come, or it has expired. Whether it was
-    /// sent.
+    /// Completes a message before its order acknowledgment, because its final acknowledgment arrived or it expired.
+    /// Returns whether it had been sent and was unacknowledged.
     pub fn finish(&mut self, arrival: u64, now: Moment) -> bool {
         self.finished.insert(arrival);
         if self.finished.len() > MOST_FINISHED {
-            // Long out of the store; sent again it would be known as a repeat.
+            // The oldest has long left the store; even if it were resent, the receiver would detect the duplicate.
             self.finished.pop_first();
         }
         let was_sent = self.sent.remove(&arrival).is_some();
@@ -200,12 +202,13 @@ impl OutgoingSequence {
         was_sent
     }
 
-    /// The running number that a message has by its number in a sequence.
+    /// Returns the arrival number for a sequence id and number.
     pub fn arrival(&self, id: TxSequenceId, number: u32) -> Option<u64> {
         self.numbering.arrival(id, number)
     }
 
-    /// Whether the timer has ended: then everything without an acknowledgment is to be sent again.
+    /// Returns whether the resend timer has expired, and restarts it if so. The caller then resends all unacknowledged
+    /// messages.
     pub fn is_due(&mut self, now: Moment) -> bool {
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         if is_due {
@@ -214,22 +217,22 @@ impl OutgoingSequence {
         is_due
     }
 
-    /// When the timer ends.
+    /// Returns when the resend timer expires.
     pub const fn due(&self) -> Option<Moment> {
         self.schedule.due()
     }
 
-    /// The session is over, and everything is sent again on the next one.
+    /// Stops the resend timer when the session ends. Everything unacknowledged is resent on the next session.
     pub const fn on_session_end(&mut self) {
         self.schedule.on_session_end();
     }
 
-    /// How many are without an acknowledgment.
+    /// Returns the number of unacknowledged messages.
     pub fn unacknowledged(&self) -> usize {
         self.sent.len()
     }
 
-    /// The number of the last one that was acknowledged since the start.
+    /// Returns the sequence number of the last message acknowledged since startup.
     pub fn last_acknowledged(&self) -> Option<u32> {
         self.acknowledged.map(|arrival| self.numbering.place(arrival, None).number)
     }
@@ -255,7 +258,7 @@ mod tests {
         Moment::from_start(Duration::from_secs(seconds))
     }
 
-    /// Sends what the queue has from its head, and says which places the messages got.
+    /// Sends the queue from its head, and returns each message's previous and own sequence number.
     fn pass(sequence: &mut OutgoingSequence, queue: &[u64], now: u64) -> Vec<(u32, u32)> {
         sequence.begin();
         let mut places = Vec::new();
@@ -290,7 +293,7 @@ mod tests {
         assert_eq!(sequence.last_acknowledged(), Some(31));
     }
 
-    /// The copy has messages 1 to 3 of its life; 4 is the first one after the restore.
+    /// The backup has messages 1 to 3 of its epoch; 4 is the first message after the restore.
     fn restored() -> OutgoingSequence {
         let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(1, STAMP), (4, STAMP + 100)]), 5));
         assert_eq!(pass(&mut sequence, &[1, 2, 4], 0), [(0, 1), (1, 2)]);
@@ -389,10 +392,10 @@ mod tests {
     fn what_was_purged_does_not_hold_up_the_next_sequence() {
         let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(1, STAMP), (10, STAMP + 9)]), 5));
         assert_eq!(pass(&mut sequence, &[8, 9, 10], 0), [(0, 8), (8, 9)]);
-        // 9 is taken out of the queue by hand.
+        // An operator removes 9 from the queue.
         assert_eq!(pass(&mut sequence, &[8, 10], 1), [(0, 8)]);
         assert_eq!(sequence.step(10), Step::Wait);
-        // And so is 8.
+        // Then 8 is removed too.
         assert_eq!(pass(&mut sequence, &[10, 11], 2), [(0, 1), (1, 2)]);
     }
 

@@ -2,90 +2,90 @@ use std::time::Duration;
 
 use crate::wire::{Guid, Malformed};
 
-/// Why a session is over.
+/// The reason why a session was closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CloseCause {
-    /// The other side broke the layout of a packet.
+    /// The peer sent a malformed packet.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// The other side sent a legal packet at the wrong time.
+    /// The peer sent a valid packet in the wrong state.
     #[error("unexpected {packet} packet while {state}")]
     Unexpected {
-        /// The packet.
+        /// The packet type.
         packet: &'static str,
-        /// The state we were in.
+        /// The session's state at the time.
         state: &'static str,
     },
-    /// We refused the session: it was meant for another queue manager.
+    /// This side refused the session, because it was meant for another queue manager.
     #[error("refused: the session was meant for queue manager {wanted}, this is {own}")]
     WrongServer {
-        /// The queue manager it was meant for.
+        /// The queue manager that the peer asked for.
         wanted: Guid,
-        /// Our own.
+        /// The local queue manager.
         own: Guid,
     },
-    /// The other side refused the session.
-    #[error("the other side refused the session")]
+    /// The peer refused the session.
+    #[error("the peer refused the session")]
     Refused,
-    /// The answer came from another queue manager than the one we called.
+    /// The handshake was answered by an unexpected queue manager.
     #[error("the answer came from queue manager {got}, not from {wanted}")]
     WrongAnswer {
-        /// The one we called.
+        /// The expected queue manager.
         wanted: Guid,
-        /// The one that answered.
+        /// The queue manager that answered.
         got: Guid,
     },
-    /// The answer was given to another caller than us.
+    /// The handshake answer names another client.
     #[error("the answer is for queue manager {got}, this is {own}")]
     WrongClient {
-        /// Our own.
+        /// The local queue manager.
         own: Guid,
-        /// The one that the answer names.
+        /// The client named in the answer.
         got: Guid,
     },
     /// The handshake took too long (Session Initialization Timer).
     #[error("the handshake took longer than {0:?}")]
     Initialization(Duration),
-    /// Messages stayed unacknowledged and nothing came (Session Ack Wait Timer).
-    #[error("{unacknowledged} messages stayed unacknowledged and nothing came for {waited:?}")]
+    /// Sent messages stayed unacknowledged while the peer was silent (Session Ack Wait Timer).
+    #[error("{unacknowledged} messages stayed unacknowledged and the peer was silent for {waited:?}")]
     AckTimeout {
-        /// How many.
+        /// The number of unacknowledged messages.
         unacknowledged: usize,
-        /// The timer.
+        /// The timeout that expired.
         waited: Duration,
     },
-    /// No message went either way (Session Cleanup Timer).
+    /// No message was sent or received (Session Cleanup Timer).
     #[error("no message for {0:?}")]
     Idle(Duration),
-    /// The two sides count differently (MS-MQQB 3.1.5.5.5).
-    #[error("the other side has sent {theirs} {what} (modulo 65536), we have received {ours}")]
+    /// The two sides' message counts differ (MS-MQQB 3.1.5.5.5).
+    #[error("the peer reports {theirs} {what} sent (modulo 65536), but {ours} were received")]
     Counts {
         /// `messages` or `recoverable messages`.
         what: &'static str,
-        /// Their count, modulo 2^16.
+        /// The peer's count of sent messages, modulo 2^16.
         theirs: u16,
-        /// Ours.
+        /// The local count of received messages, modulo 2^16.
         ours: u16,
     },
-    /// The other side acknowledges what was never sent.
-    #[error("the other side acknowledges {what} {number}, which was never sent")]
+    /// The peer acknowledged a message that was never sent.
+    #[error("the peer acknowledged {what} {number}, which was never sent")]
     FalseAck {
         /// `message` or `recoverable message`.
         what: &'static str,
-        /// Its number, modulo 2^16.
+        /// The acknowledged number, modulo 2^16.
         number: u16,
     },
-    /// The other side sends on and on without waiting for acknowledgments, beyond what the numbers on the wire can
-    /// tell apart.
-    #[error("{0} messages came that are not settled yet, more than the other side may leave unacknowledged")]
+    /// The peer ignored the window and sent more unacknowledged messages than 16-bit sequence numbers can distinguish
+    ///
+    #[error("the peer ignored the window: {0} received messages are not settled yet")]
     Overrun(usize),
-    /// Our own reason, such as a full store.
+    /// A local reason, such as a full store.
     #[error("{0}")]
     Local(String),
 }
 
 impl CloseCause {
-    /// All of [`CloseCause::word`].
+    /// All values of [`CloseCause::word`].
     pub const WORDS: [&str; 13] = [
         "malformed",
         "unexpected",
@@ -102,7 +102,7 @@ impl CloseCause {
         "local",
     ];
 
-    /// The stable word for metrics.
+    /// Returns the stable metric label value.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Malformed(_) => "malformed",
@@ -121,8 +121,8 @@ impl CloseCause {
         }
     }
 
-    /// Whether the two sides may number messages differently: then an acknowledgment would end the other side's
-    /// duty for a message that never came.
+    /// Returns whether the two sides may number messages differently. An acknowledgment could then make the peer delete
+    /// a message that never arrived.
     pub(super) const fn breaks_the_count(&self) -> bool {
         matches!(self, Self::Counts { .. } | Self::FalseAck { .. })
     }

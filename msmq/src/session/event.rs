@@ -4,68 +4,68 @@ use crate::wire::{Frame, Guid, UserMessage};
 
 use super::CloseCause;
 
-/// What the driver has to react to.
+/// An event that a session reports to its driver.
 #[derive(Debug)]
 pub enum Event {
-    /// The handshake is done.
+    /// The handshake is complete.
     Opened {
         /// The queue manager at the other end.
         remote: Guid,
     },
-    /// A message came.
+    /// A message was received.
     Received {
-        /// The message.
+        /// The decoded message.
         message: Box<UserMessage>,
-        /// The bytes it came in.
+        /// The raw packet.
         frame: Frame,
-        /// To be returned.
+        /// The receipt, which the driver must settle.
         receipt: Receipt,
     },
-    /// The other side has acknowledged this message: received for express, on disk for recoverable ones.
+    /// The peer has acknowledged this message: as received if it is express, as stored if it is recoverable.
     Acknowledged(SendToken),
-    /// There is room in the window again for [`Session::send`](super::Session::send), which had refused a message.
+    /// The window has space again after [`Session::send`](super::Session::send) refused a message.
     Writable,
-    /// The session is over: send what is left in [`Session::poll_transmit`](super::Session::poll_transmit), then
+    /// The session has ended. Write what remains in [`Session::poll_transmit`](super::Session::poll_transmit), then
     /// close the connection.
     Closed(CloseCause),
 }
 
-/// Handed out with each received message and wanted back by [`Session::settle`](super::Session::settle): nothing is
-/// acknowledged before its receipt has returned. There is no other way to make one, and no way to copy one.
+/// The token for settling one received message with [`Session::settle`](super::Session::settle). The message is not
+/// acknowledged before that. Only a session creates receipts, and they cannot be copied.
 ///
-/// A receipt belongs to the session it came from; any other one ignores it.
+/// A receipt is valid only for the session that issued it; other sessions ignore it.
 #[derive(Debug, PartialEq, Eq)]
-#[must_use = "a message whose receipt does not return is never acknowledged, nor is any recoverable one after it"]
+#[must_use = "a message whose receipt is not settled is never acknowledged, nor is any recoverable one after it"]
 pub struct Receipt {
-    /// The session.
+    /// The identity of the issuing session.
     pub(super) session: u64,
-    /// The message's place among all messages of the session, not wrapped.
+    /// The message's number within the session, without wrap-around.
     pub(super) number: u64,
 }
 
-/// What a receipt comes back as. Both are acknowledged to the sender's session; a rejected message is discarded
-/// by the receiver as the protocol wants it.
+/// The outcome of a received message. The session acknowledges both: the protocol has the receiver discard a rejected
+/// message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// Safe, on disk or with its next holder, or known as a duplicate of one that is.
+    /// The message is safe: on disk, confirmed by the next hop, or a duplicate of such a message.
     Stored,
-    /// Refused, and the refusal is on record.
+    /// The message was refused, and the refusal is recorded.
     Rejected,
 }
 
 /// A message to be sent.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    /// The caller's name for it.
+    /// The caller's identifier for the message.
     pub token: SendToken,
-    /// The encoded packet, without a `SessionHeader`. It goes out as it is.
+    /// The encoded packet, without a `SessionHeader`. It is sent unchanged.
     pub packet: Bytes,
-    /// Whether it is recoverable or transactional.
+    /// Whether the message is recoverable or transactional.
     pub recoverable: bool,
-    /// Whether it is an `OrderAck` or `FinalAck`: the session acknowledges all that is settled before it.
+    /// Whether the message is an `OrderAck` or `FinalAck`. The session first acknowledges everything settled so far.
     pub alone: bool,
 }
 
-/// The caller's name for a message it sends; comes back in [`Event::Acknowledged`], once.
+/// The caller's identifier for a sent message; returned once in [`Event::Acknowledged`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SendToken(pub u64);
