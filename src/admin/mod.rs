@@ -1,4 +1,5 @@
-//! What a running bridge answers: the control socket, the HTTP port with its status page, and the report of a reload.
+//! The administrative interfaces of a running bridge: the control socket, the HTTP port with its status page, and the
+//! reload report.
 
 pub mod http;
 pub mod page;
@@ -10,7 +11,7 @@ pub(crate) mod stored_names;
 pub(crate) mod tap;
 mod turn;
 
-// The commands were here before they had a place of their own, and their paths stay.
+// Former public paths of the commands, kept for compatibility.
 
 #[doc(hidden)]
 pub mod commands {

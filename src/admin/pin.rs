@@ -51,12 +51,12 @@ impl RemotePin {
         }
     }
 
-    /// A failure shows in [`Self::release`].
+    /// Keeps the pin alive. A failure is reported by [`Self::release`].
     pub(crate) async fn renew(&mut self) {
         self.0.tell(b"{\"progress\":{}}\n").await;
     }
 
-    /// Returns whether the pin was held all the time.
+    /// Releases the pin, and returns whether it was held without interruption.
     pub(crate) async fn release(mut self) -> bool {
         self.0.tell(END).await && matches!(self.0.next().await, Ok(Answer::End(end)) if end["held"] == true)
     }

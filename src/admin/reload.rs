@@ -9,42 +9,42 @@ use tokio::sync::{mpsc, oneshot};
 use crate::bridge::{Changes, Differences, Stopping};
 use crate::config::{LogLevel, Problem, Problems};
 
-/// Somebody who has asked for a reload, and is told how it went.
+/// The reply channel of a reload request.
 pub type Asked = oneshot::Sender<Result<ReloadReport, Stopping>>;
 
-/// Those who ask, in their order.
+/// The queue of pending reload requests.
 pub type Requests = mpsc::Receiver<Asked>;
 
-/// How a reload went: what `mqbridge reload --json` prints.
+/// The result of a reload, as `mqbridge reload --json` prints it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadReport {
     /// The main configuration file.
     pub file: String,
-    /// Whether it is in force now; if not, what was in force before still is.
+    /// Whether the new configuration was applied. If not, the previous one stays in effect.
     pub taken: bool,
-    /// What is another one now.
+    /// The routes and connectors that changed.
     #[serde(flatten)]
     pub changes: Changes,
-    /// The keys of what is different and takes effect at the next start.
+    /// The changed keys that take effect only after a restart.
     pub next_start: Vec<String>,
-    /// `queue_manager.accept_as`, when it is another one now.
+    /// The new value of `queue_manager.accept_as`, if it changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept_as: Option<Vec<String>>,
-    /// The level of the log.
+    /// The log level now in effect.
     pub log_level: Option<String>,
-    /// What looks wrong, a line each.
+    /// The configuration warnings, one line each.
     pub warnings: Vec<String>,
-    /// What is wrong.
+    /// The configuration errors.
     pub problems: Vec<Fault>,
 }
 
-/// Something that is wrong.
+/// A configuration error in a reload report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// What, and where.
+    /// The error and its location.
     #[serde(flatten)]
     pub problem: Problem,
-    /// All that in one line.
+    /// The error and its location, formatted as one line.
     pub shown: String,
 }
 
@@ -55,7 +55,7 @@ impl From<&Problem> for Fault {
 }
 
 impl ReloadReport {
-    /// What was read is in force.
+    /// Creates the report of a successful reload.
     pub fn taken(file: &Path, changes: Changes, next_start: &[&str], log_level: LogLevel, warnings: &Problems) -> Self {
         Self {
             file: file.display().to_string(),
@@ -69,7 +69,7 @@ impl ReloadReport {
         }
     }
 
-    /// What was read is wrong.
+    /// Creates the report of a reload that failed validation.
     pub fn faulty(file: &Path, problems: &Problems) -> Self {
         Self {
             file: file.display().to_string(),
@@ -83,14 +83,14 @@ impl ReloadReport {
         }
     }
 
-    /// With the names that the machine has now, when they were others before.
+    /// Adds the new `accept_as` names, if they differ from `before`.
     #[must_use]
     pub fn renamed(self, before: &[String], now: &[String]) -> Self {
         Self { accept_as: (before != now).then(|| now.to_vec()), ..self }
     }
 }
 
-/// For people: what is in force and what has changed, or all that is wrong.
+/// Formats the report for a terminal: the changes, or else all errors.
 impl fmt::Display for ReloadReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, changes: Changes { routes, connectors }, .. } = self;
@@ -103,23 +103,23 @@ impl fmt::Display for ReloadReport {
             }
             let count = self.problems.len();
             let errors = if count == 1 { "1 error".to_owned() } else { format!("{count} errors") };
-            return writeln!(f, "{errors}; nothing was taken, and the former configuration stays in force");
+            return writeln!(f, "{errors}; nothing was applied, and the previous configuration stays in effect");
         }
         let level = self.log_level.as_deref().unwrap_or_default();
-        writeln!(f, "{file} is in force; the log shows {level}")?;
+        writeln!(f, "{file} is in effect; the log level is {level}")?;
         write_differences(f, "route", routes)?;
         write_differences(f, "connector", connectors)?;
         match self.accept_as.as_deref() {
-            Some([]) => writeln!(f, "queue_manager.accept_as: changed, and empty now")?,
-            Some(names) => writeln!(f, "queue_manager.accept_as: changed, and {} now", names.join(", "))?,
+            Some([]) => writeln!(f, "queue_manager.accept_as: changed to an empty list")?,
+            Some(names) => writeln!(f, "queue_manager.accept_as: changed to {}", names.join(", "))?,
             None => {}
         }
         let nothing = if routes.is_empty() && connectors.is_empty() { "no route has changed; " } else { "" };
         let count = routes.unchanged.len();
-        let untouched = if count == 1 { "1 route goes".to_owned() } else { format!("{count} routes go") };
-        writeln!(f, "{nothing}{untouched} on untouched")?;
+        let untouched = if count == 1 { "1 route is".to_owned() } else { format!("{count} routes are") };
+        writeln!(f, "{nothing}{untouched} unchanged")?;
         for key in &self.next_start {
-            writeln!(f, "{key} is different and takes effect at the next start")?;
+            writeln!(f, "{key} has changed and takes effect at the next start")?;
         }
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! The control socket: one request a line, and what answers it in lines, all of them JSON. Owner only.
+//! The control socket: a Unix socket, accessible only to its owner, that exchanges lines of JSON. Each request is one
+//! line.
 //!
-//! An answer ends with a line `{"ok": …}` or `{"error": …}`. What is long comes before it, a part a line: `{"begin": …}`,
-//! `{"item": …}`, `{"progress": …}`. Each line has its own time limit, the whole has none: what is slow but lives goes on.
+//! A response ends with `{"ok": …}` or `{"error": …}`. A long one first streams `{"begin": …}`, `{"item": …}` and
+//! `{"progress": …}` lines. Timeouts apply to each line, not to the whole response, so a slow operation continues as
+//! long as it makes progress.
 
 use std::fs::Permissions;
 use std::io;
@@ -28,119 +30,122 @@ use crate::config::LogLevel;
 use crate::net::Stop;
 use crate::telemetry::log::LogHandle;
 
-/// What can be asked.
+/// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case")]
 pub enum Request {
-    /// Everything `mqbridge status` shows.
+    /// Get the report that `mqbridge status` shows.
     Status,
-    /// The configuration is to be read anew.
+    /// Reload the configuration.
     Reload,
-    /// The log is to show more or less, until the next reload.
+    /// Change the log level until the next reload.
     LogLevel {
         /// `error`, `warn`, `info`, `debug` or `trace`.
         level: String,
     },
-    /// All internal queues.
+    /// List all queues in the store.
     QueueList,
-    /// What is at the head of one.
+    /// Show the first messages of a queue.
     QueuePeek {
-        /// Which.
+        /// The queue name.
         queue: String,
-        /// At most so many rows.
+        /// The most messages to show.
         limit: u64,
     },
-    /// The same, with bodies.
+    /// Show the first messages of a queue, with their bodies.
     QueuePeekBodies {
-        /// Which.
+        /// The queue name.
         queue: String,
-        /// At most so many rows.
+        /// The most messages to show.
         limit: u64,
     },
-    /// Messages are to be moved from one into another.
+    /// Move messages from one queue to another.
     QueueMove {
-        /// Which.
+        /// The source queue.
         from: String,
-        /// Where to.
+        /// The target queue.
         to: String,
-        /// `FIELD=VALUE`, all of which must hold.
+        /// `FIELD=VALUE` conditions, all of which a message must meet.
         conditions: Vec<String>,
-        /// At most so many.
+        /// The most messages to move.
         limit: Option<u64>,
-        /// At most so many in a second.
+        /// The most messages to move per second.
         rate: Option<u32>,
-        /// Only counted.
+        /// Count the matching messages without moving them.
         dry_run: bool,
     },
-    /// All messages of one are to be removed.
+    /// Remove all messages from a queue.
     QueuePurge {
-        /// Which.
+        /// The queue name.
         queue: String,
     },
-    /// All messages of one are to be shown in full.
+    /// Stream all messages of a queue as export records.
     QueueExport {
-        /// Which.
+        /// The queue name.
         queue: String,
     },
-    /// Messages follow, a record a line, and then `{"end": true}`.
+    /// Import messages. One record per line follows, and then `{"end": true}`.
     QueueImport {
-        /// Where they go.
+        /// The target queue.
         queue: String,
     },
 }
 
-/// Why there is no answer.
+/// Why a request to the control socket failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
-    /// Nobody listens.
+    /// The connection to the socket failed.
     #[error("no bridge answers at {socket}: {source}; is \"mqbridge run\" running, and are you its user or root?")]
     NotRunning {
-        /// The socket.
+        /// The socket path.
         socket: String,
-        /// Why.
+        /// The connection error.
         source: io::Error,
     },
-    /// It was cut off.
+    /// The connection broke or timed out before the response was complete.
     #[error("the bridge at {socket} did not answer: {source}")]
     NoAnswer {
-        /// The socket.
+        /// The socket path.
         socket: String,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// It is of another version.
-    #[error("the bridge at {socket} answers in words this version does not know; are both of one version?")]
+    /// The response was not understood, probably because the bridge is of another version.
+    #[error(
+        "cannot understand the answer of the bridge at {socket}; check that it is the same version as this \
+         command"
+    )]
     Unknown {
-        /// The socket.
+        /// The socket path.
         socket: String,
     },
-    /// It says no.
+    /// The bridge responded with an error.
     #[error("{0}")]
     Refused(String),
 }
 
-/// The control socket can't be opened.
+/// An error in opening the control socket.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot open the control socket {socket}: {source}")]
 pub struct SocketError {
-    /// The socket.
+    /// The socket path.
     pub socket: String,
-    /// Why.
+    /// The underlying I/O error.
     pub source: io::Error,
 }
 
-/// The longest request.
+/// The maximum length of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 * 1024;
-/// The longest line that follows one: a record with the largest packet in base64.
+/// The maximum length of any other line: enough for a record with the largest packet in base64.
 pub(crate) const MAX_LINE: u64 = 8 * 1024 * 1024;
-/// For a line to be written, and for a request to come.
+/// How long to wait for a request. Also the interval of progress lines during a reload.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// For the next line of what is long.
+/// How long to wait for each further line to be read or written.
 const LONG_PATIENCE: Duration = Duration::from_mins(1);
-/// For taps to write their last lines when the bridge stops.
+/// How long taps may take to write their last lines when the bridge stops.
 const LAST_LINES: Duration = Duration::from_millis(500);
 
-/// The socket of a running bridge; the file is removed at the end.
+/// The listening control socket. Its file is removed on drop.
 #[derive(Debug)]
 pub struct ControlSocket {
     listener: UnixListener,
@@ -148,11 +153,11 @@ pub struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Opens the socket. A file left by a bridge that was killed is replaced; one that answers is not.
+    /// Opens the socket. A stale file from a killed bridge is replaced; a socket that is in use is not.
     pub fn bind(path: &Path) -> Result<Self, SocketError> {
         let failed = |source| SocketError { socket: path.display().to_string(), source };
         if std::os::unix::net::UnixStream::connect(path).is_ok() {
-            return Err(failed(io::Error::new(io::ErrorKind::AddrInUse, "another bridge answers there")));
+            return Err(failed(io::Error::new(io::ErrorKind::AddrInUse, "another bridge is listening on it")));
         }
         match std::fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
@@ -163,14 +168,14 @@ impl ControlSocket {
         Ok(Self { listener, path: path.to_owned() })
     }
 
-    /// Answers until shutdown.
+    /// Serves requests until shutdown.
     pub async fn run(self, desk: ControlDesk, mut shutdown: Stop) {
         loop {
             let stream = tokio::select! {
                 accepted = self.listener.accept() => match accepted {
                     Ok((stream, _)) => stream,
                     Err(error) => {
-                        tracing::warn!(event = "control_failed", reason = %error, "a control connection could not be accepted");
+                        tracing::warn!(event = "control_failed", reason = %error, "cannot accept a connection on the control socket");
                         tokio::time::sleep(Duration::from_millis(100)).await;
                         continue;
                     }
@@ -186,14 +191,14 @@ impl ControlSocket {
 
 impl Drop for ControlSocket {
     fn drop(&mut self) {
-        // A file that stays is replaced at the next start.
+        // If removal fails, the next start replaces the file.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// What answers requests.
+/// A handler of control socket requests.
 pub(crate) trait Answers {
-    /// Answers one, with all its lines.
+    /// Handles a request and writes its whole response.
     async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Answers a [`PinRequest`].
@@ -202,11 +207,11 @@ pub(crate) trait Answers {
     /// Answers a [`TapRequest`].
     async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
-    /// The answer to a [`NamesRequest`].
+    /// Returns the response to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
 }
 
-/// What is asked at the socket. Cheap to clone.
+/// The control socket's request handler for a running bridge. Cheap to clone.
 #[derive(Clone)]
 pub struct ControlDesk {
     view: Arc<View>,
@@ -250,12 +255,12 @@ impl Answers for ControlDesk {
 }
 
 impl ControlDesk {
-    /// Of a bridge, with whoever reads its configuration anew, and its log.
+    /// Creates the handler from the bridge's view, the channel for reload requests and the log handle.
     pub fn new(view: Arc<View>, reload: mpsc::Sender<Asked>, log: LogHandle) -> Self {
         Self { view, reload, log, turn: Turn::new(), stopping: watch::Sender::new(()) }
     }
 
-    /// What only the store knows.
+    /// Responds with a value that has to be read from the store, off the event loop.
     async fn read<T: Serialize>(
         &self,
         what: impl FnOnce(&View) -> T + Send + 'static,
@@ -269,7 +274,8 @@ impl ControlDesk {
         lines.send(&end).await
     }
 
-    /// Has the configuration read anew. Files may be on another machine: whoever waits is told now and then that it goes on.
+    /// Requests a reload and responds with its report. Sends progress lines meanwhile, since the files may be on a slow
+    /// network file system.
     async fn reload(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         let (asked, mut answer) = oneshot::channel();
         let stopping = || json!({ "error": Stopping.to_string() });
@@ -293,7 +299,7 @@ impl ControlDesk {
     }
 }
 
-/// Lines of JSON to and from the other end.
+/// A connection that reads and writes lines of JSON, with timeouts.
 pub(crate) struct Lines<R, W> {
     reader: BufReader<R>,
     writer: W,
@@ -304,8 +310,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
         Self { reader: BufReader::new(reader), writer }
     }
 
-    /// The next line, which may lack its end at the end of all; `None` there. Of one that is longer than `most`, the
-    /// beginning.
+    /// Reads the next line; `None` at the end of the stream. The last line may lack its line feed. A line longer than
+    /// `most` is truncated to `most + 1` bytes.
     pub(crate) async fn receive(&mut self, most: u64, patience: Duration) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         let mut limited = (&mut self.reader).take(most + 1);
@@ -314,7 +320,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
         Ok((length > 0).then_some(line))
     }
 
-    /// The next line of a long conversation.
+    /// Reads the next line of a multi-line exchange.
     pub(crate) async fn receive_more(&mut self) -> io::Result<Option<Vec<u8>>> {
         self.receive(MAX_LINE, LONG_PATIENCE).await
     }
@@ -323,29 +329,29 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
         self.send_line(format!("{value}\n").as_bytes()).await
     }
 
-    /// Both ends, without time limits.
+    /// Returns the raw reader and writer, which have no timeouts.
     pub(super) const fn halves(&mut self) -> (&mut BufReader<R>, &mut W) {
         (&mut self.reader, &mut self.writer)
     }
 
-    /// A line with its end.
+    /// Writes a line that already ends with a line feed.
     pub(crate) async fn send_line(&mut self, line: &[u8]) -> io::Result<()> {
-        // Whoever reads may have something to do with each line.
+        // Use the long timeout, because the reader may do work for each line.
         let sent = tokio::time::timeout(LONG_PATIENCE, self.writer.write_all(line));
         sent.await.map_err(|_| too_slow(LONG_PATIENCE))?
     }
 }
 
 fn too_slow(patience: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("nothing for {patience:?}"))
+    io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {patience:?}"))
 }
 
-/// A conversation, for as long as it may take.
+/// Serves one connection, and logs its failure.
 async fn attend(stream: UnixStream, answers: impl Answers) {
     match converse(stream, answers).await {
         Ok(()) => {}
         Err(error) => {
-            tracing::debug!(event = "control_failed", reason = %error, "a control connection broke");
+            tracing::debug!(event = "control_failed", reason = %error, "a control socket connection failed");
         }
     }
 }
@@ -355,8 +361,8 @@ async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
     let mut lines = Lines::new(reader, writer);
     while let Some(line) = lines.receive(MAX_REQUEST, PATIENCE).await? {
         if line.len() as u64 > MAX_REQUEST {
-            let why = format!("a request has at most {MAX_REQUEST} bytes, its line feed among them");
-            // Where the next request would begin is anybody's guess.
+            let why = format!("a request may have at most {MAX_REQUEST} bytes, including its line feed");
+            // Close the connection, because the start of the next request is unknown.
             return lines.send(&json!({ "error": why })).await;
         }
         match serde_json::from_slice(&line) {
@@ -379,7 +385,7 @@ pub async fn ask_status(path: &Path) -> Result<StatusReport, AskError> {
     ask_process(path).await.map(|(report, _)| report)
 }
 
-/// The same, and which process it is, where the system can say so.
+/// Asks a running bridge for its status, and also returns its process id if that is known.
 pub(crate) async fn ask_process(path: &Path) -> Result<(StatusReport, Option<i32>), AskError> {
     let mut conversation = Conversation::begin(path, &Request::Status).await?;
     let answer = conversation.end().await?;
@@ -388,29 +394,29 @@ pub(crate) async fn ask_process(path: &Path) -> Result<(StatusReport, Option<i32
     Ok((report, conversation.process))
 }
 
-/// Asks what is answered in one line.
+/// Sends a request and returns the final result.
 pub(crate) async fn ask(path: &Path, request: Request) -> Result<Value, AskError> {
     Conversation::begin(path, &request).await?.end().await
 }
 
-/// A conversation with a running bridge.
+/// The client side of a request to a running bridge.
 pub(crate) struct Conversation {
     socket: String,
-    /// Who listens there; of another PID namespace it has no number here.
+    /// The bridge's process id; `None` if it runs in another PID namespace.
     process: Option<i32>,
     lines: Lines<OwnedReadHalf, OwnedWriteHalf>,
 }
 
-/// A line of an answer.
+/// One line of a response from the control socket.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// What precedes the parts.
+    /// The header that precedes the items.
     Begin(Value),
-    /// A part.
+    /// One item, such as a message.
     Item(Value),
-    /// How far it has come.
+    /// A progress update.
     Progress(Value),
-    /// The end.
+    /// The final result.
     End(Value),
 }
 
@@ -427,12 +433,13 @@ impl Conversation {
         Ok(conversation)
     }
 
-    /// Sends a line of what follows a request. Says whether the other end still listens: if not, it has answered.
+    /// Sends a further line of a request. Returns `false` if the bridge no longer reads, in which case it has already
+    /// responded.
     pub(crate) async fn tell(&mut self, line: &[u8]) -> bool {
         self.lines.send_line(line).await.is_ok()
     }
 
-    /// The end of the answer, whatever comes before it.
+    /// Skips to the final result and returns it.
     async fn end(&mut self) -> Result<Value, AskError> {
         loop {
             if let Answer::End(answer) = self.next().await? {
@@ -441,11 +448,11 @@ impl Conversation {
         }
     }
 
-    /// The next line of the answer.
+    /// Reads the next line of the response.
     pub(crate) async fn next(&mut self) -> Result<Answer, AskError> {
         let unknown = || AskError::Unknown { socket: self.socket.clone() };
         let line = self.lines.receive_more().await.map_err(|source| self.no_answer(source))?;
-        // A line that lacks its end is half an answer, whatever it says.
+        // A line without its line feed is a truncated response, even if it parses.
         let line = line
             .filter(|line| line.ends_with(b"\n"))
             .ok_or_else(|| self.no_answer(io::Error::new(io::ErrorKind::UnexpectedEof, "the answer was cut off")))?;
@@ -465,7 +472,7 @@ impl Conversation {
         AskError::NoAnswer { socket: self.socket.clone(), source }
     }
 
-    /// An answer that makes no sense.
+    /// Returns the error for an unexpected response.
     pub(crate) fn unknown(&self) -> AskError {
         AskError::Unknown { socket: self.socket.clone() }
     }
@@ -477,7 +484,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers everything with this.
+    /// A handler that answers every request with this value.
     struct Always(Value);
 
     impl Answers for Always {
@@ -498,7 +505,7 @@ mod tests {
         }
     }
 
-    /// What comes back for these bytes.
+    /// Sends these bytes and returns the response lines.
     async fn answers(bytes: &[u8]) -> Vec<Value> {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let served = tokio::spawn(async { converse(ours, Always(json!("report"))).await });
@@ -518,7 +525,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("control.sock");
         let listener = UnixListener::bind(&path).unwrap();
-        for (answer, what) in [("{\"ok\": {\"ver", "cut off"), ("", "cut off"), ("{\"so\": 1}\n", "of one version")] {
+        for (answer, what) in [("{\"ok\": {\"ver", "cut off"), ("", "cut off"), ("{\"so\": 1}\n", "the same version")] {
             let served = async {
                 let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
                 BufReader::new(reader).lines().next_line().await.unwrap();
@@ -559,7 +566,7 @@ mod tests {
         let report = "x".repeat(1 << 20);
         let served = tokio::spawn(attend(ours, Always(json!(report))));
         theirs.write_all(b"{\"command\":\"status\"}\n").await.unwrap();
-        // Virtual time: what is never dropped is given up after two minutes.
+        // In virtual time, fail after two minutes if the client is never dropped.
         tokio::time::timeout(Duration::from_mins(2), served).await.unwrap().unwrap();
     }
 }

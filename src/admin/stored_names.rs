@@ -14,7 +14,7 @@ pub(super) enum NamesRequest {
     StoredNames,
 }
 
-/// The answer's only line. Reads the disk.
+/// Builds the single response line. Reads the disk.
 pub(super) fn answer(view: &View) -> Value {
     match StoredNames::of_store(view.store()) {
         Ok(names) => json!({ "ok": names }),
@@ -22,7 +22,7 @@ pub(super) fn answer(view: &View) -> Value {
     }
 }
 
-/// Asks the bridge at this control socket.
+/// Requests the stored names from the bridge at this control socket.
 pub(crate) async fn ask(socket: &Path) -> Result<StoredNames, AskError> {
     let mut conversation = Conversation::begin(socket, &NamesRequest::StoredNames).await?;
     match conversation.next().await {

@@ -1,7 +1,8 @@
 //! Streams the messages that pass through the bridge to `mqbridge tap`.
 //!
-//! After `{"command": "tap", "route": …, "bodies": …}` the bridge answers `{"begin": …}`, and then an `{"item": …}` for each
-//! message. `{"progress": …}` comes after lost messages and while nothing happens. `{"ok": …}` says that the bridge stops.
+//! After `{"command": "tap", "route": …, "bodies": …}` the bridge answers `{"begin": …}`, and then an `{"item": …}` for
+//! each message. `{"progress": …}` follows lost messages and is sent while idle. `{"ok": …}` means that the bridge is
+//! stopping.
 
 use std::io;
 use std::time::Duration;
@@ -21,9 +22,9 @@ use crate::telemetry::tap::{Attached, Passage, Tapped};
 
 /// Bytes that are encoded and written at once.
 const BATCH: usize = 64 << 10;
-/// Lets messages gather, so that a busy route does not wake the tap for each.
+/// A delay that batches messages, so that a busy route does not wake the tap for each one.
 const GATHERING: Duration = Duration::from_millis(10);
-/// Well below the time that a command waits for a line.
+/// The interval of `progress` lines while idle. Well below the client's read timeout.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,7 +41,7 @@ pub(crate) enum TapRequest {
 /// An `item` line.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TapItem {
-    /// RFC 3339.
+    /// When the message was seen (RFC 3339).
     pub(crate) time: String,
     pub(crate) route: Option<String>,
     #[serde(flatten)]
@@ -92,7 +93,7 @@ pub(super) async fn answer(
             uid,
             pid,
             bodies,
-            "an operator reads message bodies"
+            "an operator attached a tap that reads message bodies"
         );
     } else {
         tracing::info!(
@@ -101,7 +102,7 @@ pub(super) async fn answer(
             uid,
             pid,
             bodies,
-            "an operator watches messages"
+            "an operator attached a tap"
         );
     }
     writer.write_all(b"{\"begin\":{}}\n").await?;
@@ -116,7 +117,7 @@ pub(super) async fn answer(
                 write_waiting(&tap, writer).await?;
                 return writer.write_all(b"{\"ok\":{}}\n").await;
             }
-            // The client says nothing more, so this is the end of its connection.
+            // The client sends nothing more, so a completed read means that it disconnected.
             _ = reader.read_u8() => return Ok(()),
         }
         write_waiting(&tap, writer).await?;
@@ -135,7 +136,7 @@ async fn write_waiting(tap: &Attached<'_>, writer: &mut OwnedWriteHalf) -> io::R
             return Ok(());
         }
         writer.write_all(&batch).await?;
-        // The routes share this thread.
+        // Yield, because the routes share this thread.
         tokio::task::yield_now().await;
     }
 }

@@ -1,12 +1,12 @@
-//! What looks at the disk takes turns, off the event loop: a disk that hangs then holds up those who ask about it, and neither
-//! sessions nor the watchdog.
+//! Runs disk reads one at a time and off the event loop, so that a stuck disk blocks only those requests, not sessions
+//! or the watchdog.
 
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 
-/// One reading at a time, however many ask. Clones share the turn.
+/// A gate that runs one blocking read at a time. Clones share the gate.
 #[derive(Clone, Debug)]
 pub(super) struct Turn(Arc<Semaphore>);
 
@@ -15,15 +15,15 @@ impl Turn {
         Self(Arc::new(Semaphore::new(1)))
     }
 
-    /// Reads on a thread that may wait for the disk. Whoever has gone away before his turn reads nothing.
+    /// Runs `what` on a blocking thread. If the future is dropped while it waits for the gate, nothing runs.
     ///
     /// # Errors
-    /// The reading has panicked.
+    /// Fails if `what` panics.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         what: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // Semaphores are never closed. A reading whose asker has gone away meanwhile keeps its turn to its end.
+        // The semaphore is never closed. The read holds the permit until it ends, even if the caller is gone.
         let permit = Arc::clone(&self.0).acquire_owned().await;
         let read = spawn_blocking(move || {
             let found = what();
@@ -64,7 +64,7 @@ mod tests {
         let second = tokio::spawn(async move { turn.read(|| "second").await.unwrap() });
         tokio::task::yield_now().await;
         assert!(!first.is_finished() && !second.is_finished());
-        // One thread runs this test: it comes here only because nobody waits on it.
+        // This test is single-threaded, so reaching this line proves that the read does not block the event loop.
         disk.send("first").unwrap();
         assert_eq!((first.await.unwrap(), second.await.unwrap()), ("first", "second"));
     }

@@ -1,4 +1,4 @@
-//! The HTTP port: what probes and monitors ask. Nothing here changes anything.
+//! The read-only HTTP server for health probes, metrics and the status page.
 
 mod health;
 mod metrics;
@@ -19,21 +19,21 @@ use super::page::{self, Page};
 use crate::bridge::View;
 use crate::net::{ListenError, Stop, open_port};
 
-/// Everything that is served.
+/// Builds the router for all endpoints.
 fn router(view: Arc<View>, page: Option<Arc<Page>>) -> Router {
     let router = Router::new().merge(health::router(Arc::clone(&view))).merge(metrics::router(view));
     page.into_iter().map(page::router).fold(router, Router::merge)
 }
 
-/// Connections at once; the oldest gives way to the next, so that whoever asks at once is answered however many stay
-/// silent.
+/// The most concurrent connections. A new one evicts the oldest, so that idle connections cannot lock out a prompt
+/// client.
 const MAX_CONNECTIONS: usize = 64;
-/// For a whole connection: the request and its answer.
+/// The time limit for a whole connection, covering the request and the response.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long to wait when the system has no more file descriptors or memory for a connection.
+/// The pause after `accept` fails, for example for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The port, open and not serving yet.
+/// The HTTP port, bound but not yet serving.
 #[derive(Debug)]
 pub struct Endpoint {
     socket: TcpListener,
@@ -47,12 +47,12 @@ impl Endpoint {
         Ok(Self { socket, address })
     }
 
-    /// The address, with the port that the system chose when 0 was asked for.
+    /// Returns the bound address, with the port that the system assigned if 0 was requested.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Serves until shutdown. Requests under way end with it: nobody's question is worth waiting for then.
+    /// Serves until shutdown, which aborts requests in progress.
     pub async fn run(self, view: Arc<View>, page: Option<Arc<Page>>, shutdown: Stop) {
         let history = async {
             if let Some(page) = &page {
@@ -78,7 +78,7 @@ impl Endpoint {
                         oldest_first.push_back(connections.spawn(answer(stream, routes.clone())));
                     }
                     Err(error) => {
-                        tracing::warn!(event = "health_failed", reason = %error, "a connection to the HTTP port could not be accepted");
+                        tracing::warn!(event = "health_failed", reason = %error, "cannot accept a connection on the HTTP port");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -89,15 +89,15 @@ impl Endpoint {
     }
 }
 
-/// One request, one answer. Whoever is slow at either is cut off.
+/// Serves one request on a connection, and closes it if the client is too slow.
 async fn answer(stream: TcpStream, routes: Router) {
     let connection = http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
     match tokio::time::timeout(PATIENCE, connection).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(event = "health_failed", reason = %error, "an HTTP request broke off"),
-        Err(_) => tracing::debug!(event = "health_failed", reason = "too slow", "an HTTP request was cut off"),
+        Ok(Err(error)) => tracing::debug!(event = "health_failed", reason = %error, "an HTTP connection failed"),
+        Err(_) => tracing::debug!(event = "health_failed", reason = "too slow", "an HTTP request timed out"),
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
             let mut silent = TcpStream::connect(address).await.unwrap();
             silent.write_all(beginning.as_bytes()).await.unwrap();
             let mut answer = Vec::new();
-            // Virtual time: an endpoint that waits for ever is given up after a minute.
+            // In virtual time, fail after a minute if the endpoint never closes the connection.
             let closed = tokio::time::timeout(Duration::from_mins(1), silent.read_to_end(&mut answer)).await;
             assert!(closed.is_ok(), "{beginning:?}");
         }

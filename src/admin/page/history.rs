@@ -1,4 +1,5 @@
-//! What routes and destinations did in the last hour, in samples. No clock and no bridge: time and readings come in.
+//! Samples of the last hour's throughput and backlog of routes and destinations, for the charts. The caller supplies
+//! time and readings.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -10,79 +11,80 @@ use crate::mqqb::Moment;
 
 /// How often a sample is taken.
 pub const EVERY: Duration = Duration::from_secs(10);
-/// Samples that are kept: an hour.
+/// The number of samples kept per series: one hour.
 pub const KEPT: usize = 360;
-/// Routes and destinations together of which samples are kept, so that the memory has a bound (13 MB: a sample has 24 bytes,
-/// and a queue room for up to 512 of them); routes have the precedence.
+/// The most series kept; routes take precedence over destinations. This bounds memory at 13 MB (24 bytes per sample,
+/// and a capacity of up to 512 samples per series).
 pub const MAX_SERIES: usize = 1024;
 
-/// What samples are of.
+/// The kind of object that a series of samples describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
-    /// A route from MSMQ: messages stored, confirmed, waiting.
+    /// A route from MSMQ: messages stored, confirmed and waiting.
     Route,
-    /// A route to MSMQ: messages taken from the foreign system.
+    /// A route to MSMQ: messages received from the broker.
     ReturnRoute,
-    /// A destination: messages sent, waiting.
+    /// An outgoing queue: messages sent and waiting.
     Destination,
 }
 
-/// One sample.
+/// The message rates and the backlog in one time slot.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Sample(
-    /// Messages that came in, a second.
+    /// Incoming messages per second.
     pub f32,
-    /// Messages that went out, a second.
+    /// Outgoing messages per second.
     pub f32,
-    /// Messages that waited then.
+    /// Messages waiting when the sample was taken.
     pub u64,
 );
 
 /// The samples of the last hour.
 ///
-/// Time is cut into slots of [`EVERY`], numbered since the clock's start. A slot without a sample (the process was
-/// stopped, or the route was not there) is a gap.
+/// Time is divided into slots of [`EVERY`], numbered from the clock's start. A slot without a sample (the process was
+/// suspended, or the route did not exist) is a gap.
 #[derive(Debug)]
 pub struct History {
-    /// One sample a slot up to the last one.
+    /// One entry per slot, ending at `last_slot`.
     series: BTreeMap<(Subject, String), VecDeque<Option<Sample>>>,
-    /// What was counted until the last sample; of everything, so that what comes in later begins without a leap.
+    /// The counter values at the last sample. Omitted series are included, so that they start without a spike if they
+    /// are sampled later.
     counted: HashMap<(Subject, String), (u64, u64)>,
     last: Moment,
     last_slot: Option<u64>,
     left_out: usize,
 }
 
-/// Samples, for the page.
+/// The content of `history.json`: the samples from a given slot on.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Excerpt {
-    /// Seconds from one slot to the next.
+    /// The length of a slot, in seconds.
     pub every_s: u64,
-    /// Slots that are kept.
+    /// The number of slots that are kept.
     pub kept: usize,
-    /// The last slot that has samples; nothing in the first ten seconds.
+    /// The last slot that has samples; `None` in the first ten seconds.
     pub last_slot: Option<u64>,
-    /// The samples of each subject.
+    /// The samples of each route and destination.
     pub series: Vec<SeriesExcerpt>,
-    /// Subjects that no samples are kept of, because there are too many.
+    /// The number of series omitted because there are too many.
     pub left_out: usize,
 }
 
-/// The samples of one subject.
+/// The samples of one route or destination.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct SeriesExcerpt {
-    /// What it is.
+    /// Whether the series describes a route or a destination.
     pub subject: Subject,
-    /// Its name: a route's own, or a destination's format name.
+    /// The route name, or the destination's format name.
     pub name: String,
-    /// The slot of the first of the samples.
+    /// The slot of the first sample.
     pub first_slot: u64,
-    /// The samples, one a slot; nothing where there is none.
+    /// One sample per slot; `None` for a gap.
     pub samples: Vec<Option<Sample>>,
 }
 
-/// A subject's counters and backlog.
+/// The counters and the backlog of one route or destination.
 struct Reading<'a> {
     subject: Subject,
     name: &'a str,
@@ -92,24 +94,24 @@ struct Reading<'a> {
 }
 
 impl History {
-    /// Without samples, of a bridge that has started at `start`.
+    /// Creates an empty history for a bridge that started at `start`.
     pub fn new(start: Moment) -> Self {
         Self { series: BTreeMap::new(), counted: HashMap::new(), last: start, last_slot: None, left_out: 0 }
     }
 
-    /// When the next sample is due.
+    /// Returns when the next sample is due.
     pub fn next_due(now: Moment) -> Moment {
         Moment::from_start(EVERY * u32::try_from(slot_of(now) + 1).unwrap_or(u32::MAX))
     }
 
-    /// Takes a sample. A second one in the same slot is not taken.
+    /// Records a sample, unless the current slot already has one.
     pub fn record(&mut self, now: Moment, report: &StatusReport) {
         let slot = slot_of(now);
         let passed = now.saturating_since(self.last).as_secs_f64();
         if self.last_slot.is_some_and(|last| slot <= last) || passed <= 0.0 {
             return;
         }
-        // Until its reading comes, the slot of each subject is a gap, and so are those that have passed without a sample.
+        // Append gaps for the slots that have passed; the readings below fill in the current one.
         let passed_slots = self.last_slot.map_or(1, |last| slot - last).min(KEPT as u64);
         for samples in self.series.values_mut() {
             samples.extend((0..passed_slots).map(|_| None));
@@ -120,7 +122,7 @@ impl History {
         for reading in readings(report) {
             let key = (reading.subject, reading.name.to_owned());
             let (came, went) = before.get(&key).copied().unwrap_or_default();
-            // One that was dropped and made anew counts from the beginning.
+            // A counter that was reset counts from zero again.
             let rate = |now: u64, before: u64| per_second(now.checked_sub(before).unwrap_or(now), passed);
             let sample = Sample(rate(reading.came, came), rate(reading.went, went), reading.waiting);
             self.counted.insert(key.clone(), (reading.came, reading.went));
@@ -142,7 +144,7 @@ impl History {
         (self.last, self.last_slot) = (now, Some(slot));
     }
 
-    /// The samples from a slot on.
+    /// Returns the samples from `slot` on.
     pub fn since(&self, slot: u64) -> Excerpt {
         let end = self.last_slot.map_or(0, |last| last + 1);
         let series = self.series.iter().map(|((subject, name), samples)| {
@@ -164,7 +166,7 @@ impl History {
         }
     }
 
-    /// Gives up samples of what is gone when there is too much of it.
+    /// Evicts series of removed routes and destinations while there are more than `MAX_SERIES`.
     fn shed(&mut self) {
         while self.series.len() > MAX_SERIES {
             let gone = self.series.iter().find(|(_, samples)| samples.back().is_some_and(Option::is_none));
@@ -178,7 +180,7 @@ fn slot_of(now: Moment) -> u64 {
     now.since_start().as_secs() / EVERY.as_secs()
 }
 
-/// With two digits behind the point: nobody reads more.
+/// Computes a rate, rounded to two decimal places.
 #[expect(clippy::cast_precision_loss, reason = "a rate")]
 fn per_second(count: u64, seconds: f64) -> f32 {
     ((count as f64 / seconds * 100.0).round() / 100.0) as f32
@@ -221,7 +223,7 @@ mod tests {
         Moment::from_start(Duration::from_secs(seconds))
     }
 
-    /// A report with nothing but the counters of these routes.
+    /// Builds a report that has only the counters of these routes.
     fn report(routes: &[(&str, u64, u64, u64)]) -> StatusReport {
         let route = |&(name, received, confirmed, waiting): &(&str, u64, u64, u64)| {
             json!({
@@ -263,7 +265,7 @@ mod tests {
         let mut history = History::new(at(5));
         history.record(at(10), &report(&[("orders", 10, 0, 10)]));
         history.record(at(19), &report(&[("orders", 500, 0, 10)]));
-        // Late, and the process was stopped for a while.
+        // This sample is late, because the process was suspended.
         history.record(at(52), &report(&[("orders", 430, 10, 420)]));
         let (first, samples) = samples(&history, "orders").unwrap();
         assert_eq!(first, 1);
@@ -279,7 +281,7 @@ mod tests {
         history.record(at(10), &report(&[("a", 10, 0, 0)]));
         history.record(at(20), &report(&[("a", 20, 0, 0), ("b", 100, 0, 0)]));
         history.record(at(30), &report(&[("b", 100, 0, 0)]));
-        // It is back, and counts from the beginning.
+        // The route is added again, and its counters restart.
         history.record(at(40), &report(&[("a", 5, 0, 1), ("b", 90, 0, 0)]));
         let of = |name| samples(&history, name).unwrap();
         assert_eq!(
@@ -290,7 +292,7 @@ mod tests {
             of("b"),
             (2, vec![Some(Sample(10.0, 0.0, 0)), Some(Sample(0.0, 0.0, 0)), Some(Sample(9.0, 0.0, 0))])
         );
-        // After an hour nothing is left of what is gone.
+        // After an hour, the series of a removed route is dropped.
         for slot in 5..400 {
             history.record(at(slot * 10), &report(&[("b", 90, 0, 0)]));
         }

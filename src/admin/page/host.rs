@@ -1,8 +1,7 @@
-//! Under which names the page may be asked for.
+//! Validates the `Host` header of requests for the status page, against DNS rebinding.
 //!
-//! A web page elsewhere can give its own name the address of this machine, or of the tunnel to it (DNS rebinding); the
-//! browser of whoever reads it then takes what is served here for a part of that page, and lets it read. Its requests
-//! come with that name in `Host`.
+//! A foreign web site can point its own name at this machine, or at a tunnel to it. A browser then treats this server
+//! as part of that site and lets it read the responses. Such requests carry the site's name in `Host`.
 
 use std::net::IpAddr;
 
@@ -10,7 +9,8 @@ use axum::http::uri::Authority;
 
 use crate::config::QueueManagerConfig;
 
-/// The names that the page goes by. Addresses always do: nobody can give an address another meaning.
+/// The host names under which the status page is served. IP addresses are always allowed, because they cannot be
+/// rebound.
 #[derive(Clone, Debug)]
 pub struct Hosts {
     machine: QueueManagerConfig,
@@ -19,12 +19,12 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// This machine's names, and those in front of it.
+    /// Allows this machine's names, and `others` such as those of proxies.
     pub const fn new(machine: QueueManagerConfig, others: Vec<String>) -> Self {
         Self { machine, others }
     }
 
-    /// Whether a request with this `Host` is meant for the page.
+    /// Whether a request with this `Host` header is allowed.
     pub fn allow(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else { return false };
         let name = authority.host();

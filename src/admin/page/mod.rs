@@ -1,7 +1,7 @@
-//! The status page: what `mqbridge status` says, drawn, with the last hour. Nothing here changes anything.
+//! The read-only status page: the content of `mqbridge status`, with charts of the last hour.
 //!
-//! The page is three files that are part of the program; it asks for `status.json`, `history.json` and `set-aside.json`
-//! and inserts what comes as text, never as markup: names, labels and reasons are other people's.
+//! Its static files are embedded in the program. The script fetches `status.json`, `history.json` and `set-aside.json`,
+//! and inserts their values as text, never as markup, because names, labels and reasons are untrusted.
 
 mod history;
 mod host;
@@ -33,40 +33,40 @@ use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
 use crate::telemetry::millis;
 
-/// The page and what it is drawn and moved by.
+/// The page's HTML.
 pub const HTML: &str = include_str!("page.html");
-/// Its style.
+/// The page's style sheet.
 pub const STYLE: &str = include_str!("page.css");
-/// Its program.
+/// The page's script.
 pub const SCRIPT: &str = include_str!("page.js");
-/// Its picture in the browser's tabs.
+/// The page's favicon.
 pub const ICON: &str = include_str!("icon.svg");
 
-/// How long what was read from the queues is good enough for the next one who asks: many pages may be open.
+/// How long `set-aside.json` is cached, since many browsers may be polling it.
 const SET_ASIDE_LIFETIME: Duration = Duration::from_secs(1);
 
-/// Nothing is loaded from elsewhere, nothing is sent elsewhere, nobody frames it.
+/// The content security policy: no loading from or sending to other origins, and no framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// What is shown to whom.
+/// The access and privacy settings of the status page.
 #[derive(Clone, Debug)]
 pub struct PageOptions {
-    /// What may be shown of messages.
+    /// How much message content may be shown.
     pub disclosure: Disclosure,
-    /// Under which names.
+    /// The allowed host names.
     pub hosts: Hosts,
 }
 
-/// The page of one bridge, with its memory of the last hour.
+/// The status page of a bridge, with its history of the last hour.
 pub struct Page {
     view: Arc<View>,
     clock: Clock,
     options: PageOptions,
     history: Mutex<History>,
-    /// What was set aside, as it was read last.
+    /// The cached content of `set-aside.json`, and when it was read.
     set_aside: Mutex<Option<(Moment, Bytes)>>,
-    /// Of each kind: what is read looks into the store, or is long.
+    /// One gate for each JSON endpoint, because each reads the store or is expensive to render.
     turns: Turns,
 }
 
@@ -77,41 +77,41 @@ struct Turns {
     set_aside: Turn,
 }
 
-/// `status.json`: what `mqbridge status --json` prints, and more.
+/// The content of `status.json`: the report of `mqbridge status --json`, with time stamps.
 #[derive(Debug, Serialize)]
 pub struct PageStatus {
-    /// When this was so (RFC 3339).
+    /// When the status was read (RFC 3339).
     pub at: String,
-    /// Milliseconds since the bridge started, for rates. Goes back when it was started anew.
+    /// Milliseconds since the bridge started, for computing rates. A lower value than before indicates a restart.
     pub uptime_ms: u64,
-    /// The report.
+    /// The status report.
     #[serde(flatten)]
     pub report: StatusReport,
 }
 
-/// The same with the fields that the released struct can't take.
+/// The full content of `status.json`, including fields that cannot be added to the released struct.
 #[derive(Debug, Serialize)]
 struct Told {
     #[serde(flatten)]
     status: PageStatus,
     problems: Vec<Problem>,
-    /// What was refused in the last hour.
+    /// The refusals of the last hour.
     refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
     refusal_causes: BTreeMap<String, &'static str>,
 }
 
-/// `set-aside.json`.
+/// The content of `set-aside.json`.
 #[derive(Debug, Serialize)]
 pub struct SetAside {
     /// Whether labels and beginnings of bodies are shown.
     pub body_preview: bool,
-    /// The queues that hold something.
+    /// The non-empty sub-queues and dead-letter queues.
     pub queues: Vec<AsideQueue>,
 }
 
 impl PageOptions {
-    /// As the configuration has it; `None` where it wants no page.
+    /// Reads the options from the configuration; `None` if the page is disabled.
     pub fn of(http: &HttpConfig, machine: &QueueManagerConfig) -> Option<Self> {
         http.page.then(|| Self {
             disclosure: http.body_preview.map_or(Disclosure::Nothing, Disclosure::Beginning),
@@ -121,14 +121,14 @@ impl PageOptions {
 }
 
 impl Page {
-    /// The page of a bridge that has just started.
+    /// Creates the page with an empty history.
     pub fn new(view: Arc<View>, clock: Clock, options: PageOptions) -> Self {
         let history = Mutex::new(History::new(clock.now()));
         let turns = Turns { status: Turn::new(), history: Turn::new(), set_aside: Turn::new() };
         Self { view, clock, options, history, set_aside: Mutex::default(), turns }
     }
 
-    /// Takes the samples, until shutdown.
+    /// Records history samples until shutdown.
     pub async fn keep_history(&self, mut shutdown: Stop) {
         loop {
             let sample = async {
@@ -177,7 +177,7 @@ impl Page {
     }
 }
 
-/// What is served of it.
+/// Builds the router for the page's files and JSON endpoints.
 pub(super) fn router(page: Arc<Page>) -> Router {
     let file = |kind: &'static str, text: &'static str| get(move || async move { answer(kind, text) });
     Router::new()
@@ -192,16 +192,16 @@ pub(super) fn router(page: Arc<Page>) -> Router {
         .with_state(page)
 }
 
-/// Lets in who means this machine, and says to browsers what they may do with the answer.
+/// Middleware that checks the `Host` header and adds security headers to the response.
 async fn guard(State(page): State<Arc<Page>>, request: Request, next: Next) -> Response {
-    // Which of two is meant nobody can say.
+    // More than one `Host` header is ambiguous, so refuse it.
     let mut hosts = request.headers().get_all(HOST).iter();
     let host = hosts.next().filter(|_| hosts.next().is_none()).and_then(|host| host.to_str().ok());
     let mut response = if host.is_some_and(|host| page.options.hosts.allow(host)) {
         next.run(request).await
     } else {
-        let why = "The page is served under addresses, localhost, the names of this machine (queue_manager.name and \
-                   accept_as) and those in [http] hosts of its configuration. This request came with another name.\n";
+        let why = "This host name is not allowed. The page is served under IP addresses, localhost, the names of this \
+             machine (queue_manager.name and accept_as) and those in [http] hosts of its configuration.\n";
         (StatusCode::MISDIRECTED_REQUEST, why).into_response()
     };
     let fixed = [
@@ -237,12 +237,12 @@ async fn read(turn: &Turn, what: impl FnOnce() -> Result<Bytes, serde_json::Erro
     }
 }
 
-/// With `?since=SLOT` the samples from that slot on.
+/// Handles `history.json`. `?since=SLOT` limits it to the samples from that slot on.
 async fn history(State(page): State<Arc<Page>>, uri: Uri) -> Response {
     let since = uri.query().and_then(|query| query.strip_prefix("since=")).map_or(Ok(0), str::parse);
     let turn = page.turns.history.clone();
     match since {
-        // Whoever takes samples does not wait for the megabytes that an hour of many routes comes to.
+        // Serialize outside the lock: an hour of many routes is megabytes, and sampling must not wait for that.
         Ok(since) => {
             let write = move || {
                 let excerpt = page.history(since);
@@ -250,7 +250,7 @@ async fn history(State(page): State<Arc<Page>>, uri: Uri) -> Response {
             };
             read(&turn, write).await
         }
-        Err(_) => (StatusCode::BAD_REQUEST, "since is the number of a slot\n").into_response(),
+        Err(_) => (StatusCode::BAD_REQUEST, "since must be a slot number\n").into_response(),
     }
 }
 
@@ -261,7 +261,7 @@ fn answer(kind: &'static str, body: impl Into<Body>) -> Response {
 }
 
 fn failed(why: &impl fmt::Display) -> Response {
-    tracing::warn!(event = "health_failed", reason = %why, "the status page could not be told something");
+    tracing::warn!(event = "health_failed", reason = %why, "cannot produce data for the status page");
     StatusCode::INTERNAL_SERVER_ERROR.into_response()
 }
 

@@ -1,4 +1,4 @@
-//! What the control socket answers about one internal queue.
+//! Control socket handlers for the queue commands: peek, move, purge, export and import.
 
 pub(crate) mod record;
 
@@ -13,7 +13,7 @@ use crate::bridge::{
     BodyPreview, Condition, Export, Import, InternalQueues, MoveOrder, PeekRow, QueueError, ReadableBody, Record, View,
 };
 
-/// One message of `queue peek`.
+/// One message in the output of `queue peek`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Shown {
     #[serde(flatten)]
@@ -27,11 +27,11 @@ pub(crate) struct Shown {
 
 type Socket = Lines<OwnedReadHalf, OwnedWriteHalf>;
 
-/// Records that are put in together, and their bytes.
+/// The most records, and bytes, imported in one batch.
 const BATCH: usize = 64;
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Answers a request about one queue. Whoever hangs up ends what was asked for; what was done stays done.
+/// Handles a request about one queue. If the client disconnects, the operation ends; completed steps are not undone.
 pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut Socket) -> io::Result<()> {
     let queues = view.internal();
     let end = match request {
@@ -56,7 +56,7 @@ pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut 
             Err(error) => Err(error.to_string()),
         },
         Request::Status | Request::QueueList | Request::Reload | Request::LogLevel { .. } => {
-            Err("not about one queue".to_owned())
+            Err("not a queue request".to_owned())
         }
     };
     let end = match end {
@@ -66,7 +66,7 @@ pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut 
     lines.send(&end).await
 }
 
-/// What the answer ends with, or why there is none.
+/// The final line of a response: the result, or an error message.
 type End = Result<Value, String>;
 
 async fn peek(queues: &InternalQueues, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<End> {
@@ -169,7 +169,7 @@ async fn import(mut import: Import, lines: &mut Socket) -> io::Result<End> {
         if is_last || batch.len() >= BATCH || bytes >= BATCH_BYTES {
             bytes = 0;
             if let Err(error) = import.put(std::mem::take(&mut batch)).await {
-                return Ok(Err(so_far(&error, import.imported().messages, "put in")));
+                return Ok(Err(so_far(&error, import.imported().messages, "imported")));
             }
         }
         if is_last {
@@ -183,7 +183,7 @@ fn is_end(line: &[u8]) -> bool {
 }
 
 fn cut_off(import: &Import) -> String {
-    format!("the end is missing; {} messages were put in", import.imported().messages)
+    format!("the end marker is missing; {} messages were imported", import.imported().messages)
 }
 
 fn so_far(error: &QueueError, count: u64, done: &str) -> String {

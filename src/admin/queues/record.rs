@@ -1,4 +1,4 @@
-//! A message with everything that is known of it, as a line of JSON.
+//! The export format: one message with its metadata per line of JSON.
 
 use base64ct::{Base64, Encoding};
 use serde::{Deserialize, Serialize};
@@ -15,14 +15,15 @@ struct RecordLine {
     reason: Option<RecordReason>,
     /// CRC-32 of the frame, hexadecimal.
     crc32: String,
-    /// Base64.
+    /// The frame, in base64.
     frame: String,
 }
 
-/// Bytes of what a reason says, and of the queue's name in it, at most: a record has to fit into a line again.
+/// The most bytes in a set-aside reason or its origin, so that the record still fits into a line when it is exported
+/// again.
 const MOST_WORDS: usize = 64 * 1024;
 
-/// Writes a record, without the line's end.
+/// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
     let Record { priority, received_at, marks, reason, frame } = record;
     let line = RecordLine {
@@ -33,23 +34,23 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
         crc32: format!("{:08x}", crc32fast::hash(frame)),
         frame: Base64::encode_string(frame),
     };
-    // Numbers and texts can always be written.
+    // Serializing numbers and strings cannot fail.
     serde_json::to_value(line).unwrap_or_default()
 }
 
-/// Reads a record and checks it.
+/// Decodes and validates a record.
 ///
 /// # Errors
-/// What is wrong with it, as the end of a sentence.
+/// Returns the defect as a sentence fragment that follows the line's number, such as "has a frame that is not base64".
 pub(crate) fn read(line: &[u8]) -> Result<Record, String> {
-    let line: RecordLine = serde_json::from_slice(line).map_err(|error| format!("is no record: {error}"))?;
+    let line: RecordLine = serde_json::from_slice(line).map_err(|error| format!("is not a valid record: {error}"))?;
     let RecordLine { priority, received_at, marks, reason, crc32, frame } = line;
     let frame = Base64::decode_vec(&frame).map_err(|_| "has a frame that is not base64".to_owned())?;
     if format!("{:08x}", crc32fast::hash(&frame)) != crc32 {
-        return Err("has a frame that its checksum does not match".to_owned());
+        return Err("has a frame that does not match its checksum".to_owned());
     }
     if priority > 7 || marks > 0xF {
-        return Err("has a priority or marks that there are none of".to_owned());
+        return Err("has a priority or marks out of range".to_owned());
     }
     if reason.as_ref().is_some_and(|reason| reason.reason.len().max(reason.origin.len()) > MOST_WORDS) {
         return Err(format!("has a reason of more than {MOST_WORDS} bytes"));
@@ -83,7 +84,7 @@ mod tests {
                 ("AP8K", "AP8L", "checksum"),
                 ("AP8K", "AP8", "base64"),
                 ("\"priority\":7", "\"priority\":8", "priority"),
-                ("\"marks\"", "\"mark\"", "is no record"),
+                ("\"marks\"", "\"mark\"", "is not a valid record"),
             ] {
                 let error = read(line.replace(was, is).as_bytes()).unwrap_err();
                 assert!(error.contains(what), "{error}");
