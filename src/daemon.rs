@@ -1,4 +1,4 @@
-//! `mqbridge run`: everything that a process needs around a bridge.
+//! `mqbridge run`: the process around a bridge, with startup, signals, reload and the administrative interfaces.
 
 pub(crate) mod connectors;
 mod keys;
@@ -33,106 +33,107 @@ use keys::KeySource;
 use reload::{KnownFrom, Reload};
 use service::Service;
 
-/// Makes a connector from its configuration; given by whoever knows concrete connectors.
+/// A factory that builds a connector from its configuration. The binary supplies it, since it links the concrete
+/// connectors.
 pub type MakeConnector = fn(&str, &ConnectorConfig) -> Result<Arc<dyn Connector>, String>;
 
 /// Why the daemon can't run.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// The state directory.
+    /// The identity in the state directory cannot be read or created.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The state directory was to hold a state, and does not.
+    /// `--require-state` is set, and the state directory lacks the identity or the store.
     #[error(
-        "{} holds no {what}, and with --require-state none is made: mount the volume that holds the state of this \
-         queue manager; or, when there never was one, make it with: mqbridge init",
+        "{} holds no {what}, and --require-state forbids creating one: mount the volume that holds the state of \
+         this queue manager; or, if there never was one, create it with: mqbridge init",
         state_dir.display()
     )]
     NoState {
         /// The state directory.
         state_dir: PathBuf,
-        /// What is missing.
+        /// The missing part: "identity" or "store".
         what: &'static str,
     },
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The bridge.
+    /// The bridge cannot start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// A port.
+    /// The HTTP port cannot be opened.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The control socket.
+    /// The control socket cannot be opened.
     #[error(transparent)]
     Socket(#[from] SocketError),
-    /// The directory.
+    /// The directory file is missing or invalid.
     #[error("the directory can't be read:\n{0}")]
     Directory(Problems),
-    /// A connector.
+    /// A connector cannot be created.
     #[error("connector {name}: {why}")]
     Connector {
-        /// Its name.
+        /// The connector name.
         name: String,
-        /// What is wrong.
+        /// The cause of the failure.
         why: String,
     },
-    /// A part of the bridge has ended although nobody stopped it.
-    #[error("the {0} has ended by itself; this is a defect, please report it. Nothing that was acknowledged is lost")]
+    /// A task of the bridge ended unexpectedly.
+    #[error("the {0} ended unexpectedly; this is a bug, please report it. No acknowledged message is lost")]
     Lost(&'static str),
-    /// The operating system.
+    /// An operating system call failed.
     #[error("{what}: {source}")]
     System {
-        /// What was tried.
+        /// A description of what failed.
         what: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Message ids are remembered for so long, as Windows does (MS-MQQB 3.1.2.8).
+/// How long message ids stay in the duplicate history, as on Windows (MS-MQQB 3.1.2.8).
 const HISTORY_LIFETIME: Duration = Duration::from_mins(30);
-/// Runs of message ids that are remembered: a few megabytes at the most.
+/// The most ranges of consecutive message ids in the duplicate history: a few megabytes at most.
 const HISTORY_ROWS: usize = 200_000;
 
-/// Who waits for a reload and is not heard yet; more wait until they are.
+/// The capacity of the reload request channel; further requesters wait.
 const RELOADS_WAITING: usize = 64;
 
-/// The store, in the state directory.
+/// The name of the store file in the state directory.
 pub const STORE_FILE: &str = "store.redb";
 
 /// The extension of files that `mqbridge store restore` has not finished.
 pub(crate) const RESTORING: &str = "restoring";
 
-/// In the state directory once there was something in the directory's file.
+/// A marker file in the state directory, written once the directory file has had entries.
 pub(crate) const DIRECTORY_SEEN: &str = "directory.seen";
 
-/// How the store is opened.
+/// Returns the store options for a configuration.
 pub const fn store_options(config: &Config) -> StoreOptions {
     StoreOptions { quota: config.store.quota, history_lifetime: HISTORY_LIFETIME, history_rows: HISTORY_ROWS }
 }
 
-/// Keeps private keys out of core dumps, and the memory from debuggers of all users but root.
+/// Disables core dumps and debugging by non-root users, to protect the private keys in memory.
 pub fn shield_memory() -> io::Result<()> {
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     rlimit::setrlimit(rlimit::Resource::CORE, 0, 0)
 }
 
-/// Looks whether the state directory holds what `mqbridge init` makes there: an identity and a store.
+/// Checks that the state directory has the identity and the store that `mqbridge init` creates.
 pub fn require_state(config: &Config) -> Result<(), DaemonError> {
     let state_dir = &config.queue_manager.state_dir;
     let absent = |what| Err(DaemonError::NoState { state_dir: state_dir.clone(), what });
     if !state_dir.join(IDENTITY_FILE).exists() {
         return absent("identity");
     }
-    // The store was lost, and what waited in it: an empty one in its place would hide that.
+    // Creating an empty store would hide that the old one, and its messages, were lost.
     if !state_dir.join(STORE_FILE).exists() {
         return absent("store");
     }
     Ok(())
 }
 
-/// Without this check, half a restored state would get a new identity.
+/// Fails if a restore is unfinished. Otherwise a half-restored state would get a new identity.
 pub(crate) fn require_finished_restore(state_dir: &Path) -> Result<(), DaemonError> {
     let marker = state_dir.join(STORE_FILE).with_added_extension(RESTORING);
     if !marker.exists() {
@@ -142,28 +143,28 @@ pub(crate) fn require_finished_restore(state_dir: &Path) -> Result<(), DaemonErr
     Err(DaemonError::System { what: "a restore is running or was interrupted", source: io::Error::other(remedy) })
 }
 
-/// The process of a bridge, before it has read anything. SIGHUP does not end it: one that comes before the bridge runs is kept
-/// until then.
+/// The daemon process before it has read its configuration. It already catches SIGHUP, so an early one is deferred
+/// instead of ending the process.
 pub struct Process {
     runtime: Runtime,
     hangup: Signal,
 }
 
 impl Process {
-    /// To be called before anything that takes time.
+    /// Starts the runtime and installs the SIGHUP handler. Call it before any slow work.
     pub fn begin() -> Result<Self, DaemonError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .thread_name("mqbridge")
             .build()
-            .map_err(|source| DaemonError::System { what: "the runtime can't be started", source })?;
+            .map_err(|source| DaemonError::System { what: "cannot start the async runtime", source })?;
         let entered = runtime.enter();
         let hangup = listen(SignalKind::hangup())?;
         drop(entered);
         Ok(Self { runtime, hangup })
     }
 
-    /// [`Self::run_with`] the default options.
+    /// Calls [`Self::run_with`] with the default options.
     pub fn run(self, config: Config, log: &LogHandle, make_connector: MakeConnector) -> Result<(), DaemonError> {
         self.run_with(config.into(), log, make_connector)
     }
@@ -178,7 +179,7 @@ impl Process {
         let Self { runtime, hangup } = self;
         let places = places(settings.queue_manager.max_sessions);
         let result = runtime.block_on(serve(settings, places, hangup, log, make_connector));
-        // A name that a name server is still being asked for must not keep the process.
+        // A pending DNS lookup must not delay the exit.
         runtime.shutdown_timeout(Duration::from_secs(2));
         result
     }
@@ -202,29 +203,30 @@ async fn serve(
     tracing::info!(
         event = "starting", version = VERSION, queue_manager = %manager.name, guid = %identity.guid,
         state_dir = %manager.state_dir.display(), new_identity = made.identity, routes = config.routes.len() + config.return_routes.len(),
-        "mqbridge starts"
+        "mqbridge is starting"
     );
     if made.key && !made.identity {
         tracing::warn!(
             event = "key_made", file = %identity.key_file.display(),
-            "there was an identity without its key, and a new key was made: what was encrypted for the old one can't be opened"
+            "the identity had no private key, so a new one was generated; messages encrypted for the old key \
+             cannot be decrypted"
         );
     }
     for warning in config.inspect().warnings() {
-        tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not mean what it says");
+        tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
     }
     let store = open_store(&config, made.identity)?;
     if !made.identity {
         // Only a new identity may start at the first message id. An old one may have had another store.
         store.take_ordinals(1).await?;
     }
-    // Before anybody reads them: what changes in between is found by the next reload.
+    // Record the referenced files before they are used, so that the next reload detects any change in between.
     let contents = Contents::read(&config);
     let connectors = connectors(&config, make_connector)?;
     let clock = Clock::start();
     let known = known_from(&config, clock)?;
     let guid = identity.guid;
-    // What is retired later must be nowhere in memory: the bridge has the only copies.
+    // Leave the bridge with the only copies of the keys, so that a key retired later is really gone from memory.
     drop(identity);
     let source = KeySource::of(&config);
     let (keyring, credentials) = source.open(&config.keys)?;
@@ -283,12 +285,12 @@ async fn serve(
     let result = tokio::select! {
         result = service.stopping(shutdown_timeout, clock, bridge.stop()) => result,
         () = signals.next() => {
-            tracing::warn!(event = "stopped", clean = false, "a second signal: stopped at once");
+            tracing::warn!(event = "stopped", clean = false, "received a second signal; stopping immediately");
             Ok(())
         }
     };
     stopped.stop();
-    // Nobody's request is worth waiting for now.
+    // Give administrative requests in progress at most a second to finish.
     let last_answers = async { while around.join_next().await.is_some() {} };
     let _ = tokio::time::timeout(Duration::from_secs(1), last_answers).await;
     Ok(result?)
@@ -314,13 +316,14 @@ fn known_from(config: &Config, clock: Clock) -> Result<Option<KnownFrom>, Daemon
     })
 }
 
-/// `is_new` says that the identity was made just now: then a store is made with it.
+/// Opens or creates the store. `is_new` means that the identity was just created, so no store is expected.
 fn open_store(config: &Config, is_new: bool) -> Result<Store, StoreError> {
     let file = config.queue_manager.state_dir.join(STORE_FILE);
     if !is_new && std::fs::metadata(&file).map_or(true, |file| file.len() == 0) {
         tracing::warn!(
             event = "store_made", file = %file.display(),
-            "there is an identity without its store, and an empty store is made: messages that waited in the old one are gone"
+            "the state directory has an identity but no store, so an empty store is created; messages queued in \
+             the old one are lost"
         );
     }
     Store::open(&file, store_options(config))
@@ -329,22 +332,22 @@ fn open_store(config: &Config, is_new: bool) -> Result<Store, StoreError> {
 fn open_directory(config: &Config, path: &Path) -> Result<FileDirectory, DaemonError> {
     let read = FileDirectory::open_for(config, path, &environment);
     let (directory, problems) = read.map_err(DaemonError::Directory)?;
-    // Access lists that have vanished would let everybody in.
+    // Starting without a file that once had entries would drop its access lists and admit everyone.
     if !path.exists() && config.queue_manager.state_dir.join(DIRECTORY_SEEN).exists() {
         return Err(DaemonError::Directory(FileDirectory::missed(path)));
     }
     remember(config, &directory);
     for warning in problems.warnings().filter(|warning| !config.warnings.contains(warning)) {
-        tracing::warn!(event = "config_warning", reason = %warning, "the directory may not mean what it says");
+        tracing::warn!(event = "config_warning", reason = %warning, "the directory file may not work as intended");
     }
     Ok(directory)
 }
 
-/// Makes a note when there is something in the directory's file, so that it is missed when it vanishes.
+/// Writes the marker that the directory file has entries, so that a later start notices if the file is missing.
 fn remember(config: &Config, directory: &FileDirectory) {
     if !directory.snapshot().is_empty() {
         let text = "The file of the directory had entries; the bridge does not start without it.\n";
-        // Without the note it starts, and says that there is none.
+        // Best effort: without the marker, a missing file causes only a warning.
         let _ = std::fs::write(config.queue_manager.state_dir.join(DIRECTORY_SEEN), text);
     }
 }
@@ -353,7 +356,7 @@ fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// Shows counts of suppressed lines when nothing else is logged.
+/// Periodically logs the counts of suppressed lines, in case nothing else is logged.
 async fn settle_log(log: LogHandle, clock: Clock) {
     loop {
         clock.sleep(Duration::from_secs(10)).await;
@@ -372,7 +375,7 @@ impl Signals {
         Ok(Self { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
     }
 
-    /// The next one. Cancel safe.
+    /// Waits for the next signal. Cancel safe.
     async fn next(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
@@ -382,17 +385,17 @@ impl Signals {
 }
 
 fn listen(kind: SignalKind) -> Result<Signal, DaemonError> {
-    signal(kind).map_err(|source| DaemonError::System { what: "signals can't be received", source })
+    signal(kind).map_err(|source| DaemonError::System { what: "cannot install the signal handlers", source })
 }
 
-/// Each connection is an open file: raises the limit as far as it goes, and keeps within it.
+/// Raises the open file limit to its maximum, and returns connection limits that fit within it.
 fn places(max_sessions: usize) -> Places {
     let raised = rlimit::increase_nofile_limit(u64::MAX);
     let limit = raised.or_else(|error| {
-        tracing::debug!(event = "file_limit", reason = %error, "the limit of open files stays as it is");
+        tracing::debug!(event = "file_limit", reason = %error, "cannot raise the limit of open files");
         rlimit::getrlimit(rlimit::Resource::NOFILE).map(|(soft, _)| soft)
     });
-    // A limit that nobody can tell is met when a connection can't be accepted, and says so then.
+    // If the limit is unknown, reaching it is logged when `accept` fails.
     let Ok(limit) = limit else { return Places::new(max_sessions) };
     let places = Places::within(max_sessions, limit);
     if places.open < max_sessions {

@@ -1,4 +1,4 @@
-//! From a connector's configuration to the connector.
+//! Builds connectors from their configuration.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use connector_api::{Connector, CredentialSource, Credentials, Secret};
 use super::MakeConnector;
 use crate::config::{Amqp10Config, AnyConnector, ConnectorConfig, PasswordSource, UriSource};
 
-/// Makes a connector. Those of AMQP 0-9-1 come from the program that runs the daemon.
+/// Builds a connector. AMQP 0-9-1 connectors come from the factory that the binary supplies.
 pub(crate) fn make(name: &str, config: AnyConnector, amqp091: MakeConnector) -> Result<Arc<dyn Connector>, String> {
     let source = credential_source(&config);
     let connector = match config {
@@ -32,7 +32,7 @@ fn amqp10(name: &str, Amqp10Config { broker, login }: Amqp10Config) -> Result<Ar
     Ok(Arc::new(connector.map_err(|error| error.to_string())?))
 }
 
-/// Reads `uri_file` and `password_file`. `None` if the connector has neither.
+/// Returns a callback that rereads `uri_file` and `password_file`; `None` if the connector has neither.
 fn credential_source(config: &AnyConnector) -> Option<CredentialSource> {
     let uris = config.broker().uris.clone();
     let password = match config {

@@ -1,4 +1,4 @@
-//! Where the private keys of a bridge come from, at the start and when they are read anew.
+//! Loads the bridge's private keys and signing certificate, at startup and on reload.
 
 use std::path::PathBuf;
 
@@ -7,13 +7,13 @@ use crate::config::{Config, KeysConfig, QueueManagerConfig, ReturnRoute};
 use crate::identity::{Alone, Identity, IdentityError, PrivateKeys, configured_keys, repair_modes};
 use crate::security::Keyring;
 
-/// Where the keys of a bridge come from.
+/// Loads the private keys and the signing certificate from the state directory.
 #[derive(Clone, Debug)]
 pub(super) struct KeySource {
-    /// State directory and name stay what they were at the start.
+    /// Fixed at startup, like `name`; a reload does not change it.
     state_dir: PathBuf,
     name: String,
-    /// Whether a route signs, or did: it may still finish what it has on its way.
+    /// Whether any route signs or has signed: a removed route may still have messages in flight.
     signs: bool,
 }
 
@@ -23,16 +23,16 @@ impl KeySource {
         Self { state_dir: state_dir.clone(), name: name.clone(), signs: signs(config) }
     }
 
-    /// The same, with other routes.
+    /// Returns a copy that also accounts for the routes of `config`.
     pub(super) fn with_routes_of(&self, config: &Config) -> Self {
         Self { signs: self.signs || signs(config), ..self.clone() }
     }
 
-    /// What bodies are opened with, and what messages are signed with. Beside these nothing of the private keys stays in
-    /// memory. Blocks.
+    /// Loads the decryption keys and the signing credentials. No other copy of the private keys stays in memory.
+    /// Blocks.
     pub(super) fn open(&self, config: &KeysConfig) -> Result<(Keyring, Option<Credentials>), IdentityError> {
         let Self { state_dir, .. } = self;
-        // A new key whose certificate is still being made would get another one here.
+        // Lock the state directory: during a key rotation, a new key could otherwise get a second certificate here.
         let _alone = Alone::wait(state_dir, Alone::BRIDGE)?;
         repair_modes(state_dir, &configured_keys(config)).log();
         let identity = Identity::open(state_dir, config.private_key_file.as_deref())?;
@@ -41,8 +41,8 @@ impl KeySource {
         Ok((keys.keyring(), credentials))
     }
 
-    /// What messages are signed with, when a route signs any. The certificate is made the first time, and when the key is
-    /// another one.
+    /// Returns the signing credentials if any route signs. The certificate is created on first use and whenever the key
+    /// changes.
     fn credentials(&self, identity: &Identity, keys: &PrivateKeys) -> Result<Option<Credentials>, IdentityError> {
         if !self.signs {
             return Ok(None);
@@ -53,7 +53,8 @@ impl KeySource {
         if made {
             tracing::warn!(
                 event = "certificate_made", file = %Identity::certificate_file(state_dir).display(),
-                "a certificate to sign with was made; receivers that demand signatures need it in their directory for this machine"
+                "created a signing certificate; receivers that require signatures need it registered for this \
+                 machine in their directory"
             );
         }
         Ok(Some(Credentials { key: identity.key.clone(), certificate }))

@@ -1,5 +1,5 @@
-//! What SIGHUP and `mqbridge reload` do: everything that the configuration consists of is read anew, and taken as a whole or
-//! not at all.
+//! Handles SIGHUP and `mqbridge reload`: rereads the configuration and the files it refers to, and applies all of it or
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,41 +24,41 @@ use crate::net::Clock;
 use crate::security::Keyring;
 use crate::telemetry::log::LogHandle;
 
-/// What can change while the bridge runs.
+/// The reload task, with handles to everything that a reload can change.
 pub(super) struct Reload {
-    /// What is in force.
+    /// The configuration in effect.
     pub(super) in_force: InForce,
-    /// Who is who.
+    /// The directory, if one is configured.
     pub(super) directory: Option<KnownFrom>,
-    /// Where the keys come from.
+    /// Loads the private keys.
     pub(super) keys: KeySource,
-    /// Where they go.
+    /// Installs reloaded keys in the bridge.
     pub(super) slots: KeySlots,
-    /// Where routes and connectors are changed.
+    /// Applies changes to routes and connectors.
     pub(super) refit: Refit,
     /// The log, whose level may change.
     pub(super) log: LogHandle,
-    /// Makes connectors.
+    /// The connector factory.
     pub(super) make_connector: MakeConnector,
-    /// Who is told that it happens.
+    /// Notifies systemd of reloads.
     pub(super) service: Service,
 }
 
-/// Where users, machines and queues are known from.
+/// The configured directory of users, machines and queues: a file, or Active Directory behind a cache.
 pub(super) enum KnownFrom {
     File(FileDirectory),
     Ldap { behind: LdapDirectory, cache: CachedDirectory },
 }
 
 impl KnownFrom {
-    /// Active Directory, which is not asked before somebody has to be looked up.
+    /// Sets up Active Directory. It connects only at the first lookup.
     pub(super) fn ldap(config: &LdapConfig, clock: Clock) -> Self {
         let behind = LdapDirectory::new(config.clone(), clock);
         let cache = CachedDirectory::new(Arc::new(behind.clone()), config.cache_lifetime, clock);
         Self::Ldap { behind, cache }
     }
 
-    /// What the bridge asks.
+    /// Returns the directory that the bridge queries.
     pub(super) fn directory(&self) -> Arc<dyn Directory> {
         match self {
             Self::File(file) => Arc::new(file.clone()),
@@ -67,17 +67,17 @@ impl KnownFrom {
     }
 }
 
-/// What was read, and is right as far as files can say.
+/// A configuration that was read from disk and passed the checks that need only the files.
 struct Reading {
     next: InForce,
     options: Options,
-    /// The directory's file, when it is the one that runs.
+    /// The reread directory file, if its path is the one already in use.
     directory: Option<FileDirectory>,
     connectors: BTreeMap<String, Arc<dyn Connector>>,
     warnings: Problems,
 }
 
-/// Everything that is to be taken.
+/// A fully validated reload, ready to apply.
 struct Next {
     reading: Reading,
     keys: KeySource,
@@ -87,8 +87,8 @@ struct Next {
 }
 
 impl Reload {
-    /// Reads everything anew whenever that is asked for: by SIGHUP or at the control socket. One reading serves all who have
-    /// asked by its beginning; whoever asks while files are read may have changed them since, and gets another one.
+    /// Reloads on each SIGHUP or control socket request. Requests that are pending when a reload starts share it. Later
+    /// ones get another reload, because the files may have changed again.
     pub(super) async fn run(mut self, mut hangup: Signal, mut requests: Requests) {
         loop {
             let mut askers: Vec<Asked> = Vec::new();
@@ -105,16 +105,16 @@ impl Reload {
             let outcome = self.once().await;
             drop(told);
             for asker in askers {
-                // Whoever has gone does not want to know.
+                // The requester may have disconnected.
                 let _ = asker.send(outcome.clone());
             }
         }
     }
 
-    /// Reads everything anew. What is faulty changes nothing.
+    /// Performs one reload. An invalid configuration changes nothing.
     async fn once(&mut self) -> Result<ReloadReport, Stopping> {
         let file = self.in_force.config.source_files.first().cloned().unwrap_or_default();
-        tracing::info!(event = "reloading", file = %file.display(), "the configuration is read anew");
+        tracing::info!(event = "reloading", file = %file.display(), "reloading the configuration");
         self.forget_domain().await;
         let next = match self.read(file.clone()).await {
             Ok(next) => next,
@@ -124,7 +124,7 @@ impl Reload {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
                         reason = %problem,
-                        "the configuration is faulty; what was in force before still is"
+                        "the configuration is invalid; the previous one stays in effect"
                     );
                 }
                 return Ok(ReloadReport::faulty(&file, &problems));
@@ -133,12 +133,12 @@ impl Reload {
         let Next { reading: Reading { next, directory, warnings, .. }, keys, plan, keyring, credentials } = next;
         self.keys = keys;
         for warning in warnings.warnings() {
-            tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not mean what it says");
+            tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
         }
         if let (Some(KnownFrom::File(current)), Some(read)) = (&self.directory, &directory) {
             current.adopt(read);
             super::remember(&self.in_force.config, read);
-            tracing::info!(event = "directory_reloaded", "the directory was read anew");
+            tracing::info!(event = "directory_reloaded", "reloaded the directory file");
         }
         let holdings = keyring.holdings();
         let published = holdings.iter().filter(|key| !key.published.is_empty()).count();
@@ -147,7 +147,7 @@ impl Reload {
             event = "keys_reloaded",
             published,
             former = holdings.len() - published,
-            "the private keys were read anew"
+            "reloaded the private keys"
         );
         let changes = self.refit.carry_out(plan).await?;
         let level = next.config.log.level;
@@ -158,7 +158,7 @@ impl Reload {
             tracing::warn!(
                 event = "change_waits_for_restart",
                 key = *key,
-                "what the configuration says of this is different now, and takes effect at the next start"
+                "this setting has changed, but takes effect only at the next start"
             );
         }
         self.refit.counters().reloaded(true);
@@ -169,32 +169,33 @@ impl Reload {
             changed = routes.changed.len(),
             removed = routes.removed.len(),
             unchanged = routes.unchanged.len(),
-            "the configuration was read anew and is in force"
+            "reloaded the configuration"
         );
         let report = ReloadReport::taken(&file, changes, &waiting, level, &warnings);
         Ok(report.renamed(&names_before, &self.in_force.config.queue_manager.accept_as))
     }
 
-    /// What is kept of Active Directory is forgotten, whatever the files say: somebody may have lost a right.
+    /// Clears the Active Directory caches, even if the configuration is invalid, because a permission may have been
+    /// revoked.
     async fn forget_domain(&self) {
         if let Some(KnownFrom::Ldap { behind, cache }) = &self.directory {
-            // Before, for it may take as long as an attempt to connect, and what is known serves nobody meanwhile; and after,
-            // for until then an answer may be made of what is kept there.
+            // Clear the cache first, because resetting the LDAP client can take as long as a connection attempt. Clear
+            // it again afterwards, because until then it may be refilled from the client's stale data.
             cache.forget();
             behind.forget().await;
             cache.forget();
-            tracing::info!(event = "directory_reloaded", "what was known from the directory is forgotten");
+            tracing::info!(event = "directory_reloaded", "cleared the directory cache");
         }
     }
 
-    /// Everything, or all that is wrong.
+    /// Reads and validates the configuration and keys, or returns all problems found.
     async fn read(&self, file: PathBuf) -> Result<Next, Problems> {
         let (in_force, make_connector) = (self.in_force.clone(), self.make_connector);
         let running = match &self.directory {
             Some(KnownFrom::File(directory)) => Some(directory.clone()),
             Some(KnownFrom::Ldap { .. }) | None => None,
         };
-        // Files may be on another machine.
+        // The files may be on a slow network file system.
         let reading = blocking(move || Reading::of(&file, &in_force, running, make_connector)).await?;
         let config = &reading.next.config;
         let current = self.directory.as_ref().map(KnownFrom::directory);
@@ -210,7 +211,7 @@ impl Reload {
         };
         let sorted = |found| Problems::sorted(found, &config.source_files);
         let plan = self.refit.plan_with(renewal, &reading.options).await.map_err(sorted)?;
-        // Last, for a certificate may be made with it.
+        // Load the keys last, because that may create a certificate.
         let (keys, files) = (self.keys.with_routes_of(config), config.keys.clone());
         let source = keys.clone();
         let opened = blocking(move || Ok(source.open(&files))).await?;
@@ -220,7 +221,7 @@ impl Reload {
 }
 
 impl Reading {
-    /// `running` is the directory that is in force.
+    /// Reads and checks the configuration files. `running` is the directory file in use.
     fn of(
         file: &Path,
         in_force: &InForce,
@@ -243,7 +244,7 @@ impl Reading {
                 Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why)),
             }
         }
-        // What is wrong with a file that a connector names has been said with its line.
+        // Skip connector errors that the configuration check has already reported with a line number.
         let is_said = |new: &Problem| {
             let key = new.key.as_deref().unwrap_or_default();
             let mut known = problems.errors().filter_map(|known| known.key.as_deref());
@@ -251,12 +252,12 @@ impl Reading {
         };
         found.retain(|new| !is_said(new));
         let runs = in_force.config.routes.len() + in_force.config.return_routes.len();
-        // A directory that is not there for a moment must not end them all.
+        // A briefly missing routes folder must not remove all routes.
         if runs > 0 && problems.warnings().any(|problem| problem.key.as_deref() == Some("routes_dir")) {
-            let text = "is not there, and routes are in force; to remove all of them, leave it empty";
+            let text = "does not exist, but routes are running; to remove all of them, leave it empty";
             found.push(fault(&next.config, "routes_dir", text.to_owned()));
         }
-        // Nor must it drop the access lists.
+        // Likewise, a briefly missing directory file must not drop the access lists.
         let is_missed = |running: &&FileDirectory| {
             let is_still_wanted = next.config.directory_file().is_some_and(|file| file == running.path());
             is_still_wanted && !running.snapshot().is_empty() && !running.path().exists()
@@ -268,7 +269,7 @@ impl Reading {
         if !problems.is_fine() {
             return Err(problems);
         }
-        // Another file is the directory from the next start on.
+        // A changed path of the directory file takes effect only at the next start.
         let directory = snapshot.zip(running).and_then(|(snapshot, running)| {
             next.config
                 .directory_file()
@@ -279,21 +280,22 @@ impl Reading {
     }
 }
 
-/// A fault in the main file.
+/// Builds an error located in the main configuration file.
 fn fault(config: &Config, key: &str, text: String) -> Problem {
     let file = config.source_files.first().cloned().unwrap_or_default();
     Problem { severity: Severity::Error, file, line: None, key: Some(key.to_owned()), text }
 }
 
-/// Does what may block where that is allowed.
+/// Runs blocking work on a blocking thread.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Problems> + Send + 'static,
 ) -> Result<T, Problems> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
-        // It did not panic unless there is a defect, and the runtime does not end before whoever waits here.
+        // Only a panic, which is a bug, gets here: the runtime outlives this task.
         Err(error) => {
-            let text = format!("reading it came to no end: {error}; this is a defect, please report it");
+            let text =
+                format!("reading the configuration failed unexpectedly: {error}; this is a bug, please report it");
             let problem = Problem { severity: Severity::Error, file: PathBuf::new(), line: None, key: None, text };
             Err(Problems::sorted(vec![problem], &[]))
         }

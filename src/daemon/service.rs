@@ -1,5 +1,5 @@
-//! What systemd is told: that the bridge is ready, what it does, that it reads its configuration anew, that it stops, and
-//! that it is alive (`sd_notify(3)`, `Type=notify`). Without systemd nobody is told anything.
+//! Notifies systemd of readiness, status, reloads, shutdown and liveness (`sd_notify(3)`, `Type=notify`). Does nothing
+//! without systemd.
 
 use std::env;
 use std::ffi::OsString;
@@ -17,15 +17,16 @@ use crate::bridge::View;
 use crate::net::{Clock, Stop};
 use crate::store::Pulse;
 
-/// How often the line is renewed that `systemctl status` shows.
+/// How often the line that `systemctl status` shows is updated.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
-/// How often systemd is asked for more time to stop, and for how much.
+/// How often the stop timeout is extended, and by how much.
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
 const EXTENSION: Duration = Duration::from_secs(15);
-/// A stop has several parts that may each take `shutdown_timeout`. What takes longer than all of them is stuck.
+/// The number of shutdown phases that may each take `shutdown_timeout`. A shutdown that takes longer than all of them
+/// is stuck.
 const PARTS_OF_A_STOP: u32 = 4;
 
-/// Whoever started the process, when it wants to be told.
+/// Sends notifications to systemd; a no-op if `NOTIFY_SOCKET` is not set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Service(Option<Arc<Told>>);
 
@@ -33,27 +34,27 @@ pub(super) struct Service(Option<Arc<Told>>);
 struct Told {
     socket: UnixDatagram,
     address: SocketAddr,
-    /// It could not be told something, and the log has said so.
+    /// Whether a failed notification has been logged, so that it is logged only once.
     is_deaf: AtomicBool,
     is_stopping: AtomicBool,
-    /// It was told that the bridge is ready, and did not take it.
+    /// Whether sending `READY=1` failed and must be retried.
     owes_ready: AtomicBool,
 }
 
 impl Service {
-    /// The socket that `NOTIFY_SOCKET` names. What can't be one is said in the log: systemd waits for a word then, and
-    /// ends the process when none comes.
+    /// Uses the socket in `NOTIFY_SOCKET`. An unusable value is logged, because systemd ends the process if no
+    /// notification arrives.
     pub(super) fn of_environment() -> Self {
         let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Self(None) };
         let told = Told::at(&name);
         if let Err(error) = &told {
-            tracing::warn!(event = "notify_failed", reason = %error, "NOTIFY_SOCKET can't be used; systemd is told nothing");
+            tracing::warn!(event = "notify_failed", reason = %error, "cannot use NOTIFY_SOCKET; systemd will not be notified");
         }
         Self(told.ok().map(Arc::new))
     }
 
-    /// The ports are open, and the routes are started. From now on systemd is told how the bridge does, for as long as
-    /// the bridge is there.
+    /// Reports readiness, then keeps the status line and the watchdog updated until shutdown. Call it once the ports
+    /// are open and the routes are started.
     pub(super) async fn attend(self, view: Arc<View>, clock: Clock, mut shutdown: Stop) {
         self.ready(&format!("\nSTATUS={}", view.headline()));
         let status = async {
@@ -71,7 +72,8 @@ impl Service {
         }
     }
 
-    /// Says that the configuration is read anew, until the answer is dropped. Systemd counts both by its own clock.
+    /// Reports that a reload is in progress until the guard is dropped. systemd requires a `CLOCK_MONOTONIC` time stamp
+    /// with it.
     pub(super) fn reloading(&self) -> Reloading {
         let now = clock_gettime(ClockId::Monotonic);
         let microseconds = i128::from(now.tv_sec) * 1_000_000 + i128::from(now.tv_nsec) / 1_000;
@@ -79,7 +81,7 @@ impl Service {
         Reloading(self.clone())
     }
 
-    /// The bridge stops: while `stop` is not done, systemd is asked for time, within bounds.
+    /// Reports the shutdown and awaits `stop`, extending systemd's stop timeout a bounded number of times.
     pub(super) async fn stopping<T>(
         &self,
         shutdown_timeout: Duration,
@@ -89,7 +91,7 @@ impl Service {
         if let Some(told) = &self.0 {
             told.is_stopping.store(true, Ordering::Relaxed);
         }
-        self.tell("STOPPING=1\nSTATUS=stopping; waiting for what is on its way");
+        self.tell("STOPPING=1\nSTATUS=stopping; waiting for messages in flight");
         let most = shutdown_timeout * PARTS_OF_A_STOP + EXTENSION;
         let rounds = most.as_secs() / EXTEND_EVERY.as_secs();
         let mut stop = std::pin::pin!(stop);
@@ -104,11 +106,11 @@ impl Service {
         stop.await
     }
 
-    /// Says twice within `WATCHDOG_USEC` that the bridge is alive: this is only polled while the event loop turns, and
-    /// only said while `/livez` says so and the store's writer does something or waits for the disk.
+    /// Pings the watchdog twice per `WATCHDOG_USEC`, but only while the event loop runs, `/livez` passes, and the
+    /// store's writer is making progress or waiting for the disk.
     ///
-    /// A disk that hangs is no reason: another process would wait for the same disk, and meanwhile this one keeps sessions,
-    /// status and log.
+    /// A stuck disk does not stop the pings: a restarted process would wait for the same disk, while this one still
+    /// serves sessions, status and the log.
     async fn watch(&self, view: &View, clock: Clock) {
         let Some(every) = self.0.as_ref().and_then(|_| watchdog()).map(|limit| limit / 2) else {
             return std::future::pending().await;
@@ -121,7 +123,7 @@ impl Service {
             match &heart {
                 Heart::Beats => {
                     if was_slow {
-                        tracing::info!(event = "store_answers", "the disk answers again");
+                        tracing::info!(event = "store_answers", "the disk is responding again");
                     }
                     self.tell("WATCHDOG=1");
                 }
@@ -130,14 +132,15 @@ impl Service {
                         tracing::error!(
                             event = "store_stalled",
                             wait_s = every.as_secs(),
-                            "the disk does not answer; nothing is acknowledged until it does, and a restart would not help"
+                            "the disk is not responding; nothing is acknowledged until it does, and a restart \
+                             would not help"
                         );
                     }
                     self.tell("WATCHDOG=1");
                 }
                 Heart::StandsStill(reason) => tracing::error!(
                     event = "bridge_stuck", reason = %reason,
-                    "the bridge does not go on by itself: this is a defect, please report it; systemd will start it anew"
+                    "the bridge is stuck; this is a bug, please report it; systemd will restart it"
                 ),
             }
             was_slow = heart == Heart::WaitsForDisk;
@@ -154,7 +157,8 @@ impl Service {
         self.0.as_ref().is_some_and(|told| told.owes_ready.load(Ordering::Relaxed)) && !self.is_stopping()
     }
 
-    /// That the bridge is ready, with `more`. Without this word systemd ends the process: what is not taken is said again.
+    /// Sends `READY=1` followed by `more`. A failure is remembered for a retry, because systemd ends a process that
+    /// never reports readiness.
     fn ready(&self, more: &str) -> bool {
         let is_taken = self.tell(&format!("READY=1{more}"));
         if let Some(told) = &self.0 {
@@ -163,25 +167,25 @@ impl Service {
         is_taken
     }
 
-    /// Says whether it was taken.
+    /// Sends a notification, and returns whether that succeeded.
     fn tell(&self, state: &str) -> bool {
         let Some(told) = &self.0 else { return true };
         let sent = told.socket.send_to_addr(state.as_bytes(), &told.address);
         if let Err(error) = &sent
             && !told.is_deaf.swap(true, Ordering::Relaxed)
         {
-            tracing::warn!(event = "notify_failed", reason = %error, "systemd could not be told how the bridge does");
+            tracing::warn!(event = "notify_failed", reason = %error, "cannot notify systemd");
         }
         sent.is_ok()
     }
 }
 
-/// What two looks at the store's thread say, and what `/livez` would.
+/// The watchdog's assessment, from two samples of the store's writer thread and the liveness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Heart {
     Beats,
     WaitsForDisk,
-    /// With the reason.
+    /// The bridge is stuck, for the given reason.
     StandsStill(String),
 }
 
@@ -191,7 +195,7 @@ impl Heart {
         match liveness {
             Err(reason) => Self::StandsStill(reason),
             Ok(()) if stands && now.is_at_disk => Self::WaitsForDisk,
-            Ok(()) if stands => Self::StandsStill("the store's thread does nothing".to_owned()),
+            Ok(()) if stands => Self::StandsStill("the store's writer thread is making no progress".to_owned()),
             Ok(()) => Self::Beats,
         }
     }
@@ -202,10 +206,15 @@ impl Told {
         let address = match name.as_bytes() {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
             [b'/', ..] => SocketAddr::from_pathname(name)?,
-            _ => return Err(io::Error::new(io::ErrorKind::Unsupported, "it is no path and no abstract name")),
+            _ => {
+                return Err(io::Error::new(
+                    io::ErrorKind::Unsupported,
+                    "it is neither an absolute path nor an abstract socket name",
+                ));
+            }
         };
         let socket = UnixDatagram::unbound()?;
-        // Nobody waits for a systemd that does not read.
+        // Never block if systemd does not read the socket.
         socket.set_nonblocking(true)?;
         Ok(Self {
             socket,
@@ -217,7 +226,7 @@ impl Told {
     }
 }
 
-/// How long systemd waits for a sign of life; `None` when it does not, or means another process.
+/// Returns the watchdog timeout; `None` if the watchdog is disabled or is meant for another process.
 fn watchdog() -> Option<Duration> {
     let number = |name| env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     if number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id())) {
@@ -226,13 +235,13 @@ fn watchdog() -> Option<Duration> {
     number("WATCHDOG_USEC").filter(|limit| *limit > 0).map(Duration::from_micros)
 }
 
-/// The configuration is read anew, until this is dropped.
+/// A guard that reports the end of a reload to systemd when it is dropped.
 #[derive(Debug)]
 pub(super) struct Reloading(Service);
 
 impl Drop for Reloading {
     fn drop(&mut self) {
-        // Who has been told of the end does not want to know.
+        // Do not report readiness once the shutdown has been reported.
         if !self.0.is_stopping() {
             self.0.ready("");
         }

@@ -6,19 +6,20 @@ use super::tap::Taps;
 use super::{Latency, Skew, WordCounters};
 use crate::mqqb::wire::MessageClass;
 
-/// What a counter is called in `/metrics`.
+/// The name, help text and labels of a counter in `/metrics`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
-    /// The family that it belongs to.
+    /// The name of the metric family.
     pub name: &'static str,
-    /// What it counts.
+    /// The help text.
     pub help: &'static str,
-    /// The labels that tell it from others of that name.
+    /// The labels that distinguish this counter within its family.
     pub labels: &'static [(&'static str, &'static str)],
 }
 
-/// Makes counters, the enum that they are indexed by, and a reading of them with a field for each. A row is all that is said of a
-/// counter: what it counts, its metric and label, its names in code, and the method that counts one more.
+/// Defines a set of atomic counters, an enum that indexes them, and a snapshot struct with a field for each. Each row
+/// gives the help text, the metric name, an optional label, the variant and field names, and an optional increment
+/// method.
 macro_rules! counters {
     (
         $(#[$about:meta])*
@@ -32,13 +33,13 @@ macro_rules! counters {
             $($($(#[$also_about])* $vis $also: $Also,)*)?
         }
 
-        #[doc = concat!("Which of the [`", stringify!($Counters), "`].")]
+        #[doc = concat!("Identifies one of the [`", stringify!($Counters), "`].")]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $Counter {
             $(#[doc = $help] $Name,)*
         }
 
-        #[doc = concat!("A reading of the [`", stringify!($Counters), "`].")]
+        #[doc = concat!("A snapshot of the [`", stringify!($Counters), "`].")]
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct $Reading {
             $(#[doc = $help] pub $field: u64,)*
@@ -46,7 +47,7 @@ macro_rules! counters {
 
         impl $Counters {
             $($(
-                #[doc = concat!("One more. ", $help)]
+                #[doc = concat!("Increments this counter: ", $help)]
                 pub fn $count(&self) {
                     self.add($Counter::$Name, 1);
                 }
@@ -56,14 +57,14 @@ macro_rules! counters {
                 self.counts[counter as usize].fetch_add(count, Ordering::Relaxed);
             }
 
-            /// All of them.
+            /// Returns a snapshot of all counters.
             pub fn read(&self) -> $Reading {
                 $Reading { $($field: self.counts[$Counter::$Name as usize].load(Ordering::Relaxed),)* }
             }
         }
 
         impl $Counter {
-            /// What it is called in `/metrics`.
+            /// Returns the counter's name, help text and labels in `/metrics`.
             pub const fn metric(self) -> Metric {
                 match self {
                     $(Self::$Name => Metric { name: $metric, help: $help, labels: &[$(($label, $value))?] },)*
@@ -72,7 +73,7 @@ macro_rules! counters {
         }
 
         impl $Reading {
-            /// One of them.
+            /// Returns the value of one counter.
             pub const fn of(&self, counter: $Counter) -> u64 {
                 match counter {
                     $($Counter::$Name => self.$field,)*
@@ -83,55 +84,55 @@ macro_rules! counters {
 }
 
 counters! {
-    /// What one route has done since the bridge started.
+    /// The counters of one route since the bridge started.
     RouteCounters[RouteCounter] -> RouteReading {
-        /// How long messages took through the bridge.
+        /// The histogram of forwarding latency.
         pub latency: Latency,
-        /// Not a row below, because the public enum and reading can't grow.
+        /// Unroutable messages dropped. Not a row below, because the released enum and snapshot cannot grow.
         dropped: AtomicU64,
     }
-    "Messages that a route has stored: from machines, or from a foreign queue."
+    "Messages that a route has received and stored, from MSMQ or from a broker."
         "mqbridge_received_messages_total" ("kind", "express") Express express;
-    "The same, recoverable ones."
+    "Recoverable messages that a route has received and stored."
         "mqbridge_received_messages_total" ("kind", "recoverable") Recoverable recoverable;
-    "The same, transactional ones."
+    "Transactional messages that a route has received and stored."
         "mqbridge_received_messages_total" ("kind", "transactional") Transactional transactional;
-    "Bytes of the packets of stored messages."
+    "Total packet size of the messages received and stored."
         "mqbridge_received_bytes_total" ReceivedBytes received_bytes;
-    "Messages that came again and were known."
+    "Messages that were recognised as duplicates."
         "mqbridge_duplicates_total" Duplicates duplicates +duplicate;
-    "Messages that could not be taken for now, so that they stayed where they came from."
+    "Messages that could not be accepted temporarily and stayed with their sender or broker."
         "mqbridge_held_messages_total" Held held +held;
-    "Messages that the foreign system has taken responsibility for."
+    "Messages that the broker has confirmed."
         "mqbridge_confirmed_messages_total" Confirmed confirmed;
-    "Deliveries that failed, of messages that are delivered again."
+    "Failed publishes that are retried."
         "mqbridge_retried_messages_total" Retried retried +retried;
-    "How often the foreign system has sent a message back as unroutable."
+    "Publishes that the broker returned as unroutable."
         "mqbridge_returned_messages_total" Returned returned +returned;
-    "Messages whose time was over while they waited here."
+    "Messages that expired while waiting in the route's queue."
         "mqbridge_expired_total" Expired expired +expired;
-    "Messages that could not be forwarded and were put into the dead letters."
+    "Messages that could not be forwarded and were dead-lettered."
         "mqbridge_dead_lettered_messages_total" DeadLettered dead_lettered +dead_lettered;
-    "Messages that could not be forwarded and were put into a sub-queue."
+    "Messages that could not be forwarded and were set aside in a sub-queue."
         "mqbridge_set_aside_messages_total" SetAside set_aside +set_aside;
-    "Messages whose extension could not be unpacked, and that went on with it as it came."
+    "Messages whose extension could not be unpacked and was forwarded unchanged."
         "mqbridge_unparsed_headers_total" Unparsed unparsed +unparsed;
-    "Messages that are handed over and not confirmed now."
+    "Messages currently published and not yet confirmed."
         "mqbridge_inflight_messages" InFlight in_flight;
-    "Messages whose body could not be converted as the route asks."
+    "Messages whose body could not be converted as the route specifies."
         "mqbridge_unread_bodies_total" UnreadBodies unread_bodies +unread_body;
 }
 
 counters! {
-    /// What went to other machines, whatever became of the queues that it went through.
+    /// The counters of messages sent to other machines, which outlive individual outgoing queues.
     OutwardCounters[OutwardCounter] -> OutwardReading
-    "Messages that other machines have acknowledged, acknowledgments for their senders among them."
+    "Messages that other machines have acknowledged, including acknowledgment messages."
         "mqbridge_sent_messages_total" Sent sent;
-    "Transactional messages that were sent again for want of an order acknowledgment."
+    "Transactional messages that were resent for lack of an order acknowledgment."
         "mqbridge_resent_messages_total" Resent resent;
-    "Messages whose time was over: when they came, while they waited here, or before they could be sent."
+    "Messages that expired: before arrival, while waiting to be forwarded, or before they could be sent."
         "mqbridge_expired_total" Expired expired +expired;
-    "Order acknowledgments that were put on their way."
+    "Order acknowledgments that were sent or queued for sending."
         "mqbridge_order_acks_sent_total" OrderAcks order_acks +order_ack;
 }
 
@@ -145,7 +146,7 @@ impl RouteCounters {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// A message of `size` bytes is on disk.
+    /// Counts a stored message of `size` bytes.
     pub fn received(&self, kind: Kind, size: usize) {
         let counter = match kind {
             Kind::Express => RouteCounter::Express,
@@ -156,52 +157,52 @@ impl RouteCounters {
         self.add(RouteCounter::ReceivedBytes, size as u64);
     }
 
-    /// The foreign system has confirmed `count` messages.
+    /// Counts messages that the broker has confirmed.
     pub fn confirmed(&self, count: u64) {
         self.add(RouteCounter::Confirmed, count);
     }
 
-    /// So many messages are handed over and not confirmed now.
+    /// Sets the number of messages that are published and not yet confirmed.
     pub fn in_flight(&self, count: usize) {
         self.counts[RouteCounter::InFlight as usize].store(count as u64, Ordering::Relaxed);
     }
 }
 
 impl RouteReading {
-    /// All messages stored.
+    /// Returns the number of messages stored, over all delivery modes.
     pub const fn received(&self) -> u64 {
         self.express + self.recoverable + self.transactional
     }
 }
 
 impl OutwardCounters {
-    /// The other side has acknowledged so many messages.
+    /// Counts messages that the destination has acknowledged.
     pub fn sent(&self, count: u64) {
         self.add(OutwardCounter::Sent, count);
     }
 
-    /// So many messages are sent again.
+    /// Counts resent messages.
     pub fn resent(&self, count: u64) {
         self.add(OutwardCounter::Resent, count);
     }
 }
 
-/// What the bridge has done since it started.
+/// The bridge-wide counters since startup.
 #[derive(Debug)]
 pub struct Counters {
-    /// The count of each kind, and the advice for its latest message.
+    /// The count of each kind of refusal, and the advice for its latest message.
     rejected: Mutex<BTreeMap<Refusal, (u64, Option<Advice>)>>,
-    /// How often the configuration was read anew and taken, and how often it was faulty.
+    /// The numbers of successful and of failed reloads.
     reloads: [AtomicU64; 2],
-    /// Signatures that were looked into, by what came out.
+    /// Signature checks, by result.
     pub signatures: WordCounters,
-    /// Encrypted bodies that were to be opened, by whether they could be.
+    /// Attempts to decrypt a body, by result.
     pub bodies: WordCounters,
-    /// Transactional messages whose turn it was not, by why.
+    /// Transactional messages that arrived out of sequence, by reason.
     pub out_of_sequence: WordCounters,
-    /// What went to other machines.
+    /// Counters of messages sent to other machines.
     pub outward: OutwardCounters,
-    /// How far the clocks of senders are from ours.
+    /// The clock skew between senders and this machine.
     pub skew: Skew,
     /// Readers of `mqbridge tap`.
     pub(crate) taps: Taps,
@@ -222,27 +223,28 @@ impl Default for Counters {
     }
 }
 
-/// The signature of a message is genuine. Any other word but [`UNREAD`] is that of the refusal that a signature led to.
+/// The result label for a valid signature. All other labels except [`UNREAD`] name the refusal that the signature
+/// caused.
 pub const GENUINE: &str = "genuine";
-/// The form of a signature was not understood, and its message went on as one that is not signed.
+/// The result label for a signature in an unknown format; its message is treated as unsigned.
 pub const UNREAD: &str = "unread";
-/// An encrypted body was opened.
+/// The result label for a body that was decrypted.
 pub const OPENED: &str = "opened";
-/// An encrypted body could not be opened.
+/// The result label for a body that could not be decrypted.
 pub const UNOPENED: &str = "failed";
-/// A transactional message came before its turn.
+/// The reason label for a transactional message that arrived before its predecessor.
 pub const GAP: &str = "gap";
-/// A transactional message is of a sequence that its machine has given up.
+/// The reason label for a transactional message from a sequence that its sender has abandoned.
 pub const STALE: &str = "stale";
 
-/// A kind of refusal that is counted.
+/// The key by which refusals are counted: route, reason and class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Refusal {
-    /// The route; empty when the message was for none.
+    /// The route name; empty if the message matched no route.
     pub route: String,
-    /// The stable word.
+    /// The stable reason label, as in logs and metrics.
     pub reason: &'static str,
-    /// What the sender would be told.
+    /// The class of the negative acknowledgment, whether or not one is sent.
     pub class: MessageClass,
 }
 
@@ -254,7 +256,7 @@ pub(crate) struct Advice {
 }
 
 impl Counters {
-    /// A message was refused.
+    /// Counts a refused message.
     pub fn rejected(&self, route: &str, reason: &'static str, class: MessageClass) {
         self.rejected_with(route, reason, class, None);
     }
@@ -265,40 +267,40 @@ impl Counters {
         *entry = (entry.0 + 1, advice);
     }
 
-    /// All refusals.
+    /// Returns the count of each kind of refusal.
     pub fn refusals(&self) -> BTreeMap<Refusal, u64> {
         self.advised_refusals().into_iter().map(|(refusal, (count, _))| (refusal, count)).collect()
     }
 
-    /// All refusals, with the advice for the latest of each kind.
+    /// Returns the count of each kind of refusal, with the advice for its latest message.
     pub(crate) fn advised_refusals(&self) -> BTreeMap<Refusal, (u64, Option<Advice>)> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The configuration was read anew, and taken as a whole or, faulty, not at all.
+    /// Counts a reload, as applied or as failed.
     pub fn reloaded(&self, is_taken: bool) {
         self.reloads[usize::from(!is_taken)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often it was taken, and how often it was faulty.
+    /// Returns the numbers of successful and of failed reloads.
     pub fn reloads(&self) -> (u64, u64) {
         self.reloads.each_ref().map(|count| count.load(Ordering::Relaxed)).into()
     }
 
-    /// The refusals of one route.
+    /// Returns the number of messages that a route has refused.
     pub fn rejected_by(&self, route: &str) -> u64 {
         let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
         rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, (count, _))| count).sum()
     }
 }
 
-/// How a message was sent.
+/// The delivery mode of a message, as counted in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Express.
+    /// Express delivery.
     Express,
-    /// Recoverable.
+    /// Recoverable delivery.
     Recoverable,
-    /// Transactional.
+    /// Transactional delivery.
     Transactional,
 }

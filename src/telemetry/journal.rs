@@ -1,7 +1,7 @@
-//! The native protocol of systemd's journal: a datagram a line, a field a value.
+//! The native protocol of the systemd journal: one datagram per log line, with structured fields.
 //!
-//! What is in a line is found by the field then (`journalctl MQBRIDGE_ROUTE=orders`), and not by its text. The names of
-//! ours are those of the log behind `MQBRIDGE_`: `MESSAGE_ID` and others mean something else to the journal.
+//! This allows queries by field, such as `journalctl MQBRIDGE_ROUTE=orders`. Field names get the prefix `MQBRIDGE_`,
+//! because `MESSAGE_ID` and others have a meaning of their own in the journal.
 
 use std::fs;
 use std::io;
@@ -14,26 +14,26 @@ use tracing::Level;
 
 use super::line::{Line, Value};
 
-/// Where the journal listens.
+/// The path of the journal's socket.
 pub const SOCKET: &str = "/run/systemd/journal/socket";
-/// What the journal files our lines under.
+/// The `SYSLOG_IDENTIFIER` of the bridge's entries.
 const IDENTIFIER: &str = "mqbridge";
-/// In front of the names of our fields.
+/// The prefix of the bridge's field names.
 const PREFIX: &str = "MQBRIDGE_";
-/// The longest name of a field that the journal takes.
+/// The maximum length of a journal field name.
 const MAX_NAME: usize = 64;
-/// A journal that takes nothing for so long gets nothing: the line goes to stderr.
+/// The send timeout, after which the line is written to stderr instead.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether stderr is read by the journal: `JOURNAL_STREAM` names the device and the inode that systemd connected, and
-/// stderr may have been led elsewhere since.
+/// Whether stderr is connected to the journal. `JOURNAL_STREAM` has the device and inode that systemd connected; they
+/// are compared because stderr may have been redirected since.
 pub(super) fn reads_stderr(journal_stream: Option<&str>) -> bool {
     let Some((device, inode)) = journal_stream.and_then(|stream| stream.split_once(':')) else { return false };
     let stat = fstat(io::stderr());
     stat.is_ok_and(|stat| device.parse() == Ok(stat.st_dev) && inode.parse() == Ok(stat.st_ino))
 }
 
-/// The way to the journal.
+/// A client of the systemd journal's socket.
 #[derive(Debug)]
 pub(super) struct Journal {
     socket: UnixDatagram,
@@ -41,25 +41,25 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Whether anybody listens there shows with each line.
+    /// Creates the client without connecting; a missing journal shows as an error on each send.
     pub(super) fn at(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         socket.set_write_timeout(Some(PATIENCE))?;
         Ok(Self { socket, path: path.to_owned() })
     }
 
-    /// Hands a datagram over. Each one finds the socket anew, so that a journal that is restarted is found again.
+    /// Sends a datagram. It is addressed by path each time, so that a restarted journal is reached.
     pub(super) fn send(&self, datagram: &[u8]) -> io::Result<()> {
         self.socket.send_to(datagram, &self.path).map(drop)
     }
 }
 
-/// Whether there is a socket.
+/// Whether the socket file exists.
 pub(super) fn is_there(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok()
 }
 
-/// A line as the journal takes it. It gives each one the time itself.
+/// Encodes a log line for the journal, which adds the time stamp itself.
 pub(super) fn datagram(line: &Line) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     put(&mut out, "MESSAGE", &line.sentence());
@@ -78,7 +78,7 @@ pub(super) fn datagram(line: &Line) -> Vec<u8> {
     out
 }
 
-/// As in syslog.
+/// Maps a log level to its syslog priority.
 const fn priority(level: Level) -> &'static str {
     match level {
         Level::ERROR => "3",
@@ -88,7 +88,7 @@ const fn priority(level: Level) -> &'static str {
     }
 }
 
-/// Upper-case letters, digits and underscores are all that the journal takes in a name.
+/// Converts a field name to a journal field name, which allows only upper-case letters, digits and underscores.
 fn name(field: &str) -> String {
     let characters = field.chars().map(|character| match character.to_ascii_uppercase() {
         character @ ('A'..='Z' | '0'..='9') => character,
@@ -97,7 +97,7 @@ fn name(field: &str) -> String {
     PREFIX.chars().chain(characters).take(MAX_NAME).collect()
 }
 
-/// `NAME=value`, or, for a value of several lines, the name and the length of the value in front of it.
+/// Appends a field as `NAME=value`, or in the length-prefixed form if the value has several lines.
 fn put(out: &mut Vec<u8>, name: &str, value: &str) {
     out.extend_from_slice(name.as_bytes());
     if value.contains('\n') {

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use crate::mqqb::Moment;
 
-/// How long messages took from the disk to the confirm of the foreign system: a histogram.
+/// A histogram of the time from storing a message to its confirm by the broker.
 ///
-/// The store keeps whole seconds. When messages were stored lately is put down here to two milliseconds, and what is older, or
-/// is from before the last start, is told by its second.
+/// The store records only whole seconds. Recent arrival times are therefore tracked here, to two milliseconds; older
+/// messages, and those from before the last start, are timed in whole seconds.
 #[derive(Debug, Default)]
 pub struct Latency {
     arrivals: Mutex<VecDeque<Arrivals>>,
-    /// By [`Latency::BOUNDS`]; the last one is for what took longer than all of them.
+    /// One count per bucket of [`Latency::BOUNDS`], and a last one for longer times.
     counts: [AtomicU64; Latency::BOUNDS.len() + 1],
-    /// Of all, in microseconds.
+    /// The sum of all latencies, in microseconds.
     sum: AtomicU64,
 }
 
-/// Messages that were stored at about the same time, by their running numbers in the store.
+/// A range of arrival numbers of messages that were stored at about the same time.
 #[derive(Clone, Copy, Debug)]
 struct Arrivals {
     first: u64,
@@ -26,18 +26,18 @@ struct Arrivals {
     at: Moment,
 }
 
-/// A reading of a histogram.
+/// A snapshot of the latency histogram.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatencyReading {
-    /// Up to each of [`Latency::BOUNDS`], those up to lower ones among them; the last number is of all.
+    /// The cumulative count up to each of [`Latency::BOUNDS`], followed by the total count.
     pub cumulative: Vec<u64>,
-    /// Seconds, of all.
+    /// The sum of all latencies, in seconds.
     pub sum: f64,
 }
 
-/// Messages that are stored within this time count as stored at once.
+/// Messages stored within this interval share one arrival time.
 const GRAIN: Duration = Duration::from_millis(2);
-/// What is put down at most: four seconds of a route that never rests.
+/// The most arrival ranges tracked: four seconds of a continuously busy route.
 const MOST_ARRIVALS: usize = 2048;
 
 impl Latency {
@@ -45,7 +45,7 @@ impl Latency {
     pub const BOUNDS: [f64; 14] =
         [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 600.0, 3600.0, 86_400.0];
 
-    /// The message with this running number is on disk. In the order of those numbers.
+    /// Records when the message with this arrival number was stored. Call it in arrival order.
     pub fn stored(&self, arrival: u64, now: Moment) {
         let mut arrivals = self.locked();
         match arrivals.back_mut() {
@@ -59,7 +59,8 @@ impl Latency {
         }
     }
 
-    /// These messages are confirmed: their running numbers, and how long each has been here by its whole seconds.
+    /// Records the latency of confirmed messages. Each is given by its arrival number and its age in whole seconds,
+    /// which is the fallback.
     pub fn confirmed(&self, messages: impl IntoIterator<Item = (u64, Duration)>, now: Moment) {
         let arrivals = self.locked();
         for (arrival, roughly) in messages {
@@ -70,15 +71,15 @@ impl Latency {
         }
     }
 
-    /// How long the message with this running number has been here at least, by a clock that nobody sets: those from before all
-    /// that is put down have been here longer. `None` when nothing is put down of it or of later ones.
+    /// Returns a lower bound on a message's age, by the monotonic clock. An untracked message is at least as old as the
+    /// next tracked one. Returns `None` if neither it nor a later one is tracked.
     pub fn at_least(&self, arrival: u64, now: Moment) -> Option<Duration> {
         let arrivals = self.locked();
         let place = arrivals.partition_point(|known| known.last < arrival);
         arrivals.get(place).map(|known| now.saturating_since(known.at))
     }
 
-    /// What was counted.
+    /// Returns a snapshot of the histogram.
     pub fn read(&self) -> LatencyReading {
         let mut so_far = 0;
         let cumulative = self.counts.iter().map(|count| {
@@ -99,7 +100,7 @@ impl Latency {
     }
 
     fn locked(&self) -> MutexGuard<'_, VecDeque<Arrivals>> {
-        // Each change is a single step.
+        // Poisoning is harmless, because each change is a single step.
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -118,7 +119,7 @@ mod tests {
         latency.stored(10, at(1000));
         latency.stored(12, at(1001));
         latency.stored(20, at(1500));
-        // 11 is another queue's and confirmed by nobody here; 15 was stored unseen, 5 before the start.
+        // 11 belongs to another queue and is not confirmed here; 15 was not tracked, and 5 was stored before the start.
         let roughly = Duration::from_secs(30);
         latency.confirmed([(10, roughly), (12, roughly), (20, roughly), (15, roughly), (5, roughly)], at(1600));
         let LatencyReading { cumulative, sum } = latency.read();

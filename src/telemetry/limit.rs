@@ -4,27 +4,27 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use tracing::Level;
 
-/// How long repeats are counted before the count is shown.
+/// The length of a rate-limiting window. The count of suppressed lines is logged when it ends.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
 
-/// No more windows than this are kept at a time. There is one for each event and route that was warned of in the
-/// last ten seconds, so that this is out of reach unless an event's name is made from what a peer says.
+/// The most windows tracked at once. There is one for each event and route logged in the last ten seconds, so this is
+/// reached only if an event name is built from peer input.
 const MAX_WINDOWS: usize = 4096;
 
-/// Counts the lines of each event and route, and says which are too many.
+/// Rate-limits log lines by event and route.
 #[derive(Debug)]
 pub(super) struct Limiter {
-    /// Lines shown in a window.
+    /// The most lines logged per window.
     limit: u32,
     windows: HashMap<Subject, Window>,
 }
 
-/// What lines are counted by.
+/// The key by which log lines are rate-limited.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Subject {
     pub(super) event: String,
     pub(super) route: Option<String>,
-    /// Counted apart: what is usual must not crowd out a warning of the same name.
+    /// INFO lines are counted separately, so that they cannot suppress a warning with the same event name.
     pub(super) is_info: bool,
 }
 
@@ -37,14 +37,14 @@ struct Window {
 }
 
 impl Window {
-    /// A window that lies in the future is over too: somebody has set the clock back.
+    /// Whether the window has ended. One that begins in the future has too, because the clock was set back.
     fn is_over(&self, now: Timestamp) -> bool {
         let age = now.duration_since(self.began);
         age.is_negative() || age >= SignedDuration::try_from(WINDOW).unwrap_or(SignedDuration::MAX)
     }
 }
 
-/// Lines that were left out.
+/// The number of lines that were suppressed in one window.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Suppressed {
     pub(super) subject: Subject,
@@ -57,7 +57,7 @@ impl Limiter {
         Self { limit, windows: HashMap::new() }
     }
 
-    /// Whether a line is shown. Windows that are over are to be taken with [`Limiter::take_over`] before.
+    /// Returns whether to log a line. Call [`Limiter::take_over`] first, to end expired windows.
     pub(super) fn admit(&mut self, now: Timestamp, level: Level, subject: Subject) -> bool {
         if self.windows.len() >= MAX_WINDOWS && !self.windows.contains_key(&subject) {
             return true;
@@ -68,17 +68,17 @@ impl Limiter {
             return true;
         }
         window.suppressed += 1;
-        // The count is as important as the worst line in it.
+        // Log the count at the level of the most severe suppressed line.
         window.level = window.level.min(level);
         false
     }
 
-    /// Ends the windows that are over and gives what was left out in them.
+    /// Ends the expired windows, and returns their counts of suppressed lines.
     pub(super) fn take_over(&mut self, now: Timestamp) -> Vec<Suppressed> {
         self.take(|window| window.is_over(now))
     }
 
-    /// Ends all windows.
+    /// Ends all windows, and returns their counts of suppressed lines.
     pub(super) fn take_all(&mut self) -> Vec<Suppressed> {
         self.take(|_| true)
     }

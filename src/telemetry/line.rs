@@ -7,20 +7,20 @@ use tracing::field::{Field, Visit};
 use crate::config::LogFormat;
 use crate::config::problem::breaks_lines;
 
-/// Bytes of a value that are shown. Values come from peers, too.
+/// The most bytes logged of a field value, since values can come from peers.
 const MAX_VALUE: usize = 2048;
 
-/// Text fields of libraries that are shown. Others may hold whole messages, bodies and credentials included: AMQP
-/// clients are generous with them.
+/// The text fields of library events that are logged. Others are dropped, because AMQP clients put whole messages,
+/// bodies and credentials into them.
 const LIBRARY_TEXTS: [&str; 5] = ["error", "err", "reason", "cause", "channel"];
 
 /// One line of the log.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) level: Level,
-    /// The stable name; the target, for a line of a library.
+    /// The stable event name, or the `tracing` target for a library's event.
     pub(super) event: String,
-    /// In the order in which they were given.
+    /// The fields, in the order in which they were given.
     pub(super) fields: Vec<(String, Value)>,
     pub(super) message: String,
 }
@@ -28,7 +28,7 @@ pub(super) struct Line {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
     Text(String),
-    /// As it is printed in both forms.
+    /// A number, already formatted; text and JSON use the same form.
     Number(String),
     Bool(bool),
 }
@@ -49,7 +49,7 @@ impl Line {
         collector.line
     }
 
-    /// The value of a text field.
+    /// Returns the value of a text field.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(field, _)| field == name).and_then(|(_, value)| match value {
             Value::Text(text) => Some(text.as_str()),
@@ -57,24 +57,24 @@ impl Line {
         })
     }
 
-    /// The line, with its end.
+    /// Renders the line, including its line feed.
     pub(super) fn render(&self, format: LogFormat, now: Timestamp) -> String {
         let mut out = String::with_capacity(256);
         let written = match format {
             LogFormat::Json => self.write_json(&mut out, now),
-            // What the journal does not take is for people.
+            // With journald, this text is the fallback that goes to stderr.
             LogFormat::Text | LogFormat::Auto | LogFormat::Journald => self.write_text(&mut out, now),
         };
-        debug_assert!(written.is_ok(), "a String takes everything");
+        debug_assert!(written.is_ok(), "writing to a String cannot fail");
         out.push('\n');
         out
     }
 
-    /// What happened, without when and how important it is.
+    /// Renders the event, fields and message, without time stamp and level.
     pub(super) fn sentence(&self) -> String {
         let mut out = String::with_capacity(256);
         let written = self.write_sentence(&mut out);
-        debug_assert!(written.is_ok(), "a String takes everything");
+        debug_assert!(written.is_ok(), "writing to a String cannot fail");
         out
     }
 
@@ -147,8 +147,8 @@ fn write_plain(out: &mut String, text: &str) -> fmt::Result {
     })
 }
 
-/// Backslashes are single, so that the name of a queue can be copied. As on the command line of Windows, only those before a quote
-/// are doubled: where the value ends stays certain.
+/// Writes a quoted value. Backslashes stay single, so that a queue name can be copied. As on the Windows command line,
+/// only those before a quote are doubled, which keeps the end of the value unambiguous.
 fn write_quoted(out: &mut String, text: &str) -> fmt::Result {
     out.push('"');
     let mut backslashes = 0;
@@ -178,7 +178,7 @@ fn write_json_string(out: &mut String, text: &str) -> fmt::Result {
     for character in text.chars() {
         match character {
             '"' | '\\' => write!(out, "\\{character}")?,
-            // All of them are in the basic plane, so that one escape is enough.
+            // All these characters are in the Basic Multilingual Plane, so no surrogate pair is needed.
             _ if breaks_lines(character) => write!(out, "\\u{:04x}", u32::from(character))?,
             _ => out.push(character),
         }
@@ -191,7 +191,7 @@ fn escaped(character: char) -> impl fmt::Display {
     character.escape_default()
 }
 
-/// Puts the fields of an event into a line.
+/// A `tracing` visitor that collects an event's fields into a log line.
 struct Collector {
     line: Line,
     is_ours: bool,
@@ -212,7 +212,7 @@ impl Collector {
             (_, Value::Text(_)) if !self.is_ours && !LIBRARY_TEXTS.contains(&name) => return,
             (_, value) => value,
         };
-        // These are ours in every line; a name occurs once.
+        // Rename fields that collide with the fixed keys of every line, and keep each name unique.
         let name =
             if matches!(name, "ts" | "level" | "event" | "message") { format!("{name}_") } else { name.to_owned() };
         match self.line.fields.iter_mut().find(|(present, _)| *present == name) {
@@ -253,7 +253,7 @@ impl Visit for Collector {
     }
 }
 
-/// Takes [`MAX_VALUE`] bytes and then stops whoever is writing.
+/// A string writer that truncates at [`MAX_VALUE`] bytes and then fails, to stop the formatting early.
 struct Bounded(String);
 
 impl fmt::Write for Bounded {

@@ -12,21 +12,21 @@
 //! {"ts":"2026-11-30T06:22:23.123Z","level":"warn","event":"message_refused","route":"orders",…,"message":"refused a message"}
 //! ```
 //!
-//! `event` is the stable name of what happened. Lines without one come from libraries: they get their target for a
-//! name, are shown from WARN up unless the level is `debug` or `trace`, and keep only the fields that can't hold a
-//! message or a password. Control characters in values are escaped, so that no peer can forge a line; values are cut at
-//! 2 KiB. Into the journal goes each field by its own name behind `MQBRIDGE_`, as it is.
+//! `event` is the stable name of what happened. Lines without one come from libraries: they are named after their
+//! target, are logged only from WARN up unless the level is `debug` or `trace`, and keep only the fields that cannot
+//! hold a message or a password. Control characters in values are escaped, so that no peer can forge a line, and values
+//! are truncated at 2 KiB. The journal gets each field unescaped, under its name with the prefix `MQBRIDGE_`.
 //!
-//! # What is limited
-//! WARN and ERROR lines, by event and route: the first `repeat_limit` in ten seconds are shown, the others counted, and
-//! the count follows as one line with `suppressed` once the ten seconds are over and anything else is logged or
-//! [`LogHandle::settle`] is called. So are the INFO lines that any sender can bring about as often as it likes: sessions
-//! that are opened and closed. Other INFO lines are not limited: each is a state change or a summary, and the summary is
-//! what operators watch. Nor are DEBUG lines: whoever asks for every message gets every message.
+//! # Rate limiting
+//! WARN and ERROR lines are limited by event and route: the first `repeat_limit` in ten seconds are logged, and the
+//! others are counted. The count follows as one line with `suppressed` once the ten seconds are over and anything else
+//! is logged or [`LogHandle::settle`] is called. The same applies to the INFO lines that a peer can trigger at will:
+//! sessions being opened and closed. Other INFO lines are state changes or summaries, and are not limited. Neither are
+//! DEBUG lines.
 //!
-//! # What it costs
-//! A line is formatted by whoever logs it and written by a thread of its own. When stderr takes nothing for so long that
-//! 4 MiB of lines wait, further lines are lost and counted; nobody else is held up.
+//! # Cost
+//! A line is formatted by the thread that logs it, and written by a dedicated thread. If stderr blocks until 4 MiB of
+//! lines are waiting, further lines are dropped and counted; the caller never blocks.
 
 use std::fmt;
 use std::io;
@@ -52,26 +52,26 @@ pub use super::sink::{Record, Sink};
 /// Why the log can't be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// There is one already.
-    #[error("the log was started before")]
+    /// A global subscriber is already installed.
+    #[error("the log is already started")]
     AlreadyStarted,
-    /// The thread that writes it.
-    #[error("the log's thread can't be started: {0}")]
+    /// The writer thread cannot be spawned.
+    #[error("cannot start the log thread: {0}")]
     Thread(io::Error),
 }
 
-/// Starts the log of the process on stderr, or in the journal whose socket `journal` is: when `[log] format` asks for it, or
-/// says nothing and stderr is the journal's anyway.
+/// Installs the process-wide log. It writes to the journal socket at `journal` if `[log] format` selects that, or is
+/// unset and stderr is connected to the journal; otherwise to stderr.
 ///
-/// `quiet` names the targets of libraries that are never heard, at no level: they repeat what the bridge logs in words of
-/// their own, and print messages with their bodies.
+/// `quiet` lists library targets that are never logged, because they duplicate the bridge's own events and print
+/// message bodies.
 pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) -> Result<LogHandle, LogError> {
     let format = match config.format {
         LogFormat::Auto if is_read_by(journal) => LogFormat::Journald,
         LogFormat::Auto => LogFormat::Text,
         chosen => chosen,
     };
-    // Where no socket can be made, stderr is left.
+    // If the socket cannot be created, fall back to stderr.
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
     let sink = Background::start(io::stderr(), journal).map_err(LogError::Thread)?;
     let (layer, handle) = layer(&LogConfig { format, ..*config }, quiet, sink, Timestamp::now);
@@ -85,7 +85,7 @@ fn is_read_by(journal: &Path) -> bool {
     journal::reads_stderr(stream.as_deref()) && journal::is_there(journal)
 }
 
-/// The log as a layer, with a sink and a clock of the caller's choice.
+/// Creates the log as a `tracing` layer with the given sink and clock.
 pub fn layer(
     config: &LogConfig,
     quiet: &'static [&'static str],
@@ -104,24 +104,24 @@ pub fn layer(
     (LogLayer(Arc::clone(&log)), LogHandle(log))
 }
 
-/// A running log. Cheap to clone.
+/// A handle for controlling the running log. Cheap to clone.
 #[derive(Clone)]
 pub struct LogHandle(Arc<Log>);
 
 impl LogHandle {
-    /// The least important lines that are shown.
+    /// Returns the current log level.
     pub fn level(&self) -> LogLevel {
         self.0.level()
     }
 
-    /// Changes that, from the next line on.
+    /// Sets the log level, starting with the next line.
     pub fn set_level(&self, level: LogLevel) {
         self.0.level.store(rank(level), Ordering::Relaxed);
-        // Every place that logs remembers whether it is listened to.
+        // Each call site caches whether it is enabled.
         tracing::callsite::rebuild_interest_cache();
     }
 
-    /// The same, and says so when it is another one, as long as either shows it.
+    /// Sets the log level and logs the change, provided that the old or the new level includes INFO.
     pub fn change_level(&self, level: LogLevel) {
         let before = self.level();
         if before == level {
@@ -129,7 +129,7 @@ impl LogHandle {
         }
         let say = || {
             let (from, to) = (before.word(), level.word());
-            tracing::info!(event = "log_level_changed", from, to, "the log shows more or less from now on");
+            tracing::info!(event = "log_level_changed", from, to, "log level changed");
         };
         if level < before {
             say();
@@ -140,15 +140,15 @@ impl LogHandle {
         }
     }
 
-    /// Shows the counts of suppressed lines that are due, for when nothing else is logged.
+    /// Logs the counts of suppressed lines that are due. Call it periodically, in case nothing else is logged.
     pub fn settle(&self) {
         let now = (self.0.clock)();
         let due = self.0.limiter().take_over(now);
         self.0.show_suppressed(due, now);
     }
 
-    /// Shows all counts and waits until everything is written, for two seconds at most. To be called before the
-    /// process ends.
+    /// Logs all pending counts and waits up to two seconds for all lines to be written. Call it before the process
+    /// ends.
     pub fn flush(&self) {
         const PATIENCE: Duration = Duration::from_secs(2);
         let all = self.0.limiter().take_all();
@@ -163,7 +163,7 @@ impl fmt::Debug for LogHandle {
     }
 }
 
-/// What `tracing` hands its events to.
+/// The `tracing` layer that formats, rate-limits and writes events.
 #[derive(Clone)]
 pub struct LogLayer(Arc<Log>);
 
@@ -175,7 +175,7 @@ impl fmt::Debug for LogLayer {
 
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        // Somebody who only asks whether a level is shown is no event, and no span either.
+        // Exclude spans instead of requiring events, because a `tracing::enabled!` check is neither.
         !metadata.is_span() && self.0.shows(metadata)
     }
 
@@ -195,7 +195,7 @@ struct Log {
     level: AtomicU8,
     quiet: &'static [&'static str],
     limiter: Mutex<Limiter>,
-    /// Lines that the sink had no room for.
+    /// The number of lines dropped because the sink was full.
     lost: AtomicU64,
     sink: Box<dyn Sink>,
     clock: Box<dyn Fn() -> Timestamp + Send + Sync>,
@@ -209,11 +209,11 @@ impl Log {
 
     fn shows(&self, metadata: &Metadata<'_>) -> bool {
         let level = self.level();
-        // `tracing` orders levels by how much they show.
+        // In `tracing`, a more verbose level compares as greater.
         *metadata.level() <= level_of(level) && (is_ours(metadata) || self.is_worth_a_line(metadata, level))
     }
 
-    /// Whether a line of a library is shown.
+    /// Whether a library's event is logged.
     fn is_worth_a_line(&self, metadata: &Metadata<'_>, level: LogLevel) -> bool {
         let is_quiet = |quiet: &&str| metadata.target().split("::").next() == Some(*quiet);
         !self.quiet.iter().any(is_quiet) && (*metadata.level() <= Level::WARN || level >= LogLevel::Debug)
@@ -242,7 +242,7 @@ impl Log {
             let route = subject.route.map(|route| ("route".to_owned(), Value::Text(route)));
             let count = ("suppressed".to_owned(), Value::Number(count.to_string()));
             let fields = route.into_iter().chain([count]).collect();
-            let message = "more lines like this were left out".to_owned();
+            let message = "similar lines were suppressed".to_owned();
             self.show(&Line { level, event: subject.event, fields, message }, now);
         }
     }
@@ -258,7 +258,7 @@ impl Log {
                 level: Level::WARN,
                 event: "log_lines_lost".to_owned(),
                 fields: vec![("lost".to_owned(), Value::Number(lost.to_string()))],
-                message: "the log was not read for too long".to_owned(),
+                message: "log lines were dropped because the log output was blocked".to_owned(),
             };
             if !self.sink.put(self.record(&line, now)) {
                 self.lost.fetch_add(lost, Ordering::Relaxed);
@@ -276,10 +276,10 @@ impl Log {
     }
 }
 
-/// INFO lines that a sender can bring about as often as it likes.
+/// The INFO events that a peer can trigger without limit, and that are therefore rate-limited.
 const AT_WILL: [&str; 2] = ["session_opened", "session_closed"];
 
-/// Whether a line has a stable name, which those of libraries don't.
+/// Whether an event is the bridge's own: those of libraries have no `event` field.
 fn is_ours(metadata: &Metadata<'_>) -> bool {
     metadata.fields().field("event").is_some()
 }

@@ -1,8 +1,8 @@
-//! What operators see: the log, and the numbers.
+//! The log and the counters.
 //!
-//! * [`log`] — events as lines of text or JSON on stderr, or as fields in systemd's journal;
-//! * the counters, which the summaries, `status` and `/metrics` show. Counting costs an atomic addition where messages pass,
-//!   and a short lock where that is rare or shared by a batch.
+//! * [`log`] writes events as lines of text or JSON to stderr, or as fields to the systemd journal.
+//! * The counters feed the log summaries, `status` and `/metrics`. Counting costs an atomic addition on the message
+//!   path, and a short lock for rare or batched events.
 
 mod counters;
 mod journal;
@@ -23,7 +23,7 @@ pub use counters::{
 pub use latency::{Latency, LatencyReading};
 pub use skew::{SessionSkew, Skew, SkewReading};
 
-/// Whole milliseconds, as events and `status` give them.
+/// Converts a duration to whole milliseconds, the unit used in events and `status`.
 pub fn millis(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

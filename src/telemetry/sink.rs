@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use super::journal::Journal;
 
-/// A line of the log.
+/// A rendered log line, ready to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// As it is written to stderr, with its newline.
+    /// The text for stderr, including its line feed.
     pub line: String,
-    /// As it is sent to the journal; then it is written to stderr only when the journal does not take it.
+    /// The datagram for the journal. If it is present, `line` is written only if sending fails.
     pub datagram: Option<Vec<u8>>,
 }
 
@@ -22,28 +22,27 @@ impl Record {
     }
 }
 
-/// Where lines go.
+/// A destination for rendered log lines.
 pub trait Sink: Send + Sync {
-    /// Takes a line. `false` when there is no room for it. Never waits.
+    /// Queues a line without blocking. Returns `false` if the sink is full.
     fn put(&self, record: Record) -> bool;
 
-    /// Waits until everything taken so far is written, but no longer than `patience`.
+    /// Waits up to `patience` for all queued lines to be written.
     fn flush(&self, patience: Duration);
 }
 
-/// Writes lines on a thread of its own, so that a pipe that nobody reads holds up the log and nothing else.
+/// A sink that writes on its own thread, so that a blocked pipe stalls only the log.
 pub(super) struct Background {
     queue: Arc<Queue>,
 }
 
-/// Bytes of lines that may wait for the thread. When there are more the reader has been away for a while, and the
-/// lines that don't fit are counted instead.
+/// The most bytes that may wait for the writer thread. Lines beyond that are dropped and counted.
 const MAX_WAITING: usize = 4 << 20;
 
 #[derive(Default)]
 struct Queue {
     state: Mutex<State>,
-    /// Something has come, or everything is written.
+    /// Signals that lines were queued, or that all lines are written.
     changed: Condvar,
 }
 
@@ -125,9 +124,9 @@ impl Queue {
     }
 }
 
-/// Writes a line as far as it goes. A log that can't be written has nobody to complain to.
+/// Writes a line on a best-effort basis. Errors are ignored, because there is nowhere to report them.
 fn write_line(out: &mut impl Write, mut rest: &[u8]) {
-    // Standard error may be shared with somebody who made it non-blocking.
+    // Retry briefly: another process that shares stderr may have made it non-blocking.
     const PATIENCE: Duration = Duration::from_millis(10);
     let mut attempts_left = 100;
     while !rest.is_empty() {

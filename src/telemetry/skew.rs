@@ -1,9 +1,10 @@
 use std::sync::{Mutex, PoisonError};
 
-/// How far the clocks of senders are from ours, as far as what they send shows it: the largest of the last minutes.
+/// Tracks the largest clock skew between senders and this machine over the last ten minutes, estimated from sent times.
 ///
-/// A message that was sent in the future shows a clock that is ahead. One that was sent in the past shows nothing by itself,
-/// for it may have waited; the youngest of a session in a minute shows by how much its sender's clock is behind at the most.
+/// A sent time in the future shows a clock that is ahead. One in the past proves nothing, because the message may have
+/// been queued; but the youngest message of a session in each minute gives an upper bound on how far the sender's clock
+/// is behind.
 #[derive(Debug, Default)]
 pub struct Skew(Mutex<[Minute; MINUTES]>);
 
@@ -14,21 +15,21 @@ struct Minute {
     behind: u64,
 }
 
-/// Minutes that count.
+/// The number of one-minute buckets that are kept.
 const MINUTES: usize = 10;
-/// Seconds of one.
+/// The length of a bucket, in seconds.
 const MINUTE: u64 = 60;
 
-/// The largest differences, in seconds.
+/// The largest clock skew in each direction, in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SkewReading {
-    /// Of clocks that are ahead of ours.
+    /// How far a sender's clock is ahead of this machine's.
     pub ahead: u64,
-    /// Of clocks that are behind ours, at the most.
+    /// An upper bound on how far a sender's clock is behind this machine's.
     pub behind: u64,
 }
 
-/// What the messages of one session show. Belongs to whoever receives them.
+/// Estimates the clock skew from the messages of one session. Owned by the session's receiver.
 #[derive(Debug, Default)]
 pub struct SessionSkew {
     minute: u64,
@@ -36,7 +37,7 @@ pub struct SessionSkew {
 }
 
 impl SessionSkew {
-    /// A message was sent at `sent` by its sender's clock, and is here at `now` by ours, both in seconds since 1970.
+    /// Records a message's sent time by the sender's clock and its arrival time by the local one, both in Unix seconds.
     pub fn note(&mut self, all: &Skew, sent: u64, now: u64) {
         if sent > now {
             all.put(now, |minute| minute.ahead = minute.ahead.max(sent - now));
@@ -49,7 +50,7 @@ impl SessionSkew {
         self.youngest = Some(self.youngest.map_or(age, |youngest| youngest.min(age)));
     }
 
-    /// What came so far counts. To be called at the end of a session.
+    /// Adds the pending estimate to `all`. Call it at the end of a session.
     pub fn settle(&mut self, all: &Skew) {
         if let Some(youngest) = self.youngest.take().filter(|youngest| *youngest > 0) {
             all.put(self.minute * MINUTE, |minute| minute.behind = minute.behind.max(youngest));
@@ -58,7 +59,7 @@ impl SessionSkew {
 }
 
 impl Skew {
-    /// The largest differences of the last ten minutes; `now` is in seconds since 1970.
+    /// Returns the largest skew of the last ten minutes. `now` is in Unix seconds.
     pub fn largest(&self, now: u64) -> SkewReading {
         let minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = |minute: &&Minute| now / MINUTE - minute.number.min(now / MINUTE) < MINUTES as u64;
@@ -76,7 +77,7 @@ impl Skew {
         if minute.number < number {
             *minute = Minute { number, ..Minute::default() };
         }
-        // What is said of a minute that is long over says nothing of now.
+        // Ignore an update for a minute whose bucket has since been reused.
         if minute.number == number {
             change(minute);
         }
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(all.largest(NOW + 700).ahead, 0);
     }
 
-    /// A backlog is no wrong clock, as long as anything young comes with it.
+    /// A backlog is not mistaken for skew if a recent message arrives with it.
     #[test]
     fn only_the_youngest_message_of_a_session_shows_a_clock_that_is_behind() {
         let all = Skew::default();

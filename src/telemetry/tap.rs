@@ -1,4 +1,4 @@
-//! Copies of what passes through the routes, for `mqbridge tap`. A route never waits for a reader.
+//! Passes copies of routed messages to `mqbridge tap`. A route never waits for a tap's reader.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,8 @@ const MAX_BODY: usize = 64 << 10;
 /// Bytes of a name, label or reason that are kept.
 const MAX_TEXT: usize = 1024;
 
-/// What happened to one message. It has no headers, because those hold encrypted keys and application data.
+/// A tap's description of one message and its outcome. Headers are omitted, because they hold encrypted keys and
+/// application data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Passage {
     /// `published`, `taken`, `refused` or `set-aside`.
@@ -43,7 +44,7 @@ pub(crate) struct Passage {
 }
 
 impl Passage {
-    /// Shortens long texts, and returns the memory that is left in use.
+    /// Truncates long strings, and returns the approximate memory used.
     fn shorten(&mut self) -> usize {
         let Self { message_id, foreign_id, queue, exchange, routing_key, label, reason, .. } = self;
         let mut size = size_of::<Tapped>();
@@ -60,17 +61,17 @@ impl Passage {
 /// A body as it leaves the bridge, and its MSMQ body type.
 pub(crate) type BodyRef<'a> = (&'a [u8], u32);
 
-/// A message that a tap has seen.
+/// A message that is buffered for a tap's reader.
 #[derive(Debug)]
 pub(crate) struct Tapped {
-    /// Since 1970.
+    /// When the message was seen, as time since the Unix epoch.
     pub(crate) time: Duration,
     /// Empty if the message was for no route.
     pub(crate) route: String,
     pub(crate) passage: Passage,
     /// The beginning of the body, and the body type. Only for a tap with bodies.
     pub(crate) body: Option<(Vec<u8>, u32)>,
-    /// Messages that followed this one and did not fit.
+    /// The number of following messages that were dropped because the buffer was full.
     pub(crate) lost_after: u64,
     size: usize,
 }
@@ -174,7 +175,7 @@ pub(crate) struct Attached<'a> {
 }
 
 impl Attached<'_> {
-    /// The oldest waiting message.
+    /// Removes and returns the oldest buffered message.
     pub(crate) fn pop(&self) -> Option<Tapped> {
         let mut waiting = self.tap.waiting();
         let tapped = waiting.messages.pop_front()?;
