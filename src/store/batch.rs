@@ -1,7 +1,7 @@
-//! One batch of requests, applied to the tables within the writer's transaction.
+//! Applies one batch of requests to the tables, inside the writer's transaction.
 //!
-//! Requests are taken in order, so that quotas and duplicates are judged as if each had its own transaction. Rows
-//! that come are collected and put in at the end, sorted: the engine then packs its pages and touches each once.
+//! Requests are applied in order, so quota and duplicate checks behave as if each had its own transaction. New rows are
+//! collected and inserted at the end in key order, so that redb packs its pages and touches each only once.
 
 mod deliveries;
 mod relocation;
@@ -28,24 +28,24 @@ use super::{
 };
 use crate::mqqb::sequence::Turn;
 
-/// Whether quotas are kept.
+/// Whether the store's quota and the volume's reserve apply when a message is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Room {
     WithinQuotas,
     AsMuchAsThereIs,
 }
 
-/// What a message has behind it that is stored.
+/// Redelivery flag and set-aside reason that are written with a message.
 #[derive(Clone, Copy, Default)]
 struct Past<'a> {
     may_be_repeated: bool,
     reason: Option<&'a SetAside>,
 }
 
-/// Positions further apart are sought one by one; nearer ones are found by walking over what is between.
+/// Positions at most this far apart are removed in one range scan; more distant ones are looked up separately.
 const NEAR: u64 = 32;
 
-/// What the writer knows beside the database, and what it needs for every batch.
+/// The writer's in-memory state: cached tables, limits and uncommitted changes.
 #[derive(Debug)]
 pub(super) struct Books {
     pub(super) ledger: Ledger,
@@ -54,39 +54,39 @@ pub(super) struct Books {
     pub(super) sequences: Sequences,
     /// Rows in the table `notes`, for the estimate of free space.
     pub(super) notes: u64,
-    /// Bytes that all queues together may hold.
+    /// Maximum total bytes in all queues.
     pub(super) quota: u64,
-    /// What the volume has left, as far as that can be known.
+    /// Free space on the volume; `None` if unknown.
     pub(super) volume: Option<Volume>,
-    /// Messages that arrived before may have been published before.
+    /// Messages with a lower arrival number may already have been published.
     pub(super) repeated_below: u64,
-    /// The next of the numbers that are given out, and whether that has changed in this batch.
+    /// Counter for the ids of messages that the bridge creates.
     pub(super) ordinals: Ordinals,
-    /// When its lives began.
+    /// Start times of the store's epochs.
     pub(super) lives: Lives,
     pub(super) reservations: Reservations,
     pub(super) pending: Pending,
     pub(super) parked: Parked,
-    /// A transaction has failed, and they were not read from the disk since.
+    /// Set after a failed transaction, until this state is reloaded from disk.
     pub(super) is_stale: bool,
 }
 
-/// Space on the volume of the store. Removals need some too: what is reserved is not given to messages.
+/// Free space on the store's volume. `reserve` is kept for removals, which also need space.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Volume {
     pub(super) free: u64,
     pub(super) reserve: u64,
 }
 
-/// Numbers for messages of our own.
+/// Counter for the ids of messages that the bridge creates, with a dirty flag.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ordinals {
     pub(super) next: u32,
     pub(super) changed: bool,
 }
 
-/// The lives of the store, by their first arrivals: when each began, in seconds since 1970 (UTC). And whether that is not
-/// on disk yet.
+/// The store's epochs: maps each epoch's first arrival number to its start time in Unix seconds. `changed` is the dirty
+/// flag.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lives {
     pub(super) begun: BTreeMap<u64, u32>,
@@ -94,11 +94,11 @@ pub(super) struct Lives {
 }
 
 impl Lives {
-    /// Begins one with the arrival that is next, and forgets those that nothing is left of: `oldest` is the first arrival
-    /// that is there.
+    /// Starts an epoch at arrival number `next` and drops the epochs that have no messages left. `oldest` is the lowest
+    /// arrival number still stored.
     fn begin(&mut self, next: u64, oldest: u64, now: u32) -> Vec<(u64, u32)> {
         let last = self.begun.last_key_value().map_or(0, |(_, begun)| *begun);
-        // Also when nothing came since the last one: that is not known of a store that was restored from a copy.
+        // Start a new epoch even if the last one looks empty: a store restored from a backup cannot know that it was.
         self.begun.insert(next, now.max(last.saturating_add(1)));
         if let Some((first, _)) = self.begun.range(..=oldest.min(next)).next_back() {
             self.begun = self.begun.split_off(&first.clone());
@@ -109,20 +109,21 @@ impl Lives {
 }
 
 impl Volume {
-    /// Pages, copies of the tree and what else goes with messages take as much again as their bytes.
+    /// Checks that `bytes` fit without using the reserve. They count twice, to allow for page and B-tree overhead.
     pub(super) const fn has_room(self, bytes: u64) -> Result<(), StoreError> {
         let Self { free, reserve } = self;
         if free.saturating_sub(2 * bytes) < reserve { Err(StoreError::VolumeFull { free, reserve }) } else { Ok(()) }
     }
 
-    /// The file does not shrink: what was removed from it is room for what comes. How much that is the engine does not
-    /// say cheaply; this is what is surely there.
+    /// Adds the file's free pages to the free space: the file never shrinks, but redb reuses its pages. redb has no
+    /// cheap way to count them, so this is a lower bound.
     pub(super) fn with_free_pages(self, allocated: u64, content: &Content) -> Self {
-        /// Tables, the engine's own books, and the pages that a transaction changes before the old ones are free.
+        /// Fixed overhead: tables, redb's metadata, and the pages that a transaction copies before it frees the old
+        /// ones.
         const FIXED: u64 = 2 << 20;
-        /// A message's row with what is lost at the ends of pages; its frame takes 1.6 times its bytes at the most.
+        /// Overhead of a message's row, including padding. The frame itself takes at most 1.6 times its size.
         const EACH: u64 = 128;
-        /// A row of a history.
+        /// Size of one history row.
         const ROW: u64 = 96;
         let used = (content.bytes / 5)
             .saturating_mul(8)
@@ -133,7 +134,7 @@ impl Volume {
     }
 }
 
-/// What the file holds.
+/// Totals used to estimate how much of the file is in use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Content {
     pub(super) bytes: u64,
@@ -142,7 +143,7 @@ pub(super) struct Content {
 }
 
 impl Books {
-    /// What the file holds.
+    /// Returns the totals for the free-space estimate.
     pub(super) fn content(&self) -> Content {
         let history_rows = (self.history.rows() + self.foreign.rows() + self.sequences.rows()) as u64 + self.notes;
         Content { bytes: self.ledger.bytes(), messages: self.ledger.messages(), history_rows }
@@ -164,7 +165,8 @@ impl Books {
             || self.history.changed().next().is_some()
     }
 
-    /// 0 is left out, and no run of numbers goes over the end.
+    /// Allocates `count` consecutive message ordinals and returns the first. Skips 0, and restarts at 1 if the range
+    /// would overflow.
     fn take_ordinals(&mut self, from: Option<u32>, count: u32) -> u32 {
         let first = from.unwrap_or(self.ordinals.next).max(1);
         let (first, next) = match first.checked_add(count) {
@@ -176,7 +178,7 @@ impl Books {
     }
 }
 
-/// What became of a request.
+/// Result of one request in a batch.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Store(Result<Enqueued, StoreError>),
@@ -192,7 +194,7 @@ pub(super) enum Outcome {
 }
 
 impl Request {
-    /// Tells whoever asked.
+    /// Passes the outcome to the request's callback.
     pub(super) fn settle(self, outcome: Outcome) {
         match (self, outcome) {
             (
@@ -216,11 +218,12 @@ impl Request {
                 Outcome::Done,
             ) => done(Ok(())),
             (Self::Rows { .. } | Self::Reserve { .. }, _) => {}
-            (request, outcome) => request.fail(StoreError::Disk(format!("{outcome:?} is no answer to the request"))),
+            (request, outcome) => request
+                .fail(StoreError::Disk(format!("internal error: unexpected outcome {outcome:?} for a store request"))),
         }
     }
 
-    /// Tells whoever asked that nothing was done, or that it is not known to be on disk.
+    /// Passes an error to the request's callback: the request was not applied, or is not known to be on disk.
     pub(super) fn fail(self, error: StoreError) {
         match self {
             Self::Offer(offer) => {
@@ -229,7 +232,7 @@ impl Request {
                 }
                 offer.waiter.settled(Err(error));
             }
-            // The writer knows.
+            // The writer creates these requests itself; they have no callback.
             Self::Rows { .. } | Self::Reserve { .. } => {}
             Self::Store { message, done, .. }
             | Self::StoreDelivery { message, done, .. }
@@ -266,7 +269,7 @@ impl Request {
     }
 }
 
-/// Applies the requests; `None` when they change nothing, so that there is nothing to commit.
+/// Applies the requests. Returns their outcomes, and whether anything changed and needs a commit.
 ///
 /// `rows` is scratch space.
 pub(super) fn apply(
@@ -298,7 +301,7 @@ pub(super) fn apply(
                 Outcome::Store(batch.store_delivery(transaction, message, record, *is_retry)?)
             }
             Request::UpdateDeliveries { update, .. } => batch.update_deliveries(update).map(|()| Outcome::Done)?,
-            // The writer has seen to both before the transaction.
+            // The writer handled both before the transaction began.
             Request::Offer(_) | Request::WriteHead { .. } => Outcome::Done,
             Request::Rows { rows, is_whole, .. } => {
                 rows.iter().try_for_each(|row| batch.write_late(row, *is_whole))?;
@@ -359,8 +362,7 @@ pub(super) fn apply(
     Ok((outcomes, changed))
 }
 
-/// Does what is to be done with a message of a stream, unless one before it failed; and breaks the stream off when this one
-/// does.
+/// Runs `act` unless an earlier message of the stream failed. If `act` fails, marks the stream as broken.
 fn in_stream(
     stream: Option<&Stream>,
     act: impl FnOnce() -> Result<Enqueued, StoreError>,
@@ -376,21 +378,21 @@ struct Batch<'t, 'r> {
     messages: Table<'t, &'static MessageKey, &'static [u8]>,
     books: &'r mut Books,
     rows: &'r mut Vec<u8>,
-    /// Rows to be put in: their place in `rows`.
+    /// Rows to insert: key and byte range in `rows`.
     new_rows: Vec<(MessageKey, Range<usize>)>,
-    /// Slices to be put in: body, frame, where to cut it.
+    /// Frame slices to insert: body number, frame and byte ranges.
     new_slices: Vec<(u64, &'r Bytes, Vec<Range<usize>>)>,
-    /// Slices of messages that were removed: body and number.
+    /// Slices of removed messages: body number and slice count.
     dropped_slices: Vec<(u64, u16)>,
-    /// Later ones of a key replace earlier ones.
+    /// Notes to write; the last one for a key wins.
     notes: Vec<&'r Note>,
     new_deliveries: Vec<(&'r DeliveryRecord, RowKey)>,
     delivery_updates: Vec<&'r DeliveryUpdate>,
 }
 
 impl<'r> Batch<'_, 'r> {
-    /// Stores what goes with a message or with its removal. An acknowledgment that can't be stored is no reason to
-    /// refuse what it acknowledges: it is missing, and that is logged.
+    /// Stores the acknowledgments that accompany a message or its removal. A failure is only logged: a lost
+    /// acknowledgment is no reason to refuse the message.
     fn accompany(&mut self, companions: &'r [NewMessage], room: Room) {
         for companion in companions {
             if let Err(error) = self.store(companion, room) {
@@ -399,7 +401,7 @@ impl<'r> Batch<'_, 'r> {
         }
     }
 
-    /// Nothing of a stream is stored behind a gap.
+    /// Stores a message, unless an earlier message of its stream failed.
     fn store_in_stream(&mut self, message: &'r NewMessage, may_be_repeated: bool) -> Result<Enqueued, StoreError> {
         let past = Past { may_be_repeated, reason: None };
         in_stream(message.stream.as_ref(), || match self.store_row(message, Room::WithinQuotas, past) {
@@ -414,19 +416,19 @@ impl<'r> Batch<'_, 'r> {
         })
     }
 
-    /// A message that is refused has had its turn all the same.
+    /// Records a refused transactional message, which still advances its sequence.
     fn refuse_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
         in_stream(refusal.stream.as_ref(), || {
             let (turn, last) = self.books.sequences.turn(&refusal.sequence, refusal.stream.as_ref());
             if turn != Turn::Now {
                 return Ok(Enqueued::OutOfTurn(turn, last));
             }
-            // Nothing goes with a refusal that would make room for what is said of it: without room its sender keeps the
-            // message, as it does one that would be stored.
+            // A refusal frees no space for its acknowledgments. If they do not fit, fail, so that the sender keeps the
+            // message.
             for companion in &refusal.companions {
                 self.has_room(companion)?;
             }
-            // What anybody may have refused in another's name must not end the sequence that the other one is in.
+            // A refused message with a forged source must not end the real sender's current sequence.
             if self.books.sequences.is_from_elsewhere(&refusal.sequence) {
                 return Ok(Enqueued::OutOfTurn(Turn::NotYet, last));
             }
@@ -436,7 +438,8 @@ impl<'r> Batch<'_, 'r> {
         })
     }
 
-    /// Stores the answers to a message without a queue, if there is room for the last: its final acknowledgment.
+    /// Stores the acknowledgments for a message to an unknown queue, provided that the last one (the final
+    /// acknowledgment) fits.
     fn answer_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
         in_stream(refusal.stream.as_ref(), || {
             refusal.companions.last().map_or(Ok(()), |last| self.has_room(last))?;
@@ -445,11 +448,12 @@ impl<'r> Batch<'_, 'r> {
         })
     }
 
-    /// Stores what takes the place of a message that is refused as soon as it comes. Anybody can have as many refused as he
-    /// likes: what the quotas leave no room for is given up. On a full volume the sender keeps it.
+    /// Stores the acknowledgments and dead letter for a message that was refused on arrival. Any peer can cause
+    /// unlimited refusals, so whatever exceeds a quota is dropped. If the volume is full, fails so that the sender
+    /// keeps the message.
     fn replace_within_quotas(&mut self, instead: &'r Instead) -> Result<Enqueued, StoreError> {
         let letter = instead.dead_letter.as_deref().map(|(letter, _)| letter);
-        // Its sender was not told the first time, and tells it again.
+        // The sender missed the first acknowledgment and has resent the message.
         let recall = |(id, now)| self.books.history.recall(id, now);
         if letter.and_then(|letter| Some((letter.duplicate_key?, letter.received_at))).is_some_and(recall) {
             return Ok(Enqueued::Duplicate);
@@ -462,7 +466,7 @@ impl<'r> Batch<'_, 'r> {
         Ok(Enqueued::Refused { used: 0, quota: 0, kept: self.replace(instead, Room::WithinQuotas) })
     }
 
-    /// Whether a message would be within its queue's quota and that of the store.
+    /// Checks that a message fits within its queue's quota, the store's quota and the volume.
     fn has_room(&self, message: &NewMessage) -> Result<(), StoreError> {
         let in_store = self.books.bytes_in_quota();
         let Books { ledger, quota, volume, .. } = &*self.books;
@@ -508,7 +512,7 @@ impl<'r> Batch<'_, 'r> {
         let bytes = u64::from(length);
         let limited = room == Room::WithinQuotas;
         if let Some(volume) = volume {
-            // What accompanies a removal is smaller than what goes with it: the reserve is for both.
+            // An acknowledgment is smaller than the message whose removal it accompanies, so it may use the reserve.
             if limited {
                 volume.has_room(bytes)?;
             }
@@ -517,7 +521,7 @@ impl<'r> Batch<'_, 'r> {
         if limited && in_store.saturating_add(bytes) > *quota {
             return Err(StoreError::Full { used: in_store, quota: *quota });
         }
-        // What accompanies a message keeps to the quota of its own queue, and may fill the store beyond its own.
+        // A companion message obeys its own queue's quota, but may exceed the store's.
         let used = ledger.bytes_with_another(message.queue, message.counts_too);
         if used.saturating_add(bytes) > message.queue_quota {
             return Err(StoreError::QueueFull { used, quota: message.queue_quota });
@@ -538,12 +542,13 @@ impl<'r> Batch<'_, 'r> {
         Ok(Enqueued::Stored(position))
     }
 
-    /// Writes the row of a message of a head. It was judged when it came. Its sequence moves on only when the `whole` head is
-    /// written: else there may be messages before it that are not safe.
+    /// Writes the row of an in-memory message; its checks ran on arrival. Advances its sequence only if the whole head
+    /// is written (`is_whole`), because earlier messages might otherwise still be only in memory.
     fn write_late(&mut self, row: &'r LateRow, is_whole: bool) -> Result<(), Fault> {
         let LateRow { position, message, may_be_repeated } = row;
         let body = self.books.ledger.add(message.queue, message.frame.len() as u64);
-        let body = body.ok_or_else(|| Fault::new("a queue with messages is gone"))?;
+        let body =
+            body.ok_or_else(|| Fault::new("internal error: the queue of an in-memory message no longer exists"))?;
         if let Some(key) = message.duplicate_key {
             self.books.history.learn(key, message.received_at);
         }
@@ -551,7 +556,7 @@ impl<'r> Batch<'_, 'r> {
             self.books.sequences.advance(sequence, message.received_at);
         }
         self.put_message(message, *position, body, Past { may_be_repeated: *may_be_repeated, reason: None });
-        // Later rows may be there already: it can't wait for those that are put in at the end.
+        // Insert at once: rows with higher keys may exist, and the bulk insert at the end can only append.
         if let Some((key, place)) = self.new_rows.pop() {
             self.messages.insert(&key, self.rows.get(place).unwrap_or_default())?;
         }
@@ -559,7 +564,8 @@ impl<'r> Batch<'_, 'r> {
         Ok(())
     }
 
-    /// Its slices are kept under `body`, which is higher than all before.
+    /// Queues a message's row and slices for insertion. `body` is the key of the slices and must exceed all earlier
+    /// ones.
     fn put_message(&mut self, message: &'r NewMessage, position: Position, body: u64, past: Past<'_>) {
         let slices = cut::slices(message.frame.len());
         let head = Head {
@@ -605,7 +611,7 @@ impl<'r> Batch<'_, 'r> {
                 if wanted.first() != Some(&position) {
                     return true;
                 }
-                // The length of a row that can't be read is not known. Its slices are left behind.
+                // An unreadable row has no known length, and its slices are not removed.
                 removed.push(Row::decode(key, value).ok().map(|row| row.head));
                 false
             })?;
@@ -632,13 +638,16 @@ impl<'r> Batch<'_, 'r> {
     }
 
     fn open_queue(&mut self, name: &str) -> Result<QueueId, StoreError> {
-        self.books.ledger.queue(name).ok_or_else(|| StoreError::Disk("there are too many queues".to_owned()))
+        self.books
+            .ledger
+            .queue(name)
+            .ok_or_else(|| StoreError::Disk("cannot create the queue: the store has too many queues".to_owned()))
     }
 
-    /// Puts in what was collected, and the changed books.
+    /// Writes the collected rows and the changed writer state to the tables.
     fn write(mut self, transaction: &WriteTransaction) -> Result<(), Fault> {
         self.new_rows.sort_unstable_by_key(|(key, _)| *key);
-        // Of one queue and priority the new rows follow each other, and all that are there.
+        // Within one queue and priority, the new rows are contiguous and sort after all existing rows.
         let same_queue_and_priority =
             |a: &(MessageKey, Range<usize>), b: &(MessageKey, Range<usize>)| a.0[..5] == b.0[..5];
         for run in self.new_rows.chunk_by(same_queue_and_priority) {

@@ -1,4 +1,4 @@
-//! How the store is: what it holds and may hold, what its volume has left, and whether it can write.
+//! Store health: usage, quota, free space on the volume, and whether writes succeed.
 
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -6,37 +6,37 @@ use std::thread::JoinHandle;
 
 use super::Store;
 
-/// How a store is.
+/// Snapshot of the store's usage and health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreCondition {
     /// Bytes of the messages in all queues.
     pub used: u64,
     /// [`StoreOptions::quota`](super::StoreOptions::quota).
     pub quota: u64,
-    /// Bytes of the volume that the file takes; it does not shrink. 0 where there is no file.
+    /// Disk space allocated to the file, in bytes; it never shrinks. 0 if the store is not backed by a file.
     pub file: u64,
-    /// The volume that the file is on, where that can be told.
+    /// Space on the file's volume; `None` if unknown.
     pub volume: Option<VolumeSpace>,
     /// Commits since the store was opened.
     pub commits: u64,
-    /// How often something could not be written, since the store was opened.
+    /// Failed writes since the store was opened.
     pub failures: u64,
-    /// The file is in its place, and what was to be written last could be.
+    /// Whether the file is still at its path and the last write succeeded.
     pub is_writable: bool,
 }
 
-/// What a volume has, in bytes.
+/// Size and free space of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeSpace {
-    /// All of it.
+    /// Total size.
     pub size: u64,
-    /// What is free for this process, with what is held in a file of its own.
+    /// Space available to this process, including the space held in `store.spare`.
     pub free: u64,
-    /// What is kept of that for removals: nothing is taken any more when it comes to that.
+    /// Free space reserved for removals. New messages are refused when only this much is left.
     pub reserve: u64,
 }
 
-/// What the writer says of itself.
+/// Commit and failure counters that the writer updates.
 #[derive(Debug)]
 pub(super) struct Record {
     quota: u64,
@@ -55,25 +55,25 @@ impl Record {
         self.is_failing.store(false, Ordering::Relaxed);
     }
 
-    /// A batch could not be written.
+    /// Records a failed batch.
     pub(super) fn failed(&self) {
         self.failures.fetch_add(1, Ordering::Relaxed);
         self.is_failing();
     }
 
-    /// The database could not be opened anew and is open again, and nothing was to be written meanwhile.
+    /// Clears the failure flag after the database was reopened with no write pending.
     pub(super) fn reopened(&self) {
         self.is_failing.store(false, Ordering::Relaxed);
     }
 
-    /// Whatever of that batch could be written after all, its messages were not.
+    /// Sets the failure flag. Used when a batch's messages failed, even if its other requests succeeded on retry.
     pub(super) fn is_failing(&self) {
         self.is_failing.store(true, Ordering::Relaxed);
     }
 }
 
 impl Store {
-    /// How it is. Looks at the file and its volume.
+    /// Returns the store's usage and health. Queries the file system.
     pub fn condition(&self) -> StoreCondition {
         let shared = &self.writer.shared;
         StoreCondition {
@@ -87,19 +87,19 @@ impl Store {
         }
     }
 
-    /// Commits since the store was opened.
+    /// Returns the number of commits since the store was opened.
     pub fn commits(&self) -> u64 {
         self.writer.shared.record.commits.load(Ordering::Relaxed)
     }
 
-    /// The writer's thread has ended although the store was not closed, which only a defect can bring about: nothing is
-    /// written any more.
+    /// Returns whether the writer thread has exited although the store is open. Only a bug can cause this; nothing is
+    /// written afterwards.
     pub fn has_lost_its_writer(&self) -> bool {
         let handle = self.writer.handle.lock().unwrap_or_else(PoisonError::into_inner);
         handle.as_ref().is_some_and(JoinHandle::is_finished) && !self.writer.shared.closed.load(Ordering::Acquire)
     }
 
-    /// As a defect would leave it.
+    /// Simulates an unexpected exit of the writer thread.
     #[cfg(test)]
     pub(crate) fn lose_its_writer(&self) {
         let ended = std::thread::spawn(|| {});
@@ -128,7 +128,8 @@ mod tests {
         assert!(comes, "not in 120 s: {what}");
     }
 
-    /// A reader has met trouble, say, and nothing comes to be stored: the store says all the same that it can't write.
+    /// A failed reopen (for example after a read error) makes the store report itself unwritable, even with no write
+    /// pending.
     #[test]
     fn a_store_that_can_not_be_opened_again_says_so_before_anything_is_to_be_stored() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Where the database is, and how it is opened.
+//! Locates and opens the database.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -17,22 +17,22 @@ use super::fault::{Fault, describe, guarded};
 use super::recovery::pin::Pins;
 use super::spare::{Lent, Spare, WithSpare};
 
-/// The engine's cache: half of it may hold what a transaction has written.
+/// Size of redb's cache. Up to half of it may hold a transaction's dirty pages.
 const CACHE_BYTES: usize = 64 << 20;
 
-/// What a store is kept on in place of a file: memory, or a disk that fails or loses what was not synced.
+/// Storage backend that replaces the file: memory, or a simulated disk that fails or loses unsynced writes.
 ///
-/// Offsets and lengths are in bytes. What is written is safe once [`Medium::sync`] has returned.
+/// Offsets and lengths are in bytes. Written data is durable once [`Medium::sync`] has returned.
 pub trait Medium: fmt::Debug + Send + Sync + 'static {
-    /// Its length.
+    /// Returns the current length.
     fn length(&self) -> io::Result<u64>;
-    /// Fills `out` from `offset`; an error when that is beyond the end.
+    /// Fills `out` with the data at `offset`. Fails if the range extends past the end.
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
-    /// Cuts it or extends it with zeros.
+    /// Truncates the storage or extends it with zeros.
     fn set_length(&self, length: u64) -> io::Result<()>;
-    /// Writes within the length.
+    /// Writes `data` at `offset`, within the current length.
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()>;
-    /// Makes durable what was written.
+    /// Makes all previous writes durable.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -61,7 +61,7 @@ impl StorageBackend for Mounted {
     }
 }
 
-/// An open database. Closing a damaged one may make the engine give up, which is no error any more.
+/// An open redb database. Closing a damaged one may panic; `drop` ignores that.
 #[derive(Debug)]
 pub(super) struct Engine {
     database: Option<Database>,
@@ -69,7 +69,7 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    /// The database; absent only while it is being closed.
+    /// Returns the database. Fails only while it is being closed.
     pub(super) fn get(&self) -> Result<&Database, Fault> {
         self.database.as_ref().ok_or_else(|| Fault::new("the database is not open"))
     }
@@ -92,12 +92,12 @@ impl Drop for Engine {
     }
 }
 
-/// Where the database is. It can be opened again and again.
+/// Location of the database, from which it can be reopened.
 #[derive(Clone, Debug)]
 pub(super) enum Place {
     File {
         path: PathBuf,
-        /// Beside it.
+        /// Disk space reserved for removals, in a file next to the database.
         spare: Arc<Spare>,
     },
     Medium(Arc<dyn Medium>),
@@ -112,7 +112,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// Which file it is on the machine, whatever it is called.
+/// Device and inode number, which identify a file regardless of its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileNumber {
     device: u64,
@@ -120,12 +120,12 @@ pub(super) struct FileNumber {
 }
 
 impl Place {
-    /// The file `path`, with `store.spare` beside `store.redb`.
+    /// Returns the location for the file `path`. The spare file goes next to it, as `store.spare`.
     pub(super) fn at(path: &Path) -> Self {
         Self::File { path: path.to_owned(), spare: Arc::new(Spare::in_file(path.with_extension("spare"))) }
     }
 
-    /// What is kept for removals may be used as long as there is what this gives.
+    /// Allows writes to use the space reserved for removals until the returned guard is dropped.
     pub(super) fn lend_spare(&self) -> Option<Lent<'_>> {
         match self {
             Self::File { spare, .. } => Some(spare.lend()),
@@ -133,8 +133,8 @@ impl Place {
         }
     }
 
-    /// Holds half of what is reserved for removals, 16 MiB at the most, where nobody else can take it: all that is needed
-    /// at once is the pages that a removal writes. Does nothing as long as the volume has no more than the reserve.
+    /// Preallocates half of the removal reserve (at most 16 MiB) so that other processes cannot use it; a removal
+    /// writes only a few pages at a time. Does nothing unless the volume has more free space than the reserve.
     pub(super) fn fill_spare(&self) -> io::Result<()> {
         const MOST_HELD: u64 = 16 << 20;
         let Self::File { spare, .. } = self else { return Ok(()) };
@@ -147,28 +147,29 @@ impl Place {
         }
     }
 
-    /// The file that is there.
+    /// Returns the identity of the file currently at the path.
     pub(super) fn file(&self) -> Option<FileNumber> {
         let Self::File { path, .. } = self else { return None };
         fs::metadata(path).ok().map(|file| FileNumber { device: file.dev(), inode: file.ino() })
     }
 
-    /// Whether this file is certainly not there any more.
+    /// Returns whether the opened file is definitely no longer at its path.
     pub(super) fn has_lost(&self, opened: FileNumber) -> bool {
         let Self::File { path, .. } = self else { return false };
         match fs::metadata(path) {
             Ok(file) => opened != FileNumber { device: file.dev(), inode: file.ino() },
-            // Another error leaves open where it is.
+            // Other errors do not prove that the file is gone.
             Err(error) => matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
         }
     }
 
-    /// What the volume has left, and what of it is kept for removals. `None` where that can't be known.
+    /// Returns the volume's free space and removal reserve, or `None` if unknown.
     pub(super) fn volume(&self) -> Option<Volume> {
         self.space().map(|VolumeSpace { free, reserve, .. }| Volume { free, reserve })
     }
 
-    /// What the volume has, with what is held for removals. A twentieth of it is kept for those, 256 MiB at the most.
+    /// Returns the volume's size and free space, counting the spare file as free. The removal reserve is 5% of the
+    /// size, at most 256 MiB.
     pub(super) fn space(&self) -> Option<VolumeSpace> {
         const MOST_RESERVED: u64 = 256 << 20;
         let Self::File { path, spare } = self else { return None };
@@ -178,16 +179,16 @@ impl Place {
         Some(VolumeSpace { size, free, reserve: (size / 20).min(MOST_RESERVED) })
     }
 
-    /// Bytes of the volume that the file takes.
+    /// Returns the disk space allocated to the file, in bytes.
     pub(super) fn allocated(&self) -> u64 {
-        /// What `st_blocks` counts.
+        /// Unit of `st_blocks`, in bytes.
         const BLOCK: u64 = 512;
         let Self::File { path, .. } = self else { return 0 };
         fs::metadata(path).map_or(0, |file| file.blocks().saturating_mul(BLOCK))
     }
 
-    /// Opens the database, making it when absent; whether it was made. Then [`Place::settle`] is to be called, once it
-    /// has its tables.
+    /// Opens the database, creating it if absent, and returns whether it is new. For a new one, call [`Place::settle`]
+    /// once its tables exist.
     pub(super) fn open(&self) -> Result<(Engine, bool), StoreError> {
         let path = match self {
             Self::Medium(medium) => return Ok((self.build(Mounted(medium.clone()))?, false)),
@@ -198,8 +199,8 @@ impl Place {
             OpenOptions::new().read(true).write(true).create(create).truncate(false).mode(0o600).open(path)
         };
         if !path.try_exists().map_err(failed)? {
-            // A file that is half made can't be opened: it gets its name when it is whole. Whoever holds the lock
-            // makes it; it is kept, for the lock is the engine's too.
+            // A half-initialized file cannot be opened, so create it under a temporary name and rename it when
+            // complete. The process that gets the lock creates it, and keeps the lock because redb uses the same one.
             let unfinished = unfinished(path);
             let file = open(&unfinished, true).map_err(failed)?;
             match file.try_lock() {
@@ -216,7 +217,7 @@ impl Place {
         Ok((self.open_file(open(path, false).map_err(failed)?)?, false))
     }
 
-    /// Notes which process has the file, for whoever comes second. The lock keeps others out; this only tells them who.
+    /// Writes this process's id to `store.pid`, so that a second process can report who holds the lock.
     pub(super) fn note_owner(&self) {
         if let Self::File { path, .. } = self {
             let _ = fs::write(owner(path), format!("{}\n", std::process::id()));
@@ -228,27 +229,27 @@ impl Place {
             Self::File { path, .. } => fs::read_to_string(owner(path)).ok(),
             Self::Medium(_) => None,
         };
-        // `mqbridge store` takes the lock too, and leaves the note of the last bridge as it is.
+        // `mqbridge store` also takes the lock but does not update `store.pid`, so the pid may be stale.
         let pid = noted.and_then(|text| text.trim().parse().ok());
         let pid = pid.filter(|pid: &u32| Path::new("/proc").join(pid.to_string()).exists());
         StoreError::InUse { place: self.to_string(), pid }
     }
 
-    /// Gives a database that was made its name.
+    /// Renames a newly created database to its final name.
     pub(super) fn settle(&self) -> Result<(), StoreError> {
         let Self::File { path, .. } = self else { return Ok(()) };
         let settled = fs::rename(unfinished(path), path).and_then(|()| sync_directory(path));
         settled.map_err(|error| self.failed(&error))
     }
 
-    /// Opens the database, which was here before: an empty one in its place would be a loss that nobody notices.
+    /// Reopens an existing database. Never creates one: an empty replacement would hide the data loss.
     pub(super) fn reopen(&self) -> Result<Engine, StoreError> {
         match self {
             Self::File { path, .. } => {
                 let file = OpenOptions::new().read(true).write(true).open(path).map_err(|error| self.failed(&error))?;
                 let length = file.metadata().map_err(|error| self.failed(&error))?.len();
                 if length == 0 {
-                    return Err(self.failed(&"the file has been emptied"));
+                    return Err(self.failed(&"the file was truncated to zero bytes"));
                 }
                 self.open_file(file)
             }
@@ -276,13 +277,13 @@ impl Place {
         match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
             DatabaseError::UpgradeRequired(version) => {
-                self.failed(&Fault::damage(&format!("its header names the file format {version}")).why)
+                self.failed(&Fault::damage(&format!("its header specifies the unsupported file format {version}")).why)
             }
             error => self.failed(&describe(error)),
         }
     }
 
-    /// An error that names the place.
+    /// Returns an error prefixed with the database's location.
     pub(super) fn failed(&self, why: &dyn fmt::Display) -> StoreError {
         StoreError::Disk(format!("{self}: {why}"))
     }
@@ -294,12 +295,12 @@ fn unfinished(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// `store.pid` beside `store.redb`.
+/// Returns the path of `store.pid`, next to `store.redb`.
 fn owner(path: &Path) -> PathBuf {
     path.with_extension("pid")
 }
 
-/// A new file is safe when its directory's entry is.
+/// Syncs the file's parent directory, which makes a newly created or renamed file durable.
 pub(super) fn sync_directory(file: &Path) -> io::Result<()> {
     match file.parent() {
         Some(directory) if !directory.as_os_str().is_empty() => File::open(directory)?.sync_all(),

@@ -1,6 +1,6 @@
-//! Delivery records: which delivery of a broker a message in an outgoing queue came from.
+//! Delivery records, which link a message in an outgoing queue to the broker delivery that it came from.
 //!
-//! A record is committed together with its message and outlives it, so that a redelivery is recognised after a crash.
+//! A record is committed together with its message and outlives it, so that a redelivery is recognized after a crash.
 
 use std::sync::PoisonError;
 
@@ -12,23 +12,23 @@ use super::line::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
 
-/// The stored part of what the bridge knows about a delivery.
+/// Persistent record of one delivery from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
-    /// Ascends in the order of arrival.
+    /// Record number; increases in arrival order.
     pub(crate) number: u64,
     /// Digest of the connector, the broker's queue and the destination.
     pub(crate) source: u64,
     pub(crate) fingerprint: [u8; 16],
     pub(crate) flags: u8,
-    /// The original MSMQ id, if the message keeps it, and the machine that gets it (null if unknown).
+    /// The original MSMQ id, if the message keeps it, and the destination machine's GUID (null if unknown).
     pub(crate) kept_id: Option<(MessageId, Guid)>,
 }
 
-/// Where a message is stored.
+/// Queue and position of a stored message.
 pub(crate) type RowKey = (QueueId, Position);
 
-/// Changes that are committed together. Applying them twice does no harm.
+/// Changes to delivery records and message rows that are committed together. Idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeliveryUpdate {
     /// Flags to add, by record number. Missing records are ignored.
@@ -165,7 +165,7 @@ fn key(number: u64) -> [u8; 9] {
     key
 }
 
-/// The key of the message that a note refers to, if the note is a delivery record.
+/// Returns the key of the message that a note refers to, if the note is a delivery record.
 pub(super) fn row_of(key: &[u8], value: &[u8]) -> Option<schema::MessageKey> {
     let (_, (queue, position)) = DeliveryRecord::decode(key, value).filter(|_| key.first() == Some(&SUBJECT))?;
     Some(schema::message_key(queue, position))

@@ -1,4 +1,4 @@
-//! How full the queues are: the writer's own books, and what everybody else sees of them.
+//! Queue depths: the writer's working copy, and the committed values that other threads read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,36 +10,36 @@ use super::late::head::Head;
 use super::schema::QueueRow;
 use super::{Depth, QueueId};
 
-/// The writer's books. They run ahead of the disk within a batch; when its commit fails they are read from the disk
-/// again.
+/// The writer's message and byte counts for all queues. Ahead of the disk during a batch, and reloaded if the commit
+/// fails.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     accounts: BTreeMap<u32, Account>,
     by_name: HashMap<String, QueueId>,
-    /// Sub-queues of queues that are not there, by the name of those.
+    /// Sub-queues whose parent queue does not exist, by the parent's name.
     orphans: HashMap<String, Vec<QueueId>>,
-    /// Queues whose rows on disk are older. A commit costs the same however many others there are.
+    /// Queues whose rows must be rewritten. Keeps the cost of a commit independent of the number of queues.
     changed: BTreeSet<u32>,
     /// Messages in all queues.
     messages: u64,
     /// Bytes of the frames in all queues.
     bytes: u64,
-    /// The arrival of the next message, whatever its queue.
+    /// Arrival number of the next message, shared by all queues.
     next_arrival: u64,
-    /// The highest number that a queue has had since the store was opened: none is given twice, so that whoever still
-    /// has the number of a queue that was dropped means no other.
+    /// Highest queue id since the store was opened. Ids are not reused, so a stale id of a dropped queue cannot refer
+    /// to another queue.
     highest: u32,
-    /// Queues that were dropped, and whose rows are on disk.
+    /// Dropped queues whose rows are still on disk.
     dropped: Vec<QueueId>,
 }
 
-/// A queue in the books.
+/// The writer's counts for one queue.
 #[derive(Debug)]
 pub(super) struct Account {
     row: QueueRow,
-    /// What is a part of it.
+    /// Sub-queues, which count towards this queue's quota.
     sub_queues: Vec<QueueId>,
-    /// The batch brought messages.
+    /// Whether the current batch added messages.
     arrived: bool,
 }
 
@@ -69,7 +69,7 @@ impl Ledger {
         self.accounts.insert(queue.0, Account { row, sub_queues, arrived: false });
     }
 
-    /// The queue of this name, opened when it is not there. `None` when there are 2³² queues.
+    /// Returns the queue with this name, creating it if absent. Returns `None` if all 2³² ids are used.
     pub(super) fn queue(&mut self, name: &str) -> Option<QueueId> {
         if let Some(queue) = self.by_name.get(&fold(name)) {
             return Some(*queue);
@@ -80,8 +80,8 @@ impl Ledger {
         Some(queue)
     }
 
-    /// Whether these can be dropped: they are there and empty, and so are their sub-queues, which go with them; and another
-    /// one is left, for one has to remember how many messages there have been.
+    /// Returns whether the queues exist, are empty and include all their sub-queues. At least one other queue must
+    /// remain, because the arrival counter is stored in the queue rows.
     pub(super) fn can_drop(&self, queues: &[QueueId]) -> bool {
         let goes = |part: &QueueId| queues.contains(part) || !self.accounts.contains_key(&part.0);
         let is_empty = |queue: &QueueId| {
@@ -91,7 +91,7 @@ impl Ledger {
         queues.iter().all(is_empty) && self.numbers().any(|queue| !queues.contains(&queue))
     }
 
-    /// Takes queues out of the books that can be dropped.
+    /// Removes queues that passed `can_drop`, and saves the arrival counter in a remaining queue.
     pub(super) fn drop_queues(&mut self, queues: &[QueueId]) {
         let next_arrival = self.next_arrival;
         let heir = self.accounts.iter_mut().find(|(number, _)| !queues.contains(&QueueId(**number)));
@@ -107,7 +107,7 @@ impl Ledger {
         }
     }
 
-    /// The rows to be taken away.
+    /// Returns the queues whose rows must be deleted.
     pub(super) fn dropped(&self) -> &[QueueId] {
         &self.dropped
     }
@@ -120,53 +120,53 @@ impl Ledger {
         self.account(queue).map(|account| account.row.name.as_str())
     }
 
-    /// All queues.
+    /// Returns the ids of all queues.
     pub(super) fn numbers(&self) -> impl DoubleEndedIterator<Item = QueueId> + ExactSizeIterator {
         self.accounts.keys().copied().map(QueueId)
     }
 
-    /// Bytes of the frames in all queues.
+    /// Returns the total frame bytes in all queues.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Bytes in a queue; in one with sub-queues, in those too. They are parts of it (MS-MQMQ 2.1), so that setting a
-    /// message aside in one makes the queue no fuller. A journal is none.
+    /// Returns the bytes in a queue and its sub-queues. Sub-queues are part of their queue (MS-MQMQ 2.1), so setting a
+    /// message aside does not change this total. Journals are not counted.
     pub(super) fn bytes_with_sub_queues(&self, queue: QueueId) -> u64 {
         let Some(account) = self.accounts.get(&queue.0) else { return 0 };
         let parts = account.sub_queues.iter().filter_map(|part| self.accounts.get(&part.0));
         parts.map(|part| part.row.bytes).fold(account.row.bytes, u64::saturating_add)
     }
 
-    /// Bytes that count towards the quota of a queue to which those of another one, if any, are added.
+    /// Returns the bytes that count towards a queue's quota, including those of the queue `counts_too`.
     pub(super) fn bytes_with_another(&self, queue: QueueId, counts_too: Option<QueueId>) -> u64 {
         let others = counts_too.map_or(0, |other| self.bytes_with_sub_queues(other));
         self.bytes_with_sub_queues(queue).saturating_add(others)
     }
 
-    /// Messages in all queues.
+    /// Returns the number of messages in all queues.
     pub(super) fn messages(&self) -> u64 {
         self.messages
     }
 
-    /// One more than the last arrival given.
+    /// Returns the next arrival number.
     pub(super) fn next_arrival(&self) -> u64 {
         self.next_arrival
     }
 
-    /// Numbers given before a failed commit are not given again.
+    /// Carries the counters over from before a reload, so that numbers assigned in a failed commit are not reused.
     pub(super) fn go_on_from(&mut self, before: &Self) {
         self.next_arrival = self.next_arrival.max(before.next_arrival);
         self.highest = self.highest.max(before.highest);
     }
 
-    /// The arrival of a message that has no row yet.
+    /// Allocates an arrival number for a message that is only in memory.
     pub(super) const fn take_arrival(&mut self) -> u64 {
         self.next_arrival += 1;
         self.next_arrival - 1
     }
 
-    /// Books a message into a queue and gives its arrival; `None` for a queue that is not there.
+    /// Counts a new message in a queue and returns its arrival number, or `None` if the queue does not exist.
     pub(super) fn add(&mut self, queue: QueueId, bytes: u64) -> Option<u64> {
         let account = self.accounts.get_mut(&queue.0)?;
         let arrival = self.next_arrival;
@@ -181,8 +181,8 @@ impl Ledger {
         Some(arrival)
     }
 
-    /// Books a message out of a queue. Of an unreadable row the bytes are not known: an empty queue has none, so that
-    /// the books are right again at the latest then.
+    /// Subtracts a message from a queue's counts. The size of an unreadable row is unknown, so the byte count is reset
+    /// when the queue becomes empty.
     pub(super) fn subtract(&mut self, queue: QueueId, bytes: u64) {
         let Some(account) = self.accounts.get_mut(&queue.0) else { return };
         self.messages -= account.row.messages.min(1);
@@ -193,7 +193,7 @@ impl Ledger {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Undoes a [`Ledger::subtract`] of so many bytes.
+    /// Undoes a [`Ledger::subtract`] of `bytes`.
     pub(super) fn put_back(&mut self, queue: QueueId, bytes: u64) {
         let Some(account) = self.accounts.get_mut(&queue.0) else { return };
         account.row.messages += 1;
@@ -202,12 +202,12 @@ impl Ledger {
         self.bytes += bytes;
     }
 
-    /// The rows to be written.
+    /// Returns the queue rows that must be written.
     pub(super) fn changed(&self) -> impl Iterator<Item = (u32, &QueueRow)> {
         self.changed.iter().filter_map(|queue| Some((*queue, &self.accounts.get(queue)?.row)))
     }
 
-    /// The batch is on disk: shows it to everybody else and wakes the readers of queues that got messages.
+    /// Publishes the counts after a commit, and wakes the readers of queues that received messages.
     pub(super) fn publish(&mut self, queues: &Queues) {
         for queue in self.dropped.drain(..) {
             queues.withdraw(queue);
@@ -220,7 +220,7 @@ impl Ledger {
         }
     }
 
-    /// The books were read from disk: shows all of them. Wakes nobody.
+    /// Publishes all counts after they were loaded from disk. Does not wake readers.
     pub(super) fn publish_all(&self, queues: &Queues) {
         for (queue, account) in &self.accounts {
             queues.publish(QueueId(*queue), &account.row, false);
@@ -228,19 +228,19 @@ impl Ledger {
     }
 }
 
-/// The queue that a sub-queue of this name is a part of.
+/// Returns the parent queue's name if `name` is a sub-queue.
 fn whole_of(name: &str) -> Option<&str> {
     let (whole, suffix) = name.split_once(';')?;
     let is_part = suffix != "journal" && whole != "system$" && !whole.starts_with("outgoing:");
     is_part.then_some(whole)
 }
 
-/// Names of queues are compared without regard to case.
+/// Normalizes a queue name for case-insensitive comparison.
 fn fold(name: &str) -> String {
     name.to_lowercase()
 }
 
-/// The queues as everybody but the writer sees them: what is on disk, and the heads.
+/// The queues as threads other than the writer see them: committed counts and in-memory heads.
 #[derive(Debug, Default)]
 pub(super) struct Queues(RwLock<Directory>);
 
@@ -250,16 +250,16 @@ struct Directory {
     by_id: BTreeMap<u32, Arc<Queue>>,
 }
 
-/// A queue as its readers see it.
+/// Shared state of one queue: depth, arrival notifications and in-memory head.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) id: QueueId,
     pub(super) name: String,
     messages: AtomicU64,
     bytes: AtomicU64,
-    /// Bytes that it may be filled to by what is moved into it.
+    /// Byte limit for messages that are moved into this queue.
     limit: AtomicU64,
-    /// Changes when messages have come, and when the store has closed.
+    /// Notifies readers when messages arrive or the store closes.
     arrivals: watch::Sender<u64>,
     head: Mutex<Head>,
 }
@@ -285,12 +285,13 @@ impl Queue {
         Depth { messages: messages + self.rows(), bytes: bytes + self.bytes.load(Ordering::Relaxed) }
     }
 
-    /// Messages on disk.
+    /// Returns the number of messages on disk.
     pub(super) fn rows(&self) -> u64 {
         self.messages.load(Ordering::Relaxed)
     }
 
-    /// A message leaves it after its row can be read. So whoever holds it while he reads the disk misses none.
+    /// Locks the in-memory head. A message leaves it only after its row is readable, so a caller that holds the lock
+    /// while it starts a disk read misses no message.
     pub(super) fn head(&self) -> MutexGuard<'_, Head> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -313,7 +314,7 @@ impl Queues {
         self.read(|directory| directory.by_id.get(&id.0).cloned())
     }
 
-    /// The queue, or an empty one that nobody fills: a [`QueueId`] comes from a store, if not always from this.
+    /// Returns the queue, or a detached empty one if the id is unknown: a [`QueueId`] may come from another store.
     pub(super) fn by_id_or_empty(&self, id: QueueId) -> Arc<Queue> {
         self.by_id(id).unwrap_or_else(|| Arc::new(Queue::new(id, String::new())))
     }
@@ -325,7 +326,7 @@ impl Queues {
         names
     }
 
-    /// All queues together.
+    /// Returns the total depth of all queues.
     pub(super) fn depth(&self) -> Depth {
         self.read(|directory| {
             directory.by_id.values().map(|queue| queue.depth()).fold(Depth::default(), |sum, depth| Depth {
@@ -335,7 +336,7 @@ impl Queues {
         })
     }
 
-    /// Wakes every reader: the store was opened again, or has closed.
+    /// Wakes all readers after the store was reopened or closed.
     pub(super) fn wake_all(&self) {
         self.read(|directory| directory.by_id.values().for_each(|queue| queue.wake()));
     }

@@ -1,4 +1,4 @@
-//! What the errors and panics of the database engine mean.
+//! Converts redb's errors and panics into store errors.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -6,12 +6,12 @@ use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
-/// The remedy for a damaged store.
+/// Advice appended to every error that reports a damaged store.
 pub(super) const AFTER_DAMAGE: &str = "Stop mqbridge and check the disk. Run \"mqbridge store verify\" to see what is \
                                        affected, and \"mqbridge store salvage\" to rebuild the store and keep a copy of the \
                                        damaged file; or restore the state directory from a backup";
 
-/// Why the engine could not do something.
+/// An error from the database engine, as text.
 #[derive(Debug)]
 pub(super) struct Fault {
     pub(super) why: String,
@@ -22,7 +22,7 @@ impl Fault {
         Self { why: why.into() }
     }
 
-    /// Whether the file is at fault, and not the disk or its space.
+    /// Returns whether the file is damaged, as opposed to an I/O error or a full disk.
     pub(super) fn is_damage(&self) -> bool {
         self.why.ends_with(AFTER_DAMAGE)
     }
@@ -39,11 +39,11 @@ impl<E: Into<redb::Error>> From<E> for Fault {
 }
 
 thread_local! {
-    /// Within [`guarded`]: whether its work has panicked.
+    /// Whether the closure running in [`guarded`] has panicked; `None` outside of it.
     static HAS_PANICKED: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
-/// Runs what uses the engine. It may panic on a damaged file; that is an error like others here.
+/// Runs `work` and converts a panic into an error, because redb may panic on a damaged file.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
     static HOOKED: Once = Once::new();
     HOOKED.call_once(exit_on_second_panic);
@@ -53,14 +53,15 @@ pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, Fault>) -> Result<T, F
     outcome.unwrap_or_else(|panic| Err(Fault::new(gave_up(&*panic))))
 }
 
-/// With a damaged list of free pages, redb panics again while it unwinds. Nothing can catch that, and Rust would abort
-/// without naming cause or remedy. redb's integrity check is no way out: one bad message would lock up all the others.
+/// Installs a panic hook that prints the cause and exits on a double panic. With a damaged free-page list, redb panics
+/// again while unwinding; that cannot be caught, and Rust would abort without explanation. redb's integrity check is no
+/// alternative: one bad message would make all others inaccessible.
 fn exit_on_second_panic() {
     let former = take_hook();
     set_hook(Box::new(move |panic| {
         match HAS_PANICKED.get() {
             Some(true) => {
-                // Not through the log: its thread would not get to write.
+                // Write directly to stderr: the process exits before the log thread could run.
                 let _ = writeln!(io::stderr(), "mqbridge: store.redb: {}", gave_up(panic.payload()));
                 std::process::exit(1);
             }
@@ -73,18 +74,18 @@ fn exit_on_second_panic() {
 
 fn gave_up(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-    let text = text.unwrap_or("it did not say why");
-    format!("the database engine gave up, so that the file is probably damaged: {text}. {AFTER_DAMAGE}")
+    let text = text.unwrap_or("no panic message");
+    format!("the database engine panicked, so the file is probably damaged: {text}. {AFTER_DAMAGE}")
 }
 
-/// The engine's error, in words of ours where its own say too little.
+/// Formats a redb error, adding the cause and remedy where redb's own text lacks them.
 pub(super) fn describe(error: impl Into<redb::Error>) -> String {
     match error.into() {
         redb::Error::Io(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
-            format!("the file is damaged, or no store at all: {error}. {AFTER_DAMAGE}")
+            format!("the file is damaged or is not a store: {error}. {AFTER_DAMAGE}")
         }
         redb::Error::Io(error) => error.to_string(),
-        redb::Error::PreviousIo => "an earlier error of the disk has not been overcome yet".to_owned(),
+        redb::Error::PreviousIo => "the database has not yet recovered from an earlier I/O error".to_owned(),
         redb::Error::Corrupted(what) => format!("the file is damaged: {what}. {AFTER_DAMAGE}"),
         // Only this program writes the tables, so a wrong type or a missing table is damage too.
         error @ (redb::Error::TableTypeMismatch { .. }

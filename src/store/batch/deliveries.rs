@@ -1,4 +1,4 @@
-//! The requests of a batch that concern delivery records.
+//! Applies the batch requests that read or write delivery records.
 
 use redb::WriteTransaction;
 

@@ -1,4 +1,4 @@
-//! Rows that go from one queue to another. Their slices stay where they are.
+//! Moves message rows between queues. Frame slices are not copied.
 
 use redb::ReadableTable;
 
@@ -10,16 +10,16 @@ use crate::store::{
     TransferItem, Transferred,
 };
 
-/// What became of a row.
+/// Result of moving one row.
 enum Relocated {
     Moved,
-    /// It was not there.
+    /// The row no longer exists.
     Gone,
     Failed(StoreError),
 }
 
 impl<'r> Batch<'_, 'r> {
-    /// Moves messages in their order. One that can't be moved ends it: nothing overtakes it.
+    /// Moves messages in order. Stops at the first failure, so that no message overtakes another.
     pub(super) fn transfer(&mut self, transfer: &'r Transfer) -> Result<Transferred, Fault> {
         let Transfer { from, to, items, reason, quota, if_full } = transfer;
         let mut transferred = Transferred::default();
@@ -41,7 +41,7 @@ impl<'r> Batch<'_, 'r> {
         Ok(transferred)
     }
 
-    /// Removes messages and keeps those for which there is room; returns the number of the others.
+    /// Removes messages, moving those that fit to the `keep` queue. Returns the number that were not kept.
     pub(super) fn remove_keeping(&mut self, queue: QueueId, positions: &[Position], keep: Keep) -> Result<u64, Fault> {
         let mut positions = positions.to_vec();
         positions.sort_unstable();
@@ -57,7 +57,7 @@ impl<'r> Batch<'_, 'r> {
         Ok(left.len() as u64)
     }
 
-    /// Stores a message that was in a queue before.
+    /// Stores a message that was queued before, and marks it as a possible redelivery.
     pub(super) fn restore(
         &mut self,
         message: &'r NewMessage,
@@ -67,7 +67,7 @@ impl<'r> Batch<'_, 'r> {
         in_stream(message.stream.as_ref(), || self.store_row(message, Room::WithinQuotas, past))
     }
 
-    /// Stores what takes the place of a refused message, and says whether that is kept.
+    /// Stores the acknowledgments and dead letter for a refused message. Returns whether the dead letter was stored.
     pub(super) fn replace(&mut self, instead: &'r Instead, room: Room) -> bool {
         self.accompany(&instead.answers, room);
         let Some((letter, why)) = instead.dead_letter.as_deref() else { return false };
@@ -98,7 +98,7 @@ impl<'r> Batch<'_, 'r> {
         self.books.ledger.subtract(from, bytes);
         self.messages.remove(&key)?;
         let may_be_repeated = row.head.may_be_repeated || position.arrival < self.books.repeated_below;
-        // Not behind all that are there: it can't wait for those that are put in at the end.
+        // Insert at once: the key may precede existing rows, and the bulk insert at the end can only append.
         let (key, mut moved) = (schema::message_key(to, position), Vec::new());
         schema::encode_row(&mut moved, &key, Head { may_be_repeated, ..row.head }, None, row.inline);
         self.messages.insert(&key, moved.as_slice())?;
@@ -135,7 +135,7 @@ impl<'r> Batch<'_, 'r> {
             },
         };
         let bytes = u64::from(row.head.length);
-        // Out of a sub-queue into its queue, and the other way, it takes no more room than it has.
+        // Subtract first, so that a move between a queue and its sub-queue is not counted twice against the quota.
         self.books.ledger.subtract(from, bytes);
         let used = self.books.ledger.bytes_with_sub_queues(to);
         if used.saturating_add(bytes) > quota {
