@@ -1,17 +1,16 @@
-//! Which messages of foreign systems were taken: the last hundred thousand of their keys, in the order in which they
-//! came. A foreign system delivers again what was not settled, and that is never long ago.
+//! Duplicate detection for messages from brokers: keeps the keys of the last 100,000, in arrival order. That is enough
+//! because a broker redelivers only recent, unsettled messages.
 //!
-//! Keys have no order of their own, so they are kept under running numbers: a batch of them then is one page at the end of
-//! the table.
+//! The keys are unordered digests, so they are stored under serial numbers: a batch then only appends to the table.
 
 use std::collections::{HashMap, VecDeque};
 
-/// A digest of what tells a foreign message from all others.
+/// Digest that identifies a message received from a broker.
 pub type ForeignKey = [u8; 16];
 
-/// Keys that are remembered.
+/// Number of keys to remember.
 const KEPT: usize = 100_000;
-/// So many more are let come before the oldest go, all at once.
+/// Extra keys allowed before the oldest are evicted in bulk.
 const SLACK: usize = 4_096;
 
 #[derive(Debug, Default)]
@@ -19,14 +18,14 @@ pub(super) struct ForeignHistory {
     numbers: HashMap<ForeignKey, u64>,
     keys: VecDeque<(u64, ForeignKey)>,
     next: u64,
-    /// The first number that is not on disk.
+    /// First serial number that is not yet on disk.
     unsaved: u64,
-    /// Numbers below this go from the disk with the next commit.
+    /// Rows below this number are deleted in the next commit.
     dropped_below: Option<u64>,
 }
 
 impl ForeignHistory {
-    /// A row of the table; they come in their order.
+    /// Loads one row. Rows must be loaded in key order.
     pub(super) fn load(&mut self, number: u64, key: ForeignKey) {
         self.numbers.insert(key, number);
         self.keys.push_back((number, key));
@@ -34,7 +33,7 @@ impl ForeignHistory {
         self.unsaved = self.next;
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(super) fn rows(&self) -> usize {
         self.keys.len()
     }
@@ -51,7 +50,7 @@ impl ForeignHistory {
         if self.keys.len() > KEPT + SLACK {
             while self.keys.len() > KEPT {
                 let Some((number, key)) = self.keys.pop_front() else { break };
-                // One that came again later is still wanted.
+                // Keep a key that was recorded again later.
                 if self.numbers.get(&key) == Some(&number) {
                     self.numbers.remove(&key);
                 }
@@ -64,18 +63,18 @@ impl ForeignHistory {
         self.unsaved < self.next
     }
 
-    /// The rows to be put in.
+    /// Returns the rows to insert.
     pub(super) fn added(&self) -> impl Iterator<Item = (u64, &ForeignKey)> {
         let count = usize::try_from(self.next - self.unsaved).unwrap_or(usize::MAX).min(self.keys.len());
         self.keys.range(self.keys.len() - count..).map(|(number, key)| (*number, key))
     }
 
-    /// Rows below this number are to go.
+    /// Returns the number below which rows must be deleted.
     pub(super) const fn dropped_below(&self) -> Option<u64> {
         self.dropped_below
     }
 
-    /// All changes are on disk.
+    /// Marks all changes as committed.
     pub(super) const fn saved(&mut self) {
         self.unsaved = self.next;
         self.dropped_below = None;

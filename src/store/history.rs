@@ -1,13 +1,13 @@
-//! Which messages were seen: duplicates of non-transactional messages are told by it.
+//! Duplicate detection for non-transactional messages.
 //!
-//! MS-MQQB 3.1.5.8.1 looks a message up by its ordinal alone; the entry holds the whole identifier, and two senders
-//! may count alike, so source and ordinal together are the key here. The lifetime is that of the timer of 3.1.2.8.
+//! MS-MQQB 3.1.5.8.1 looks a message up by its ordinal alone. Two senders may use the same ordinal, so the key here is
+//! source and ordinal together. Entries expire as with the timer in 3.1.2.8.
 //!
-//! A sender counts its messages one by one. So a row is a *run* of consecutive ordinals, and a steady sender costs
-//! one row, updated once per commit. A row expires as a whole: so a run ends after a minute, and a message that is
-//! repeated later leaves its run.
+//! Senders number their messages consecutively, so a row holds a *run* of ordinals, and a steady sender costs one row
+//! update per commit. A row expires as a whole. Therefore a run is closed after a minute, and a later duplicate is
+//! split out of its run.
 //!
-//! The whole table is held in memory too; the rows that a batch changes are written in its transaction.
+//! The whole table is cached in memory; changed rows are written in the batch's transaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,33 +15,33 @@ use crate::mqqb::wire::{Guid, MessageId};
 
 use super::schema::{HistoryKey, HistoryRow};
 
-/// All of a run were last seen within so many seconds.
+/// Seconds for which a run accepts further messages.
 const RUN_LIFETIME: u64 = 60;
 
-/// The table in memory.
+/// In-memory copy of the `history` table: the ids of recently received messages.
 #[derive(Debug)]
 pub(super) struct History {
     runs: HashMap<Guid, BTreeMap<u32, Run>>,
-    /// The runs by when they were last seen, then by when they began.
+    /// Runs ordered by last-seen time, then by creation order.
     by_age: BTreeMap<(u64, u64), (Guid, u32)>,
-    /// Runs that differ from their rows.
+    /// Runs changed since the last commit.
     changed: BTreeSet<(Guid, u32)>,
-    /// For the next run.
+    /// Serial number for the next run.
     next_serial: u64,
-    /// Seconds.
+    /// Seconds for which a message id is remembered.
     lifetime: u64,
     limit: usize,
     /// The time of the last [`History::expire`].
     swept: u64,
 }
 
-/// Consecutive ordinals of one source, the first of which is the key.
+/// A range of consecutive ordinals from one source, keyed by its first ordinal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     last: u32,
     first_seen: u64,
     last_seen: u64,
-    /// Tells runs last seen in the same second apart: the one that began first goes first.
+    /// Creation order; breaks ties between runs last seen in the same second.
     serial: u64,
 }
 
@@ -58,7 +58,7 @@ impl History {
         }
     }
 
-    /// Adds a row of the table.
+    /// Loads one row from disk.
     pub(super) fn load(&mut self, key: &HistoryKey, row: &HistoryRow) {
         let (source, first) = decode_key(key);
         let (last, first_seen, last_seen) = decode_row(row);
@@ -66,7 +66,7 @@ impl History {
         self.changed.remove(&(source, first));
     }
 
-    /// Whether the message was seen within the lifetime before `now`; a repeated one lives on from now.
+    /// Returns whether the message was seen within the lifetime before `now`. If so, restarts its lifetime.
     pub(super) fn recall(&mut self, id: MessageId, now: u64) -> bool {
         let Some(runs) = self.runs.get_mut(&id.source) else { return false };
         let Some((first, run)) = runs.range_mut(..=id.ordinal).next_back() else { return false };
@@ -79,7 +79,7 @@ impl History {
                 self.touch(id.source, first, now);
             }
         } else {
-            // The others of the run do not live on with it.
+            // Split the run, so that only this message's lifetime is extended.
             self.forget(id.source, first);
             if first < id.ordinal {
                 self.begin(id.source, first, Run { last: id.ordinal - 1, ..run });
@@ -92,12 +92,13 @@ impl History {
         true
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(super) fn rows(&self) -> usize {
         self.by_age.len()
     }
 
-    /// Remembers a message, whether it was seen or not. It may have waited for longer than a lifetime since it `came`.
+    /// Records a message that may or may not be known. `came` is its arrival time, which may be more than a lifetime
+    /// ago.
     pub(super) fn learn(&mut self, id: MessageId, came: u64) {
         let now = came.max(self.swept);
         if !self.recall(id, now) {
@@ -105,7 +106,7 @@ impl History {
         }
     }
 
-    /// Remembers a message that was not seen.
+    /// Records a message that is not yet known.
     pub(super) fn remember(&mut self, id: MessageId, now: u64) {
         let before = self.runs.get_mut(&id.source).and_then(|runs| runs.range_mut(..=id.ordinal).next_back());
         match before {
@@ -115,7 +116,7 @@ impl History {
                 self.touch(id.source, first, now);
             }
             before => {
-                // It may be in the middle of a run that has expired, and is still there.
+                // The ordinal may lie inside an expired run that has not been removed yet.
                 let expired = before.filter(|(_, run)| run.last >= id.ordinal).map(|(first, _)| *first);
                 if let Some(first) = expired {
                     self.forget(id.source, first);
@@ -128,7 +129,7 @@ impl History {
         }
     }
 
-    /// Forgets what was last seen more than the lifetime before `now`; gives the number of rows.
+    /// Removes the runs last seen more than the lifetime before `now`, and returns their number.
     pub(super) fn expire(&mut self, now: u64) -> usize {
         self.swept = now;
         let mut rows = 0;
@@ -142,7 +143,7 @@ impl History {
         rows
     }
 
-    /// The rows that differ from the table: `None` for one to be deleted.
+    /// Returns the changed rows; `None` means delete.
     pub(super) fn changed(&self) -> impl Iterator<Item = (HistoryKey, Option<HistoryRow>)> {
         self.changed.iter().map(|(source, first)| {
             let run = self.runs.get(source).and_then(|runs| runs.get(first));
@@ -150,12 +151,12 @@ impl History {
         })
     }
 
-    /// What was changed is on disk.
+    /// Marks all changes as committed.
     pub(super) fn saved(&mut self) {
         self.changed.clear();
     }
 
-    /// A run has changed, and was last seen now.
+    /// Marks a run as changed and last seen at `now`.
     fn touch(&mut self, source: Guid, first: u32, now: u64) {
         let Some(run) = self.runs.get_mut(&source).and_then(|runs| runs.get_mut(&first)) else { return };
         if run.last_seen < now {
@@ -194,7 +195,7 @@ impl History {
 }
 
 impl Run {
-    /// Whether what is seen now may still be of the run.
+    /// Returns whether the run still accepts messages at `now`.
     fn is_young(&self, now: u64) -> bool {
         now.saturating_sub(self.first_seen) <= RUN_LIFETIME
     }
@@ -242,7 +243,7 @@ mod tests {
         MessageId { source: Guid::from_wire([source; 16]), ordinal }
     }
 
-    /// What the store does with a message: whether it is a duplicate.
+    /// Checks and records a message as the store does. Returns whether it is a duplicate.
     fn see(history: &mut History, id: MessageId, now: u64) -> bool {
         let seen = history.recall(id, now);
         if !seen {
@@ -298,7 +299,7 @@ mod tests {
         for ordinal in 1..=9 {
             see(&mut history, id(1, ordinal), 0);
         }
-        // Again and again, and those that come with it.
+        // Keep resending two messages from the middle of the run.
         for time in (30..=LIFETIME).step_by(30) {
             assert!(see(&mut history, id(1, 4), time));
             assert!(see(&mut history, id(1, 5), time));

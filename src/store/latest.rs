@@ -1,4 +1,4 @@
-//! What came into a queue last.
+//! Reads the most recently enqueued messages of a queue.
 
 use std::sync::PoisonError;
 
@@ -9,12 +9,12 @@ use super::reader::{Damage, read_message};
 use super::schema::{self, MessageKey};
 use super::{Position, QueueId, Shared, StoreError, StoredMessage};
 
-/// The messages that came into a queue last, of whatever priority.
+/// The most recently enqueued messages of a queue, regardless of priority.
 #[derive(Clone, Debug, Default)]
 pub struct Latest {
-    /// The last one first.
+    /// The messages, newest first.
     pub messages: Vec<StoredMessage>,
-    /// How many among them can't be read and are not there.
+    /// Number of unreadable messages that were skipped.
     pub unreadable: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What waits for the writer. While one batch is being synced the next gathers here.
+//! The writer's request queue. The next batch accumulates here while the current one is synced.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -13,36 +13,38 @@ use super::{
     SetAside, StoreError, Stream, Transfer, Transferred,
 };
 
-/// Messages that may wait. Removals are not counted: they are bounded by what the readers gave out.
+/// Maximum number of queued messages. Removals are not counted: they are bounded by the messages that readers have
+/// returned.
 const MOST_MESSAGES: usize = 8192;
-/// Bytes of frames that may wait.
+/// Maximum frame bytes in the request queue.
 const MOST_BYTES: usize = 32 << 20;
-/// Requests of one batch, and bytes of its frames.
+/// Limits of one batch: number of requests and frame bytes.
 const BATCH_REQUESTS: usize = 4096;
 const BATCH_BYTES: usize = 16 << 20;
-/// Deliveries gather up to these limits. A commit for the first of a burst alone would delay all the others.
+/// Deliveries accumulate up to these limits before the writer is woken. Committing the first of a burst alone would
+/// delay the rest.
 const BURST_MESSAGES: usize = 128;
 const BURST_BYTES: usize = 1 << 20;
 
 /// Called with the outcome on the writer's thread.
 pub(super) type Done<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 
-/// Something to be written.
+/// A request to the store's writer.
 pub(super) enum Request {
-    /// It goes into a head, or becomes a [`Request::Store`].
+    /// A message that goes into an in-memory head, or is converted to a [`Request::Store`].
     Offer(Offer),
     WriteHead {
         queue: QueueId,
         done: Done<()>,
     },
-    /// Rows for messages of a head. The writer asks itself for this.
+    /// Writes in-memory messages to disk. Created by the writer itself.
     Rows {
         queue: QueueId,
         rows: Vec<LateRow>,
-        /// They are all that the head has.
+        /// Whether `rows` covers the entire head.
         is_whole: bool,
     },
-    /// The writer asks itself for this, too. Each block has the time of one of its messages.
+    /// Reserves id blocks, each with the arrival time of one of its messages. Created by the writer itself.
     Reserve {
         blocks: HashMap<Block, u64>,
     },
@@ -63,11 +65,11 @@ pub(super) enum Request {
     },
     Refuse {
         refusal: Refusal,
-        /// Without a queue no sequence is kept: anybody can invent names.
+        /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
         has_queue: bool,
         done: Done<Enqueued>,
     },
-    /// What takes the place of a message that was refused.
+    /// Stores the acknowledgments and dead letter for a refused message.
     Replace {
         instead: Instead,
         stream: Option<Stream>,
@@ -77,22 +79,22 @@ pub(super) enum Request {
         queue: QueueId,
         positions: Vec<Position>,
         companions: Vec<NewMessage>,
-        /// A queue for what is removed.
+        /// Queue that receives the removed messages.
         keep: Option<Keep>,
-        /// Told how many were not kept.
+        /// Receives the number of messages that were not kept.
         done: Done<u64>,
     },
     Transfer {
         transfer: Transfer,
         done: Done<Transferred>,
     },
-    /// A message that was in a queue before.
+    /// Stores a message that was queued before.
     Restore {
         message: NewMessage,
         reason: Option<SetAside>,
         done: Done<Enqueued>,
     },
-    /// To the same position of another queue.
+    /// Moves a message to the same position in another queue.
     Shift {
         from: QueueId,
         position: Position,
@@ -114,7 +116,7 @@ pub(super) enum Request {
     },
     DropQueues {
         queues: Vec<QueueId>,
-        /// Asked last.
+        /// Final check, called only if all other conditions hold.
         unused: Box<dyn Fn() -> bool + Send>,
         done: Done<bool>,
     },
@@ -128,7 +130,7 @@ pub(super) enum Request {
     },
 }
 
-/// A message that has its position already.
+/// An in-memory message that is to be written at its existing position.
 pub(super) struct LateRow {
     pub(super) position: Position,
     pub(super) message: NewMessage,
@@ -154,7 +156,7 @@ impl Request {
     }
 }
 
-/// How the store is to be closed.
+/// A request to close the store.
 pub(super) struct Closing {
     pub(super) clean: bool,
     pub(super) done: Done<()>,
@@ -162,18 +164,18 @@ pub(super) struct Closing {
 
 /// What the writer does next.
 pub(super) enum Work {
-    /// These, in this order. May be empty, when the writer was nudged.
+    /// Requests to apply in order. May be empty if the writer was only woken.
     Batch(Vec<Request>),
-    /// There is nothing left, and nothing comes any more.
+    /// The queue is closed and empty.
     Close(Option<Closing>),
 }
 
 #[derive(Default)]
 pub(super) struct Line {
     waiting: Mutex<Waiting>,
-    /// There is work.
+    /// Signals the writer that there is work.
     work: Condvar,
-    /// There is room, for threads and for tasks.
+    /// Signals free capacity to blocked threads; `room_for_tasks` does the same for async tasks.
     room: Condvar,
     room_for_tasks: Notify,
     writer: OnceLock<ThreadId>,
@@ -184,7 +186,7 @@ struct Waiting {
     requests: VecDeque<Request>,
     messages: usize,
     bytes: usize,
-    /// Deliveries wait, and the writer has not been woken for them.
+    /// Deliveries are queued, but the writer has not been woken for them yet.
     is_gathering: bool,
     nudged: bool,
     closed: bool,
@@ -205,7 +207,7 @@ impl Waiting {
 }
 
 impl Line {
-    /// The calling thread is the writer's: it never waits for room, which it alone makes.
+    /// Registers the calling thread as the writer. It never waits for capacity, since only it can free any.
     pub(super) fn serve_on_this_thread(&self) {
         let _ = self.writer.set(thread::current().id());
     }
@@ -214,8 +216,8 @@ impl Line {
         self.writer.get() == Some(&thread::current().id())
     }
 
-    /// Puts a message in, after waiting for room. Gives the request back when the store is closed.
-    #[expect(clippy::result_large_err, reason = "the caller gets back what it gave")]
+    /// Enqueues a message, blocking until there is capacity. Returns the request if the store is closed.
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     pub(super) fn push_when_there_is_room(&self, request: Request) -> Result<(), Request> {
         let mut waiting = self.lock();
         if !self.on_the_writers_thread() {
@@ -226,13 +228,13 @@ impl Line {
         self.push_locked(waiting, request)
     }
 
-    /// Puts a request in that makes room, or little use of it. Gives it back when the store is closed.
-    #[expect(clippy::result_large_err, reason = "the caller gets back what it gave")]
+    /// Enqueues a small request without waiting for capacity. Returns the request if the store is closed.
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     pub(super) fn push(&self, request: Request) -> Result<(), Request> {
         self.push_locked(self.lock(), request)
     }
 
-    #[expect(clippy::result_large_err, reason = "the caller gets back what it gave")]
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     fn push_locked(&self, mut waiting: MutexGuard<'_, Waiting>, request: Request) -> Result<(), Request> {
         if waiting.closed {
             return Err(request);
@@ -251,14 +253,14 @@ impl Line {
         Ok(())
     }
 
-    /// Wakes the writer for the deliveries that have gathered.
+    /// Wakes the writer for the accumulated deliveries.
     pub(super) fn end_burst(&self) {
         if std::mem::take(&mut self.lock().is_gathering) {
             self.work.notify_one();
         }
     }
 
-    /// Resolves when there is room, or the store is closed.
+    /// Resolves when there is capacity or the store is closed.
     pub(super) async fn room(&self) {
         loop {
             let mut notified = std::pin::pin!(self.room_for_tasks.notified());
@@ -270,7 +272,7 @@ impl Line {
         }
     }
 
-    /// Takes no more; what waits is done first. The first caller decides how.
+    /// Stops accepting requests; queued ones are still processed. Only the first call takes effect.
     pub(super) fn close(&self, closing: Option<Closing>) -> Result<(), Option<Closing>> {
         let mut waiting = self.lock();
         if waiting.closed {
@@ -285,13 +287,13 @@ impl Line {
         Ok(())
     }
 
-    /// Wakes the writer to look after the database.
+    /// Wakes the writer without a request, so that it rechecks the database and parked requests.
     pub(super) fn nudge(&self) {
         self.lock().nudged = true;
         self.work.notify_one();
     }
 
-    /// Whether it is open and nothing waits.
+    /// Returns whether the queue is open and empty.
     pub(super) fn is_idle(&self) -> bool {
         let waiting = self.lock();
         waiting.requests.is_empty() && !waiting.closed
@@ -305,7 +307,7 @@ impl Line {
         }
     }
 
-    /// Takes everything that waits, up to what a transaction should hold.
+    /// Dequeues the next batch, up to the limits of one transaction.
     pub(super) fn take(&self) -> Work {
         let mut waiting = self.lock();
         let was_nudged = std::mem::take(&mut waiting.nudged);
@@ -318,7 +320,7 @@ impl Line {
         Work::Batch(batch)
     }
 
-    /// Takes what waits without waiting for more; and whether the store is to close.
+    /// Dequeues a batch without blocking, and returns whether the store is closing.
     pub(super) fn drain(&self) -> (Vec<Request>, bool) {
         let mut waiting = self.lock();
         let batch = Self::take_locked(&mut waiting);
@@ -328,7 +330,7 @@ impl Line {
         (batch, closed)
     }
 
-    /// Waits this long, or until the store is closed.
+    /// Sleeps for `how_long`, or until the store is closed.
     pub(super) fn pause(&self, how_long: Duration) {
         let waiting = self.lock();
         let result = self.work.wait_timeout_while(waiting, how_long, |waiting| !waiting.closed);

@@ -1,4 +1,4 @@
-//! The messages of a queue that have no rows.
+//! A queue's in-memory head: the messages that have not been written to disk.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,14 +11,15 @@ use super::{HeadState, Offer, Writing};
 use crate::store::depth::Queue;
 use crate::store::{Depth, Position, StoredMessage};
 
-/// A queue's head. Only whoever has the books changes its messages.
+/// The messages of one queue that exist only in memory. Only the thread that holds the writer state adds or removes
+/// messages.
 #[derive(Default)]
 pub(in crate::store) struct Head {
     messages: BTreeMap<Position, Box<Offer>>,
     bytes: u64,
-    /// That of the message that came last: a route that is changed decides for the older ones, too.
+    /// Write policy of the newest message. After a route change it also applies to the older ones.
     writing: Option<Writing>,
-    /// It is among the [`Heads`].
+    /// Whether this queue is listed in [`Heads`].
     is_listed: bool,
 }
 
@@ -31,7 +32,7 @@ impl Head {
         self.messages.is_empty()
     }
 
-    /// `None` for a head that has never had a message.
+    /// Returns the write policy, or `None` if the head has never held a message.
     pub(in crate::store) const fn writing(&self) -> Option<Writing> {
         self.writing
     }
@@ -40,7 +41,7 @@ impl Head {
         self.messages.get(&position).map(Box::as_ref)
     }
 
-    /// In reading order.
+    /// Iterates over the messages in reading order.
     pub(in crate::store) fn iter(&self) -> impl Iterator<Item = (Position, &Offer)> {
         self.iter_from(Position { inverse_priority: 0, arrival: 0 })
     }
@@ -49,7 +50,7 @@ impl Head {
         self.messages.range(first..).map(|(position, offer)| (*position, offer.as_ref()))
     }
 
-    /// The running numbers of the oldest and the newest message.
+    /// Returns the arrival numbers of the oldest and the newest message.
     pub(in crate::store) fn span(&self) -> Option<(u64, u64)> {
         let of_priority = |inverse_priority| {
             let end = |arrival| Position { inverse_priority, arrival };
@@ -68,7 +69,7 @@ impl Head {
 }
 
 impl Offer {
-    /// As a reader gets it.
+    /// Returns the message in the form that readers receive.
     pub(in crate::store) fn read(&self, position: Position) -> StoredMessage {
         StoredMessage {
             position,
@@ -87,7 +88,7 @@ impl fmt::Debug for Head {
     }
 }
 
-/// The queues whose heads may have messages, so that idle queues cost nothing.
+/// List of the queues that may have in-memory messages, so that idle queues need not be scanned.
 #[derive(Default)]
 pub(in crate::store) struct Heads {
     queues: Mutex<Vec<Arc<Queue>>>,
@@ -124,7 +125,7 @@ impl Heads {
         self.locked().clone()
     }
 
-    /// Takes the empty ones off the list.
+    /// Returns the state of each non-empty head, and removes empty ones from the list.
     pub(super) fn states(&self) -> Vec<HeadState> {
         let mut states = Vec::new();
         self.locked().retain(|queue| {

@@ -1,15 +1,16 @@
-//! Late rows: a queue has a head in memory, and a message that leaves it soon never touches the disk.
+//! Deferred writes: each queue has an in-memory *head*, and a message that leaves it quickly never touches the disk.
 //!
-//! A message is *safe* when it has a row or its reader has removed it. Only then is its [`Waiter`] told, and only then do
-//! history and sequences know it: after a crash its sender's next copy must not count as a duplicate.
+//! A message is *safe* once it is on disk or its reader has removed it. Only then is its [`Waiter`] notified and the
+//! message recorded in the history and sequences: after a crash, the sender's retransmission must not count as a
+//! duplicate.
 //!
-//! * `head` — the messages without rows, which readers see beside those with rows.
-//! * `pending` — what is on its way and not safe yet; it judges requests together with history and sequences.
-//! * `parked` — requests that can't be judged before others are safe.
-//! * `reservations` — which messages may have been read without a row, for the marks after a crash.
+//! * `head`: in-memory messages, which readers see merged with those on disk.
+//! * `pending`: messages that are not safe yet; checks requests together with the history and sequences.
+//! * `parked`: requests that must wait until other messages are safe.
+//! * `reservations`: id ranges that may have been read from memory, used to mark redeliveries after a crash.
 //!
-//! All requests are done in one order, by whoever has the books. While the writer is idle, a caller whose request needs no disk
-//! does it on its own thread.
+//! Requests run in a single order, on the thread that holds the writer state. While the writer is idle, a request that
+//! needs no disk runs on the caller's thread.
 
 pub(super) mod head;
 pub(super) mod parked;
@@ -24,55 +25,58 @@ use super::line::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Shared, Store, StoreError, Stream, answer};
 use crate::mqqb::wire::MessageId;
 
-/// When a message gets its row.
+/// Policy for when a message is written to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writing {
-    /// Before any reader sees it.
+    /// Before any reader sees the message.
     AtOnce,
-    /// With [`Store::write_head`], or when memory runs out, or when something behind it needs the disk.
+    /// On [`Store::write_head`], when memory runs out, or when a later request needs the disk.
     Late,
-    /// Only when it is moved to another queue, or with [`Store::write_head`]. Quotas don't concern it. It waits for memory.
+    /// Only when the message is moved to another queue, or on [`Store::write_head`]. Quotas do not apply; if memory is
+    /// short, the message waits.
     Never,
 }
 
-/// A message of a sender that keeps it until it is safe.
+/// An incoming message that its sender retains until it is on disk or forwarded, so that the write can be deferred.
 pub struct Offer {
-    /// The message. Its companions are stored with its row or with its removal.
+    /// The message. Its companions are stored when it is written or removed.
     pub message: NewMessage,
-    /// What its sender calls it.
+    /// The id assigned by the sender.
     pub id: MessageId,
-    /// When it gets its row.
+    /// When the message is written to disk.
     pub writing: Writing,
-    /// Somebody else may have passed it on before.
+    /// Whether the message may already have been forwarded elsewhere.
     pub may_be_repeated: bool,
-    /// Who is told what becomes of it.
+    /// Receives the outcome.
     pub waiter: Box<dyn Waiter>,
 }
 
-/// Who waits for an [`Offer`]. It is called on any thread, and must be quick.
+/// Callbacks for the outcome of an [`Offer`]. They may run on any thread and must not block.
 pub trait Waiter: Send {
-    /// The message is in its queue, and may not be safe yet. This must not call the store.
+    /// Called when the message is queued, possibly only in memory. Must not call the store.
     fn taken(&mut self, position: Position);
 
-    /// With [`Enqueued::Stored`] the message is safe, and so are all before it in its sequence.
+    /// Called with the final outcome. [`Enqueued::Stored`] means that the message and all earlier ones in its sequence
+    /// are on disk or forwarded.
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>);
 }
 
-/// The messages of a queue that have no rows.
+/// Summary of a queue's in-memory messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadState {
-    /// The queue.
+    /// Id of the queue.
     pub queue: QueueId,
-    /// How many there are.
+    /// Number of messages in memory.
     pub messages: usize,
-    /// The running number of the oldest.
+    /// Arrival number of the oldest message.
     pub oldest: u64,
-    /// The running number of the newest.
+    /// Arrival number of the newest message.
     pub newest: u64,
 }
 
 impl Store {
-    /// Puts a message into its queue. As [`Store::submit`] otherwise, and in order with what is submitted.
+    /// Enqueues a message under its write policy. Otherwise like [`Store::submit`], and ordered with submitted
+    /// messages.
     pub fn offer(&self, offer: Offer) {
         let shared = &self.writer.shared;
         let is_for_disk = offer.writing == Writing::AtOnce;
@@ -92,29 +96,30 @@ impl Store {
         self.writer.shared.line.nudge();
     }
 
-    /// Writes the rows of all messages in a queue's head. After an error they are still there.
+    /// Writes all of a queue's in-memory messages to disk. On error they stay in memory.
     pub fn write_head(&self, queue: QueueId) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         self.writer.shared.push(Request::WriteHead { queue, done });
         outcome
     }
 
-    /// Writes what history and sequences have learnt of messages without rows. Every other commit does that, too.
+    /// Commits the history and sequence updates of messages that were never written. Every other commit does this too.
     pub fn checkpoint(&self) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         self.note(Vec::new())
     }
 
-    /// The heads that have messages.
+    /// Returns the state of each queue that has in-memory messages.
     pub fn heads(&self) -> Vec<HeadState> {
         self.writer.shared.heads.states()
     }
 
-    /// Resolves when a head that [`Store::heads`] did not give last has had a message. For one caller. Cancel safe.
+    /// Resolves when a queue missing from the last [`Store::heads`] result receives an in-memory message. Supports a
+    /// single caller. Cancel safe.
     pub async fn head_filled(&self) {
         self.writer.shared.heads.filled().await;
     }
 
-    /// Whether one of these messages has no row.
+    /// Returns whether any of these messages exists only in memory.
     pub fn is_any_in_head(&self, queue: QueueId, positions: &[Position]) -> bool {
         self.writer.shared.queues.by_id(queue).is_some_and(|queue| {
             let head = queue.head();
@@ -122,7 +127,7 @@ impl Store {
         })
     }
 
-    /// Nobody listens for a stream any more. Its messages that still wait to be taken are given up: their sender has them.
+    /// Ends a stream whose session has closed. Its parked messages are abandoned; the sender still has them.
     pub fn end_stream(&self, stream: &Stream) {
         stream.end();
         self.writer.shared.line.nudge();
@@ -130,7 +135,8 @@ impl Store {
 }
 
 impl Shared {
-    /// Does a request on this thread, if it needs no disk and nothing is before it. Gives it back otherwise.
+    /// Runs a request on the calling thread if it needs no disk and no other request is ahead of it. Otherwise returns
+    /// the request.
     pub(super) fn try_in_memory(&self, request: Request) -> Option<Request> {
         let mut idle = self.books.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(books) = idle.as_deref_mut() else { return Some(request) };

@@ -1,4 +1,5 @@
-//! Requests that can't be judged yet. Each waits in a lane, and holds up only what must not overtake it.
+//! Requests that cannot be processed yet. They wait in lanes, so each blocks only the requests that must not overtake
+//! it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -8,12 +9,12 @@ use crate::store::batch::Books;
 use crate::store::line::Request;
 use crate::store::{QueueId, SequenceKey, Stream};
 
-/// What one stream brings for one queue.
+/// Key of a FIFO of parked requests: stream identity and destination queue.
 pub(in crate::store) type Lane = (Option<usize>, QueueId);
 
 #[derive(Default)]
 pub(in crate::store) struct Parked {
-    /// Each request has a running number.
+    /// Parked requests, each with a serial number.
     lanes: BTreeMap<Lane, VecDeque<(u64, Request)>>,
     parked: u64,
     bytes: u64,
@@ -21,7 +22,7 @@ pub(in crate::store) struct Parked {
 }
 
 impl Request {
-    /// The stream of a request that may be parked.
+    /// Returns the stream, for the request kinds that can be parked.
     pub(in crate::store) fn stream(&self) -> Option<&Stream> {
         match self {
             Self::Offer(offer) => offer.message.stream.as_ref(),
@@ -30,7 +31,7 @@ impl Request {
         }
     }
 
-    /// The sequence of such a request, if it has one.
+    /// Returns the transactional sequence, for the request kinds that can be parked.
     pub(in crate::store) fn sequence(&self) -> Option<SequenceKey> {
         match self {
             Self::Offer(offer) => offer.message.sequence.map(|part| part.key),
@@ -41,7 +42,8 @@ impl Request {
 }
 
 impl Books {
-    /// Where a request would wait; `None` when it has nothing to wait for. A refusal names no queue, and follows its sequence.
+    /// Returns the lane in which a request would be parked, or `None` if it never waits. A refusal has no queue, so it
+    /// uses the lane of its sequence.
     pub(in crate::store) fn lane_of(&self, request: &Request) -> Option<Lane> {
         let stream = request.stream().map(Stream::identity);
         match request {
@@ -56,7 +58,7 @@ impl Books {
         }
     }
 
-    /// Whether something is parked that this request must not overtake.
+    /// Returns whether this request must wait behind a parked one.
     pub(in crate::store) fn is_behind_parked(&self, request: &Request) -> bool {
         !self.parked.is_empty() && self.lane_of(request).is_some_and(|lane| self.parked.lanes.contains_key(&lane))
     }
@@ -67,12 +69,12 @@ impl Parked {
         self.lanes.is_empty()
     }
 
-    /// As much may wait here as in the heads.
+    /// Returns whether parked requests have reached their memory limit, which equals that of the heads.
     pub(in crate::store) const fn is_full(&self) -> bool {
         self.bytes >= MEMORY
     }
 
-    /// The one that has waited longest first, so that none starves while memory is short.
+    /// Returns the lanes, longest waiting first, so that none starves while memory is short.
     pub(in crate::store) fn lanes(&self) -> Vec<Lane> {
         let mut lanes: Vec<_> =
             self.lanes.iter().filter_map(|(lane, requests)| Some((requests.front()?.0, *lane))).collect();
@@ -97,8 +99,8 @@ impl Parked {
         Some(request)
     }
 
-    /// Makes room for `request` by removing the newest request of the queue that holds the most. Returns `None` if there is
-    /// room, or if `queue` would then hold the most itself.
+    /// Frees memory for `request` by evicting the newest request of the queue that uses the most. Returns `None` if the
+    /// limit is not reached, or if `queue` would then use the most itself.
     pub(in crate::store) fn evict_for(&mut self, queue: QueueId, request: &Request) -> Option<Request> {
         if !self.is_full() {
             return None;

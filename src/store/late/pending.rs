@@ -1,4 +1,4 @@
-//! What is on its way and not safe yet: how it comes into a head, and what follows when it leaves.
+//! Tracks messages that are only in memory: admits them to a head, and settles them once they are written or removed.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt;
@@ -15,26 +15,27 @@ use crate::store::{
     Depth, Enqueued, InSequence, NewMessage, Position, QueueId, SequenceKey, Shared, StoreError, Stream,
 };
 
-/// Bytes of all heads together. One head may have half, so that a route that is stuck leaves room for the others.
+/// Memory limit for all heads together. One head may use half, so that a stalled route does not starve the others.
 pub(super) const MEMORY: u64 = 64 << 20;
-/// Divided among the queues that can't fall back on the disk. Each can use its share even when [`MEMORY`] is exhausted.
+/// Extra memory shared among the queues that never write to disk. Each can use its share even when [`MEMORY`] is
+/// exhausted.
 pub(super) const RESERVE: u64 = 32 << 20;
-/// What a message takes in memory besides its frame.
+/// Estimated memory overhead per message, in addition to its frame.
 pub(super) const EACH: u64 = 1024;
 
-/// The messages that history and sequences must not know yet.
+/// In-memory messages that must not be recorded in the history and sequences yet.
 #[derive(Default)]
 pub(in crate::store) struct Pending {
-    /// Messages in heads, by their duplicate keys.
+    /// Duplicate keys of the in-memory messages.
     known: HashSet<MessageId>,
     sequences: HashMap<SequenceKey, OpenSequence>,
-    /// Of all heads.
+    /// Total depth of all heads.
     depth: Depth,
-    /// Bytes of the messages that are to get rows.
+    /// Bytes of the in-memory messages that may still be written to disk.
     late: u64,
 }
 
-/// The messages of a sequence from the first one that is not safe. Never empty.
+/// The messages of a sequence, starting at the first that is neither written nor removed. Never empty.
 struct OpenSequence {
     queue: QueueId,
     steps: VecDeque<Step>,
@@ -45,34 +46,34 @@ struct Step {
     id: MessageId,
     part: InSequence,
     received_at: u64,
-    /// Here from when the message is safe until those before it are.
+    /// Set once this message is safe; notified when all earlier ones are safe too.
     waiter: Option<Box<dyn Waiter>>,
 }
 
-/// How a request is done.
+/// How and when a request is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum Way {
-    /// Now, without a transaction.
+    /// Immediately, without a transaction.
     Memory,
     /// In the next transaction.
     Disk,
-    /// When its block is reserved.
+    /// After the message's id block has been reserved on disk.
     Reserve,
-    /// When other messages are safe.
+    /// After other messages have been written or removed.
     Wait,
 }
 
-/// Within what messages keep their order.
+/// A scope within which messages must stay in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::store) enum Order {
     Sequence(SequenceKey),
     Queue(QueueId),
 }
 
-/// The orders that have requests for the next transaction. What comes behind those can't be done before it.
+/// The sequences and queues that have requests in the next transaction. Later requests for them cannot run before it.
 pub(in crate::store) type Round = HashSet<Order>;
 
-/// What callers are told once the books are out of hand.
+/// Callbacks to run after the writer state has been released.
 #[derive(Default)]
 #[must_use]
 pub(in crate::store) struct News {
@@ -96,12 +97,12 @@ impl Pending {
         self.depth.messages == 0
     }
 
-    /// The queue in whose head a sequence has messages.
+    /// Returns the queue that holds the in-memory messages of a sequence.
     pub(in crate::store) fn queue_of(&self, sequence: &InSequence) -> Option<QueueId> {
         self.sequences.get(&sequence.key).map(|open| open.queue)
     }
 
-    /// The blocks of all messages that are pending.
+    /// Returns the id blocks of all pending messages.
     pub(in crate::store) fn blocks(&self, shared: &Shared) -> HashSet<Block> {
         let steps = self.sequences.values().flat_map(|open| &open.steps);
         let mut blocks: HashSet<_> = steps.map(|step| Block::of(step.id)).collect();
@@ -111,7 +112,7 @@ impl Pending {
         blocks
     }
 
-    /// Leaves everything to its senders: the store closes.
+    /// Fails all pending messages when the store closes. Their senders still have them.
     pub(in crate::store) fn give_up(&mut self, shared: &Shared) -> News {
         let steps = std::mem::take(self).sequences.into_values().flat_map(|open| open.steps);
         let mut waiters: Vec<_> = steps.filter_map(|step| step.waiter).collect();
@@ -125,7 +126,7 @@ impl Pending {
 }
 
 impl Books {
-    /// How a request is done that nothing is parked before.
+    /// Decides how to execute a request that has no parked request ahead of it.
     pub(in crate::store) fn way(&self, shared: &Shared, request: &Request, round: &Round) -> Way {
         match request {
             Request::Offer(offer) => self.way_of_offer(shared, offer, round),
@@ -171,7 +172,8 @@ impl Books {
         }
     }
 
-    /// Whether it repeats a message that is not safe yet, or is out of turn behind one.
+    /// Returns whether the message duplicates a pending one, or is out of order in a sequence that has pending
+    /// messages.
     fn depends_on_pending(&self, message: &NewMessage) -> bool {
         let is_out_of_turn = |part: &InSequence| {
             self.pending.sequences.get(&part.key).is_some_and(|open| {
@@ -184,12 +186,12 @@ impl Books {
             || message.duplicate_key.is_some_and(|key| self.pending.known.contains(&key))
     }
 
-    /// What counts towards the store's quota.
+    /// Returns the bytes that count towards the store's quota.
     pub(in crate::store) fn bytes_in_quota(&self) -> u64 {
         self.ledger.bytes().saturating_add(self.pending.late)
     }
 
-    /// Quotas decide when a message comes, never when its row is written.
+    /// Checks the quotas on arrival; they are not checked again when the message is written.
     fn is_within_quotas(&self, message: &NewMessage, head: Depth) -> bool {
         let bytes = message.frame.len() as u64;
         let in_queue = self.ledger.bytes_with_another(message.queue, message.counts_too);
@@ -197,7 +199,7 @@ impl Books {
             && self.bytes_in_quota().saturating_add(bytes) <= self.quota
     }
 
-    /// Does a request whose way is [`Way::Memory`].
+    /// Executes a request classified as [`Way::Memory`].
     pub(in crate::store) fn in_memory(&mut self, shared: &Shared, request: Request) -> News {
         match request {
             Request::Offer(offer) => match self.objection(&offer.message) {
@@ -213,7 +215,7 @@ impl Books {
         News::default()
     }
 
-    /// What its sender is told of a message that is not taken.
+    /// Returns the outcome for a message that must not be enqueued, or `None` to accept it.
     fn objection(&mut self, message: &NewMessage) -> Option<Result<Enqueued, StoreError>> {
         let stream = message.stream.as_ref();
         if stream.is_some_and(Stream::is_broken) {
@@ -225,7 +227,7 @@ impl Books {
         }
         if let Some(part) = &message.sequence {
             let (turn, last) = self.sequences.turn(part, None);
-            // Behind pending ones only the next message and repeats of safe ones come this far.
+            // With pending messages in the sequence, only the next message and duplicates of safe ones get here.
             let turn = if turn != Turn::Past && self.pending.queue_of(part).is_some() { Turn::Now } else { turn };
             let turn = stream.map_or(turn, |stream| stream.turn(part, turn, last));
             if turn != Turn::Now {
@@ -254,7 +256,7 @@ impl Books {
         shared.heads.insert(&shared.queues.by_id_or_empty(queue), position, offer);
     }
 
-    /// These messages have rows now, or are done with. Those that are not in the head are passed over.
+    /// Settles messages that were written or removed. Ignores positions that are not in the head.
     pub(in crate::store) fn are_safe(&mut self, queue: &Queue, positions: &[Position]) -> News {
         let mut news = News::default();
         let mut head = queue.head();
@@ -276,7 +278,7 @@ impl Books {
         news
     }
 
-    /// A sequence moves on to the end of its unbroken run of safe messages.
+    /// Marks one message as safe, and advances its sequence over all leading safe messages.
     fn step_is_safe(&mut self, key: SequenceKey, position: Position, waiter: Box<dyn Waiter>, news: &mut News) {
         let Some(OpenSequence { steps, .. }) = self.pending.sequences.get_mut(&key) else { return };
         let place = steps.partition_point(|step| step.position.arrival < position.arrival);

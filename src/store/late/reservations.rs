@@ -1,8 +1,8 @@
-//! Which messages may have been read without a row.
+//! Records which message ids may have been forwarded straight from memory.
 //!
-//! Before a message comes into a head, a note on disk reserves a block of its sender's numbers. The note goes in a transaction
-//! that also writes what history and sequences know of the block. So a note that is found at a start means that this knowledge
-//! may be lost: a message of its block that is not known as a duplicate is marked as a possible repeat.
+//! Before a message enters a head, a note on disk reserves a block of its sender's ordinals. The note is deleted in a
+//! transaction that also writes the block's history and sequence state. A note found at startup therefore means that
+//! this state may be lost: a message in that block that is not a known duplicate is marked as a possible redelivery.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -10,18 +10,18 @@ use std::ops::Range;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Note;
 
-/// The keys of these notes.
+/// Key range of the reservations in the `notes` table.
 pub(in crate::store) const KEYS: Range<&[u8]> = b"r"..b"s";
-/// A block has 4,096 numbers: a busy sender costs few commits, and a crash not too many marks.
+/// A block has 4,096 ordinals: few commits for a busy sender, and few redelivery marks after a crash.
 const BLOCK_BITS: u32 = 12;
 /// Seconds without a message after which a block is released.
 const IDLE: u64 = 60;
-/// The same for a block that is in doubt. Its sender may be switched off for weeks.
+/// Idle timeout in seconds for a block found at startup. Its sender may be offline for weeks.
 const IDLE_IN_DOUBT: u64 = 90 * 24 * 3600;
-/// With more blocks than this, all are released that can be: senders choose their numbers.
+/// At this many blocks, all unused ones are released. Senders choose their ids, so the number must be bounded.
 const MOST: usize = 65_536;
 
-/// Consecutive numbers of one sender.
+/// A range of consecutive message ordinals from one sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::store) struct Block(Guid, u32);
 
@@ -36,18 +36,18 @@ impl Block {
     }
 }
 
-/// The table in memory. It runs ahead of the disk within a batch.
+/// In-memory copy of the reserved id blocks. Ahead of the disk during a batch.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Reservations {
-    /// When each was used last, seconds since 1970 (UTC).
+    /// Blocks reserved since the store was opened, with their last use in Unix seconds.
     current: HashMap<Block, u64>,
-    /// Those that were found on disk.
+    /// Blocks found on disk at startup, whose messages may already have been forwarded.
     in_doubt: HashMap<Block, u64>,
     changed: Vec<Note>,
 }
 
 impl Reservations {
-    /// Adds a note that was found on disk; `None` when it is none of these.
+    /// Loads a note from disk. Returns `None` if it is not a valid reservation.
     pub(in crate::store) fn load(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let (source, number) = key.strip_prefix(KEYS.start)?.split_first_chunk()?;
         let block = Block(Guid::from_wire(*source), u32::from_be_bytes(number.try_into().ok()?));
@@ -74,7 +74,8 @@ impl Reservations {
         }
     }
 
-    /// Releases the blocks that are not `in_use`: those that are idle at `now`, or all without it. Doubt ends only with time.
+    /// Releases the blocks that are not `in_use` and are idle at `now`; without `now`, all that are not `in_use`.
+    /// Blocks in doubt are released only by timeout.
     pub(in crate::store) fn release(&mut self, now: Option<u64>, in_use: &HashSet<Block>) {
         let Self { current, in_doubt, changed } = self;
         let is_over = |used: u64, after: u64| now.map(|now| used.saturating_add(after) < now);
@@ -87,12 +88,12 @@ impl Reservations {
         changed.extend(released.into_iter().map(|(block, _)| block.note(None)));
     }
 
-    /// The notes to be written.
+    /// Returns the notes to write.
     pub(in crate::store) fn changed(&self) -> &[Note] {
         &self.changed
     }
 
-    /// What was changed is on disk.
+    /// Marks all changes as committed.
     pub(in crate::store) fn saved(&mut self) {
         self.changed.clear();
     }
