@@ -1,24 +1,25 @@
-//! What must not be lost: the durable queues.
+//! Durable message queues.
 //!
-//! One database (redb), one writer thread, group commit without a timer: while one commit is being synced the next
-//! batch gathers. Only `writer.rs` opens a write transaction; redb's types stay in this room.
+//! The store has one redb database and one writer thread. It uses group commit without a timer: the next batch
+//! accumulates while a commit is synced. Only `writer.rs` opens write transactions, and redb's types do not leave this
+//! module.
 //!
-//! * `schema` — what is on disk, byte by byte.
-//! * `line` — what waits for the writer.
-//! * `writer` — the thread: commits, and recovers when a commit fails. `batch` is what it does to the tables.
-//! * [`Reader`] — reading in order, beside the writer and without waiting for it.
-//! * `late` — the heads of queues in memory, whose rows are written late or never.
-//! * `latest` — what came last.
-//! * `transfer` — from one queue into another; `registry` — which queues there are.
-//! * `condition` — what it holds and may hold, and whether it can write.
-//! * `depth` — how full the queues are; `history` — which messages were seen.
-//! * `watermark` — how far ids had come at a known time; `recovery` — verify, backup and salvage.
-//! * `database` — where the file is, and what goes in its place in tests.
+//! * `schema`: the on-disk format.
+//! * `request_queue`: requests waiting for the writer.
+//! * `writer`: the thread that commits, and recovers from failed commits. `batch` applies requests to the tables.
+//! * [`Reader`]: reads a queue in order, without waiting for the writer.
+//! * `deferred`: in-memory queue heads, whose messages are written late or never.
+//! * `latest`: the most recent messages of a queue.
+//! * `transfer`: moves between queues. `registry`: creates, finds and drops queues.
+//! * `health`: usage, free space and write failures.
+//! * `depth`: message and byte counts. `history`: duplicate detection.
+//! * `watermark`: a checkpoint of the id counters. `recovery`: verify, backup and salvage.
+//! * `database`: opens the file, or a test backend.
 //!
-//! What [`Store::submit`] promises: once `done` is told [`Enqueued::Stored`], the message is read until it is removed,
-//! byte for byte, whatever happens to the process or the power. When `done` is told an error the message may
-//! nevertheless be on disk: an error of the disk leaves that open. The sender, who was not told either, sends again,
-//! and the history knows the message if it is there.
+//! Once the callback of [`Store::submit`] receives [`Enqueued::Stored`], the message stays readable and unchanged until
+//! it is removed, even after a crash or power loss. After an error the message may still be on disk, because an I/O
+//! error leaves the commit's outcome unknown. The unacknowledged sender then retransmits, and the history detects the
+//! duplicate.
 
 mod batch;
 mod condition;
@@ -85,9 +86,9 @@ pub use self::stream::Stream;
 pub use self::transfer::{IfFull, Instead, Keep, Reason, SetAside, Transfer, TransferItem, Transferred};
 pub(crate) use self::watermark::Watermark;
 
-/// The durable queues. Cheap to clone.
+/// Handle to the durable queues. Cheap to clone.
 ///
-/// Dropping the last one finishes what was submitted and closes the file; that takes as long as the commit under way.
+/// Dropping the last handle blocks until submitted requests are committed, then closes the file.
 #[derive(Clone, Debug)]
 pub struct Store {
     writer: Arc<WriterThread>,
@@ -96,31 +97,31 @@ pub struct Store {
 /// Limits of the store.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
-    /// Bytes of messages in all queues together, beyond which nothing is taken.
+    /// Maximum total bytes of messages in all queues.
     pub quota: u64,
     /// How long a message's id is remembered to recognise a resent one: 30 minutes by default (MS-MQQB 3.1.2.8).
     pub history_lifetime: std::time::Duration,
-    /// At most this many history rows.
+    /// Maximum number of rows in the duplicate history.
     pub history_rows: usize,
 }
 
-/// A queue of the store, by the number it has had since it was first opened.
+/// Numeric id of a queue, assigned when the queue is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub(crate) u32);
 
 impl QueueId {
-    /// The number.
+    /// Returns the id as an integer.
     pub const fn number(self) -> u32 {
         self.0
     }
 }
 
-/// Where a message stands in its queue: higher priority first, then arrival.
+/// Position of a message in its queue: ordered by descending priority, then by arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// 7 less the priority, so that positions sort in reading order.
+    /// 7 minus the priority, so that positions sort in reading order.
     inverse_priority: u8,
-    /// Running number over all queues, never used twice.
+    /// Arrival number: a counter shared by all queues and never reused.
     arrival: u64,
 }
 
@@ -129,17 +130,17 @@ impl Position {
         Self { inverse_priority: schema::LOWEST.saturating_sub(priority), arrival }
     }
 
-    /// 0 to 7.
+    /// Returns the message priority, 0 to 7.
     pub fn priority(self) -> u8 {
         schema::LOWEST.saturating_sub(self.inverse_priority)
     }
 
-    /// The running number.
+    /// Returns the arrival number.
     pub const fn arrival(self) -> u64 {
         self.arrival
     }
 
-    /// Where the message with this running number stands when its priority is the lowest.
+    /// Returns the position for this arrival number at the lowest priority.
     pub const fn of_lowest_priority(arrival: u64) -> Self {
         Self { inverse_priority: schema::LOWEST, arrival }
     }
@@ -154,34 +155,35 @@ impl fmt::Display for Position {
 /// A message to be stored.
 #[derive(Clone, Debug)]
 pub struct NewMessage {
-    /// Where to.
+    /// Destination queue.
     pub queue: QueueId,
-    /// 0 to 7.
+    /// Message priority, 0 to 7.
     pub priority: u8,
-    /// The packet, exactly as it came.
+    /// The MSMQ packet, exactly as received.
     pub frame: Bytes,
-    /// Seconds since 1970 (UTC).
+    /// Time of receipt, in Unix seconds.
     pub received_at: u64,
-    /// For the history of messages seen; `None` when duplicates are told by other means. Its source need not be that of the
-    /// message: whatever tells apart those that may have one number is in it.
+    /// Key for the duplicate history; `None` if duplicates are detected by other means. Its source need not be the
+    /// message's: it includes everything that distinguishes messages with the same ordinal.
     pub duplicate_key: Option<MessageId>,
-    /// For a transactional message: it is stored when it is its turn in its sequence, which moves on with it.
+    /// Sequence position; `None` unless transactional. The message is stored only if it is next in order, and then
+    /// advances the sequence.
     pub sequence: Option<InSequence>,
-    /// For a message of a foreign system.
+    /// Duplicate-detection key for a message from a broker.
     pub foreign: Option<Foreign>,
-    /// Four bits of the caller's own, kept with the message.
+    /// Four caller-defined flag bits, stored with the message.
     pub marks: u8,
-    /// Bytes that the queue may hold; beyond it the message is not taken.
+    /// The queue's quota in bytes. The message is not stored if it would exceed it.
     pub queue_quota: u64,
-    /// Another queue, what is in which counts as if it were in this one when the quota is judged.
+    /// Another queue whose bytes also count towards `queue_quota`.
     pub counts_too: Option<QueueId>,
-    /// The messages that it must not overtake.
+    /// Stream whose earlier messages this one must not overtake.
     pub stream: Option<Stream>,
-    /// Messages of our own that are stored with it, in the same transaction, when it is stored and is no duplicate:
-    /// acknowledgments. No quota but that of their own queue stands in their way.
+    /// Acknowledgments to store in the same transaction, provided that this message is stored and is not a duplicate.
+    /// Only their own queue's quota applies to them.
     pub companions: Vec<NewMessage>,
-    /// When its queue is full the message is refused for good, and this is stored in its place. `None`: it is not taken
-    /// now, nor anything of its stream behind it.
+    /// If set, a full queue refuses the message permanently and this is stored instead. If `None`, the message and the
+    /// rest of its stream fail and can be retried.
     pub if_full: Option<Instead>,
 }
 
@@ -206,139 +208,141 @@ impl NewMessage {
     }
 }
 
-/// A transactional message that is refused: its sequence moves on, and its sender is told.
+/// A refused transactional message. It advances its sequence, and its sender receives acknowledgments.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// Its part in its sequence.
+    /// The message's position in its sequence.
     pub sequence: InSequence,
     /// Seconds since 1970 (UTC).
     pub received_at: u64,
-    /// The messages that it must not overtake.
+    /// Stream whose earlier messages this refusal must not overtake.
     pub stream: Option<Stream>,
-    /// What its sender is told, when it is its turn.
+    /// Acknowledgments for the sender, stored if the message is next in its sequence.
     pub companions: Vec<NewMessage>,
 }
 
-/// How a foreign system's message is told from others.
+/// Duplicate-detection data for a message from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Foreign {
-    /// Remembered with the message.
+    /// Digest that identifies the message; recorded when it is stored.
     pub key: ForeignKey,
-    /// The foreign system says that it may have delivered it before: only then is it a duplicate when its key is known.
-    /// Applications use identifiers twice.
+    /// The broker's redelivered flag. A known key counts as a duplicate only if this is set, because applications reuse
+    /// message ids.
     pub may_be_repeated: bool,
 }
 
-/// What became of a message that was to be stored.
+/// Outcome of submitting a message to the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enqueued {
-    /// On disk; or, after an [`Offer`], removed by its reader before it had a row.
+    /// The message is on disk or, for an [`Offer`], was removed by its reader before it was written.
     Stored(Position),
-    /// The same message is on disk, or was until it was forwarded.
+    /// The same message is already stored, or was stored and forwarded.
     Duplicate,
-    /// It is refused for good, and what is to be said of that is on disk. Zero bytes where no quota is to blame.
+    /// The message was refused permanently, and its acknowledgments are on disk. `used` and `quota` are 0 unless a
+    /// quota was the cause.
     Refused {
-        /// Bytes in use in its queue.
+        /// Bytes in use in the destination queue.
         used: u64,
         /// The queue's limit.
         quota: u64,
-        /// It is a dead letter now.
+        /// Whether the message was stored as a dead letter.
         kept: bool,
     },
-    /// It is not its turn in its sequence, which has come so far without it. Nothing was done.
+    /// The message is not next in its sequence, so nothing was stored. Includes the sequence's current state.
     OutOfTurn(Turn, IncomingSequence),
 }
 
-/// A message as it is read back.
+/// A message read from the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredMessage {
-    /// Where it stands.
+    /// Position in its queue.
     pub position: Position,
     /// The packet, exactly as it came.
     pub frame: Bytes,
-    /// Seconds since 1970 (UTC).
+    /// Time of receipt, in Unix seconds.
     pub received_at: u64,
-    /// It was in the store when the bridge started after a crash, so that it may have been published before
-    /// without its removal being recorded.
+    /// Whether the message may already have been published, for example because a crash prevented its removal from
+    /// being recorded.
     pub may_be_repeated: bool,
-    /// What [`NewMessage::marks`] was.
+    /// The flags from [`NewMessage::marks`].
     pub marks: u8,
-    /// Why it was set aside; `None` in a queue where it waits.
+    /// Why the message was set aside; `None` if it is waiting for delivery.
     pub reason: Option<SetAside>,
 }
 
-/// How full a queue is.
+/// Number and total size of the messages in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
-    /// Messages.
+    /// Number of messages.
     pub messages: u64,
-    /// Their bytes.
+    /// Total bytes of their frames.
     pub bytes: u64,
 }
 
 /// Errors of the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The store's quota.
+    /// The store's quota would be exceeded.
     #[error("the store is full: {used} of {quota} bytes are in use")]
     Full {
         /// Bytes in use.
         used: u64,
-        /// The limit.
+        /// The store's quota in bytes.
         quota: u64,
     },
-    /// The queue's quota.
+    /// The queue's quota would be exceeded.
     #[error("the queue is full: {used} of {quota} bytes are in use")]
     QueueFull {
         /// Bytes in use.
         used: u64,
-        /// The limit.
+        /// The queue's quota in bytes.
         quota: u64,
     },
-    /// The heads are full of messages that are never written, and as many wait behind them.
+    /// The memory for messages that are never written to disk is exhausted, and so is that for requests waiting behind
+    /// them.
     #[error("the memory for messages that the broker has not confirmed is full")]
     NoMemory,
-    /// A message before it, of its stream, could not be stored.
-    #[error("a message before it could not be stored")]
+    /// An earlier message of the same stream could not be stored.
+    #[error("an earlier message of the same session could not be stored")]
     Interrupted,
-    /// The volume is nearly full: what is left is kept for removals.
+    /// The volume is nearly full; the remaining space is reserved for removals.
     #[error("the volume of the store is nearly full: {free} bytes are free, and {reserve} are kept for removals")]
     VolumeFull {
-        /// Bytes that are free.
+        /// Free bytes on the volume.
         free: u64,
-        /// Bytes that are kept.
+        /// Bytes reserved for removals.
         reserve: u64,
     },
-    /// Another process has the state directory.
+    /// Another process has locked the store file.
     #[error(
-        "{place} is in use by another process{}; one bridge at a time can have a state directory",
+        "{place} is in use by another process{}; each bridge needs its own state directory",
         .pid.map_or_else(String::new, |pid| format!(", pid {pid}"))
     )]
     InUse {
-        /// The file.
+        /// Path of the store file.
         place: String,
-        /// Who has it, when that is known.
+        /// Id of the process that holds the lock, if known.
         pid: Option<u32>,
     },
-    /// A message is damaged. It can be removed, and [`Reader::skip`] goes past it.
+    /// A message is damaged. Remove it, or skip it with [`Reader::skip`].
     #[error("the message at {position} can't be read: {reason}")]
     Unreadable {
-        /// Where it stands.
+        /// Position of the damaged message.
         position: Position,
-        /// In words.
+        /// Description of the damage.
         reason: String,
     },
-    /// The number is not of a queue of this store.
-    #[error("the store has no queue of number {}", .0.0)]
+    /// No queue in this store has the given id.
+    #[error("the store has no queue with id {}", .0.0)]
     NoSuchQueue(QueueId),
-    /// The disk, or what is on it.
+    /// An I/O error or a damaged file.
     #[error("the store failed: {0}")]
     Disk(String),
-    /// The file is no longer where it was opened.
+    /// The store file is no longer at the path where it was opened.
     #[error(
-        "{0} has been deleted, moved or replaced while it was open: nothing more is acknowledged, and what was goes on \
-         being forwarded from the open file. Move the file back to its place; if that can't be done, restart once \
-         nothing waits any more"
+        "{0} has been deleted, moved or replaced while it was open: new messages are not acknowledged, but \
+         stored ones are still forwarded from the open file. Move the file back; if that is not possible, \
+         restart once the queues are empty"
     )]
     Missing(String),
     /// The writer has stopped.
@@ -347,16 +351,15 @@ pub enum StoreError {
 }
 
 impl Store {
-    /// Opens the store in the file `path`, making it when absent. Its directory must be there.
+    /// Opens the store file at `path`, creating it if absent. The parent directory must exist.
     ///
     /// # Errors
-    /// When the file can't be made, read or locked, or is of a later version.
+    /// Fails if the file cannot be created, read or locked, or has a newer format.
     pub fn open(path: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_place(Place::at(path), options)
     }
 
-    /// Opens a store that is kept on something other than a file: memory, or a disk that fails on purpose. Nothing
-    /// locks it.
+    /// Opens a store on a custom backend, such as memory or a disk with fault injection. Takes no lock.
     pub fn open_on(medium: Arc<dyn Medium>, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_place(Place::Medium(medium), options)
     }
@@ -397,11 +400,11 @@ impl Store {
         Ok(Self { writer: Arc::new(WriterThread { shared, handle: Mutex::new(Some(thread)) }) })
     }
 
-    /// Stores a message; `done` is called on the writer's thread once it is on disk or has failed. Must be quick, and
-    /// may submit.
+    /// Stores a message. `done` runs on the writer thread once the message is on disk or has failed; it must not block,
+    /// but may submit further messages.
     ///
-    /// Waits for room when very much waits to be written: some 8000 messages, or 32 MiB. A task had better wait for
-    /// [`Store::ready`] first. When the store is closed `done` is called at once.
+    /// Blocks while the backlog exceeds 8,192 messages or 32 MiB, so async callers should await [`Store::ready`] first.
+    /// If the store is closed, `done` is called immediately.
     pub fn submit(&self, message: NewMessage, done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static) {
         let request = Request::Store { message, may_be_repeated: false, done: Box::new(done) };
         if let Err(request) = self.writer.shared.line.push_when_there_is_room(request) {
@@ -409,13 +412,13 @@ impl Store {
         }
     }
 
-    /// Stores a small message that lets others go on, even in the room that is kept for removals: an order acknowledgment.
+    /// Stores an order acknowledgment, which unblocks its sender and may therefore use the space reserved for removals.
     pub(crate) fn submit_with_reserve(
         &self,
         message: NewMessage,
         done: impl FnOnce(Result<(), StoreError>) + Send + 'static,
     ) {
-        /// Bytes in its queue beyond which it gets none of that room: its machine takes nothing.
+        /// Queue size in bytes above which the reserve is not used, because the destination is evidently not receiving.
         const BACKLOG: u64 = 1 << 20;
         let queue = message.queue;
         if self.depth(queue).bytes > BACKLOG {
@@ -431,14 +434,14 @@ impl Store {
         });
     }
 
-    /// Passes a transactional message over that is refused; `done` is told [`Enqueued::Refused`] or
-    /// [`Enqueued::OutOfTurn`]. As [`Store::submit`] otherwise, and in order with what is submitted.
+    /// Advances the sequence past a refused transactional message. `done` receives [`Enqueued::Refused`] or
+    /// [`Enqueued::OutOfTurn`]. Otherwise like [`Store::submit`], and ordered with submitted messages.
     pub fn refuse(&self, refusal: Refusal, done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static) {
         self.writer.shared.push(Request::Refuse { refusal, has_queue: true, done: Box::new(done) });
     }
 
-    /// The same for a message whose queue is unknown. Its turn is not judged. It still waits until those before it in its
-    /// sequence are safe: their route may just have been removed.
+    /// Like `refuse`, for a message to an unknown queue. Its sequence order is not checked. It still waits until
+    /// earlier messages of its sequence are safe, because their route may just have been removed.
     pub fn refuse_without_queue(
         &self,
         refusal: Refusal,
@@ -447,8 +450,9 @@ impl Store {
         self.writer.shared.push(Request::Refuse { refusal, has_queue: false, done: Box::new(done) });
     }
 
-    /// Stores what takes the place of a message that is refused; `done` is told [`Enqueued::Refused`]. As [`Store::submit`]
-    /// otherwise, and in order with what is submitted: behind a message of its stream that could not be stored nothing is.
+    /// Stores the acknowledgments and dead letter for a refused message; `done` receives [`Enqueued::Refused`].
+    /// Otherwise like [`Store::submit`]: it is ordered with submitted messages, and fails if an earlier message of its
+    /// stream failed.
     pub fn replace(
         &self,
         instead: Instead,
@@ -458,20 +462,20 @@ impl Store {
         self.writer.shared.push(Request::Replace { instead, stream, done: Box::new(done) });
     }
 
-    /// How far each sequence of transactional messages has come, as it is on disk.
+    /// Returns the committed state of every incoming transactional sequence.
     pub fn sequences(&self) -> Result<Vec<(SequenceKey, SequenceState)>, StoreError> {
         reader::sequences(&self.writer.shared)
     }
 
-    /// Resolves when [`Store::submit`] would not wait for room.
+    /// Resolves when [`Store::submit`] would not block.
     pub fn ready(&self) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.writer.shared.clone();
         async move { shared.line.room().await }
     }
 
-    /// Removes messages; resolves when that is on disk. Those that are gone already are no error.
+    /// Removes messages, and resolves once the removal is durable. Missing messages are ignored.
     ///
-    /// They are removed even when the future is dropped.
+    /// The removal takes place even if the future is dropped.
     pub fn remove(
         &self,
         queue: QueueId,
@@ -480,8 +484,8 @@ impl Store {
         self.remove_with(queue, positions, Vec::new())
     }
 
-    /// Removes messages and stores `companions` in the same transaction: what is said of their removal. No quota
-    /// stands in the way of those.
+    /// Removes messages and stores their acknowledgments (`companions`) in the same transaction. The store's quota does
+    /// not apply to the acknowledgments.
     pub fn remove_with(
         &self,
         queue: QueueId,
@@ -492,13 +496,14 @@ impl Store {
         async move { removal.await.map(drop) }
     }
 
-    /// Takes `count` numbers that were never taken before and never will be again, whatever happens to the process;
-    /// resolves to the first. They count modulo 2^32 and leave out 0.
+    /// Allocates `count` consecutive message ordinals and resolves to the first. They are not reused, even after a
+    /// crash. The counter wraps at 2^32 and skips 0.
     pub fn take_ordinals(&self, count: u32) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
         self.take_ordinals_from(None, count)
     }
 
-    /// The same, and first moves the counter to `from`. The caller answers for numbers that this gives out again.
+    /// Like `take_ordinals`, but first sets the counter to `from`. The caller is responsible for any ordinals that this
+    /// reuses.
     pub(crate) fn take_ordinals_from(
         &self,
         from: Option<u32>,
@@ -509,25 +514,25 @@ impl Store {
         outcome
     }
 
-    /// Forgets messages last seen more than [`StoreOptions::history_lifetime`] before `now`, in seconds since 1970
-    /// (UTC); resolves to the number of rows that went. To be called every minute or so: the store has no clock.
+    /// Removes history entries last seen more than [`StoreOptions::history_lifetime`] before `now` (Unix seconds), and
+    /// resolves to the number of rows removed. Call it about once a minute: the store has no clock.
     pub fn expire_history(&self, now: u64) -> impl Future<Output = Result<usize, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         self.writer.shared.push(Request::Expire { now, done });
         outcome
     }
 
-    /// A reader that begins at the head of the queue.
+    /// Returns a reader positioned at the start of the queue.
     pub fn reader(&self, queue: QueueId) -> Reader {
         Reader::new(self.writer.shared.clone(), queue)
     }
 
-    /// A reader of what is in the queue now: it never gives what comes later.
+    /// Returns a reader for the queue's current messages; it never returns later arrivals.
     pub fn snapshot(&self, queue: QueueId) -> Result<Reader, StoreError> {
         Reader::of_what_is_there(self.writer.shared.clone(), queue)
     }
 
-    /// The messages that came into a queue last, at most `limit` and about `bytes` of them (at least one).
+    /// Returns a queue's most recent messages: at most `limit`, and about `bytes` in total (at least one message).
     pub fn latest(&self, queue: QueueId, limit: usize, bytes: usize) -> Result<Latest, StoreError> {
         latest::read(&self.writer.shared, queue, limit, bytes)
     }
@@ -536,41 +541,41 @@ impl Store {
         self.writer.shared.queues.by_id(queue).map(|queue| queue.name.clone())
     }
 
-    /// How full a queue is.
+    /// Returns the depth of a queue.
     pub fn depth(&self, queue: QueueId) -> Depth {
         self.writer.shared.queues.by_id(queue).map(|queue| queue.depth()).unwrap_or_default()
     }
 
-    /// How full all queues together are.
+    /// Returns the total depth of all queues.
     pub fn total_depth(&self) -> Depth {
         self.writer.shared.queues.depth()
     }
 
-    /// When the message at the head of the queue came, seconds since 1970 (UTC).
+    /// Returns when the first message in the queue was received, in Unix seconds.
     pub fn oldest(&self, queue: QueueId) -> Result<Option<u64>, StoreError> {
         reader::oldest(&self.writer.shared, queue)
     }
 
-    /// Whether the file is still where it was opened: what is put into one that nobody will find again would be lost.
-    /// Found out anyway with each message that comes; to be called every ten seconds or so for when none does. The log
-    /// says it once.
+    /// Checks that the store file is still at its path; messages written to a deleted file would be lost. The check
+    /// also runs for incoming messages, so call this about every ten seconds to cover idle periods. Logs each change
+    /// once.
     ///
     /// # Errors
-    /// [`StoreError::Missing`], as long as it is not there.
+    /// Returns [`StoreError::Missing`] while the file is missing.
     pub fn look_for_file(&self) -> Result<(), StoreError> {
         self.writer.shared.look_for_file()
     }
 
-    /// Whether damage was met since the store was opened.
+    /// Returns whether damage was detected since the store was opened.
     pub(crate) fn is_damaged(&self) -> bool {
         self.writer.shared.is_damaged.load(Ordering::Relaxed)
     }
 
-    /// Finishes what was submitted and closes. `clean` says that nothing is in flight to a foreign system, so that
-    /// the next start knows that no message was published before.
+    /// Completes submitted requests and closes the store. Set `clean` if nothing is in flight to a broker, so that the
+    /// next start need not mark messages as possible redeliveries.
     ///
-    /// Nothing more is taken from the call on, whether the future is awaited or not; when it resolves the file is
-    /// free. Only the first call counts.
+    /// New requests are refused immediately, even if the future is not awaited. When it resolves, the file is unlocked.
+    /// Only the first call takes effect.
     pub fn close(&self, clean: bool) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         if let Err(Some(closing)) = self.writer.shared.line.close(Some(Closing { clean, done })) {
@@ -580,33 +585,33 @@ impl Store {
     }
 }
 
-/// What a request tells, and the future of it.
+/// Returns a completion callback and a future that resolves to its result.
 fn answer<T: Send + 'static>() -> (Done<T>, impl Future<Output = Result<T, StoreError>> + Send + use<T>) {
     let (told, outcome) = oneshot::channel();
     let done: Done<T> = Box::new(move |result| drop(told.send(result)));
     (done, async move { outcome.await.unwrap_or(Err(StoreError::Closed)) })
 }
 
-/// What the handles, the readers and the writer's thread have in common.
+/// State shared by the store handles, the readers and the writer thread.
 struct Shared {
     place: Place,
-    /// The file that was opened; `None` where there is none.
+    /// Identity of the opened file; `None` if the store is not backed by a file.
     opened: Option<FileNumber>,
-    /// That file is not in its place, and the log has said so.
+    /// Set while the file is missing, so that this is logged only once.
     is_missing: AtomicBool,
     line: Line,
-    /// Here while the writer is idle and they agree with the disk.
+    /// The writer state, available here while the writer is idle and the state is not stale.
     books: Mutex<Option<Box<Books>>>,
     heads: Heads,
-    /// Absent while it is being opened anew, and after closing. The writer alone changes that.
+    /// The database; `None` while it is being reopened and after closing. Only the writer changes this.
     engine: RwLock<Option<Engine>>,
     queues: Queues,
-    /// Messages that arrived before may have been published before.
+    /// Messages with a lower arrival number may already have been published.
     repeated_below: u64,
     provenance: Provenance,
-    /// A reader has met an error of the engine: the writer opens the database anew.
+    /// Set by a reader after a database error; makes the writer reopen the database.
     suspect: AtomicBool,
-    /// Damage was met since the store was opened.
+    /// Whether damage was detected since the store was opened.
     is_damaged: AtomicBool,
     closed: AtomicBool,
     record: Record,
@@ -631,24 +636,24 @@ impl Shared {
         if is_missing {
             let error = StoreError::Missing(self.place.to_string());
             if !was_missing {
-                tracing::error!(event = "store_missing", reason = %error, "the store's file is gone; senders keep what they have");
+                tracing::error!(event = "store_missing", reason = %error, "the store file is missing; new messages stay with their senders");
             }
             return Err(error);
         }
         if was_missing {
-            tracing::info!(event = "store_found", place = %self.place, "the store's file is in its place again");
+            tracing::info!(event = "store_found", place = %self.place, "the store file is back at its path");
         }
         Ok(())
     }
 
-    /// Why there is no database.
+    /// Returns the error to report while the database is not open.
     fn not_open(&self) -> StoreError {
         if self.closed.load(Ordering::Acquire) {
             StoreError::Closed
         } else if self.is_damaged.load(Ordering::Relaxed) {
-            self.failed(&Fault::damage("it is being opened again after an error"))
+            self.failed(&Fault::damage("the database is being reopened after an error"))
         } else {
-            self.place.failed(&"it is being opened again after an error")
+            self.place.failed(&"the database is being reopened after an error")
         }
     }
 
@@ -679,7 +684,7 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// Ends the writer's thread with the last handle.
+/// Stops and joins the writer thread when the last store handle is dropped.
 #[derive(Debug)]
 struct WriterThread {
     shared: Arc<Shared>,
@@ -688,10 +693,10 @@ struct WriterThread {
 
 impl Drop for WriterThread {
     fn drop(&mut self) {
-        // Closed already: then it is ending anyway.
+        // An error means that the store is already closing.
         let _ = self.shared.line.close(None);
         let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // What is called back may hold the last handle; a thread can't wait for itself.
+        // A callback on the writer thread may drop the last handle, and a thread cannot join itself.
         if let Some(handle) = handle.filter(|_| !self.shared.line.on_the_writers_thread()) {
             let _ = handle.join();
         }

@@ -1,5 +1,5 @@
-//! What the bridge has learnt of the world outside and still needs when nobody there can be asked: where machines were last,
-//! what the directory has of the queues here. Small rows, written seldom.
+//! Small, rarely written key-value records that cache external facts for use during outages: the last known addresses
+//! of machines, and the directory entries of local queues.
 
 use std::future::Future;
 use std::path::Path;
@@ -11,12 +11,12 @@ use super::fault::{Fault, guarded};
 use super::line::Request;
 use super::{Store, StoreError, answer, schema};
 
-/// What a note is about. Each has its own keys.
+/// Category of a note. Each category has its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A queue manager: where it was last.
+    /// The last known address of a queue manager.
     Machine,
-    /// A queue here: what the directory has of it.
+    /// The cached directory entry of a local queue.
     Queue,
 }
 
@@ -29,7 +29,7 @@ impl Subject {
     }
 }
 
-/// A row to be written, or to be removed when it has no value.
+/// A key-value record to write, or to delete if it has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     pub(super) key: Vec<u8>,
@@ -37,24 +37,24 @@ pub struct Note {
 }
 
 impl Note {
-    /// The note of `subject` under `key`; without a value it is removed.
+    /// Creates a note for `key` in the category `subject`. A `value` of `None` deletes the note.
     pub fn new(subject: Subject, key: &[u8], value: Option<Vec<u8>>) -> Self {
         Self { key: [&[subject.prefix()], key].concat(), value }
     }
 }
 
-/// A key and what stands under it.
+/// Key and value of a stored note.
 pub type Noted = (Vec<u8>, Vec<u8>);
 
 impl Store {
-    /// Writes notes, all or none; resolves when they are on disk. They are written even when the future is dropped.
+    /// Writes notes atomically, and resolves once they are on disk. They are written even if the future is dropped.
     pub fn note(&self, notes: Vec<Note>) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         self.writer.shared.push(Request::Note { notes, done });
         outcome
     }
 
-    /// All notes of a subject as they are on disk.
+    /// Returns all committed notes of a category.
     pub fn notes(&self, subject: Subject) -> Result<Vec<Noted>, StoreError> {
         let shared = &self.writer.shared;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
@@ -67,7 +67,7 @@ impl Store {
     }
 }
 
-/// The notes of a subject in the file of a store that no bridge has open. The file is not changed.
+/// Reads the notes of a category from a store file that is not in use. Does not modify the file.
 pub(crate) fn notes_in(path: &Path, subject: Subject) -> Result<Vec<Noted>, StoreError> {
     let rows = guarded(|| {
         let database = redb::Builder::new().open_read_only(path)?;

@@ -2,53 +2,54 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use super::Store;
 
-/// What the writer's thread was found doing.
+/// Liveness sample of the writer thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pulse {
-    /// How often it has looked for work or come back from the disk; a thread that turns has done so again by the next time.
+    /// Counts loop iterations and completed disk operations. It increases between samples unless the thread is stuck or
+    /// waiting for the disk.
     pub turns: u64,
-    /// It waits for the disk, which may take as long as the disk likes.
+    /// Whether the thread is waiting for disk I/O, which has no time limit.
     pub is_at_disk: bool,
 }
 
 impl Store {
-    /// Whether the writer's thread does anything. To be called now and then: what it has done since is seen with the
-    /// next call. It waits for nothing.
+    /// Samples the writer thread's progress and wakes it, so that the next sample shows whether it is alive. Does not
+    /// block.
     pub fn pulse(&self) -> Pulse {
         let shared = &self.writer.shared;
         if shared.closed.load(Ordering::Acquire) {
-            // It has done all that it had to do.
+            // A closed store is not stuck, so report progress.
             shared.beat.turn();
         }
         let pulse = shared.beat.read();
-        // A thread that has nothing to do looks for work once more.
+        // Wake an idle writer so that its counter advances.
         shared.line.nudge();
         pulse
     }
 }
 
-/// What the writer's thread tells of itself.
+/// Progress counters that the writer thread updates for the liveness check.
 #[derive(Debug, Default)]
 pub(super) struct Beat {
     turns: AtomicU64,
-    /// What it does that waits for the disk, one thing within another: 0 while it does nothing of the kind.
+    /// Nesting depth of disk operations in progress; 0 if there are none.
     at_disk: AtomicU32,
 }
 
 impl Beat {
-    /// It looks for work, or the disk has answered.
+    /// Records progress: a loop iteration or a completed disk operation.
     pub(super) fn turn(&self) {
         self.turns.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It waits for the disk, as long as there is what this gives.
+    /// Marks the thread as waiting for the disk until the returned guard is dropped.
     pub(super) fn at_disk(&self) -> AtDisk<'_> {
         self.at_disk.fetch_add(1, Ordering::Relaxed);
         AtDisk(self)
     }
 
     fn read(&self) -> Pulse {
-        // In this order: whoever finds it back from the disk finds the turn that it made with that.
+        // Load in this order: a caller that sees the disk operation finished also sees the counter increment.
         let is_at_disk = self.at_disk.load(Ordering::Acquire) > 0;
         Pulse { turns: self.turns.load(Ordering::Relaxed), is_at_disk }
     }
@@ -58,7 +59,7 @@ pub(super) struct AtDisk<'a>(&'a Beat);
 
 impl Drop for AtDisk<'_> {
     fn drop(&mut self) {
-        // However long the disk took, the thread goes on.
+        // Finishing a disk operation counts as progress, however long it took.
         self.0.turn();
         self.0.at_disk.fetch_sub(1, Ordering::Release);
     }
@@ -68,7 +69,7 @@ impl Drop for AtDisk<'_> {
 mod tests {
     use super::*;
 
-    /// Looked at before and after, it has not stood still.
+    /// A completed disk operation counts as progress between two samples.
     #[test]
     fn a_thread_whose_disk_has_just_answered_has_turned() {
         let beat = Beat::default();

@@ -1,7 +1,7 @@
-//! `store.queues`: the queues' names by number, for a salvage that finds their page destroyed.
+//! `store.queues`: a copy of the queue names by id, which salvage uses if their page is destroyed.
 //!
-//! One line of JSON for each queue; a later line replaces an earlier one. Nothing else reads it, so it is never synced, and a
-//! failed write costs only a name in that case.
+//! It has one JSON line per queue; later lines override earlier ones. Only recovery reads it, so it is never synced: a
+//! failed write can at worst lose a name during salvage.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -16,7 +16,7 @@ use super::depth::Ledger;
 const MAX_OBSOLETE: usize = 10_000;
 const MAX_SIZE: u64 = 64 << 20;
 
-/// How far the file is written.
+/// Tracks which queues have been written to `store.queues`.
 #[derive(Debug, Default)]
 pub(super) struct QueueNames {
     highest: Option<u32>,
@@ -46,7 +46,7 @@ impl QueueNames {
     }
 }
 
-/// The names for the store in the file `store`, as far as they can be read.
+/// Reads the queue names for the store file `store`, skipping unreadable lines.
 pub(super) fn read(store: &Path) -> BTreeMap<u32, String> {
     let path = path_beside(store);
     let lines =

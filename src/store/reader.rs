@@ -1,4 +1,4 @@
-//! Reading a queue in order, beside the writer.
+//! Reads a queue in order, concurrently with the writer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -14,20 +14,19 @@ use super::late::head::Head;
 use super::schema::{self, MessageKey, Row};
 use super::{Position, QueueId, SequenceKey, SequenceState, Shared, StoreError, StoredMessage, sequences};
 
-/// Reads a queue in order: priority first, then arrival. A message is given once, until [`Reader::rewind`].
+/// Reads a queue by priority, then by arrival. Returns each message once until [`Reader::rewind`] is called.
 ///
-/// There is a cursor for each priority, because arrivals grow within a priority only: a message of a higher priority
-/// that comes later is the next one given.
+/// Each priority has its own cursor, so a higher-priority message that arrives later is returned next.
 #[derive(Debug)]
 pub struct Reader {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     arrivals: watch::Receiver<u64>,
-    /// By inverse priority: what arrived before was given.
+    /// Cursor per inverse priority: messages with a lower arrival number have been returned.
     given_below: [u64; schema::LOWEST as usize + 1],
-    /// What arrived later is not given.
+    /// Highest arrival number to return.
     last: u64,
-    /// The last look at the queue found nothing that was not given.
+    /// Whether the last read reached the end of the queue.
     drained: bool,
 }
 
@@ -50,21 +49,22 @@ impl Reader {
         Ok(Self { last, ..Self::new(shared, queue) })
     }
 
-    /// The next messages, at most `limit` and about `bytes` of them (at least one); empty when there are none.
+    /// Returns the next messages: at most `limit`, and about `bytes` in total (at least one message). The result is
+    /// empty if there are none.
     ///
     /// # Errors
-    /// * [`StoreError::Unreadable`] when the next message is damaged. It is in the way until it is removed or
-    ///   [`Reader::skip`]ped. An error of the disk can be the cause, and may pass: it is worth trying again first.
-    /// * [`StoreError::Disk`] when the queue can't be read at all for now: try again after a pause.
-    /// * [`StoreError::Closed`] when the store has closed.
+    /// * [`StoreError::Unreadable`] if the next message is damaged. It blocks the queue until it is removed or passed
+    ///   to [`Reader::skip`]. The cause may be a transient I/O error, so retry first.
+    /// * [`StoreError::Disk`] if the queue cannot be read at the moment; retry after a delay.
+    /// * [`StoreError::Closed`] if the store is closed.
     pub fn next(&mut self, limit: usize, bytes: usize) -> Result<Vec<StoredMessage>, StoreError> {
         let mut reading = self.begin(limit, bytes);
         let end = reading.read(&self.shared, &self.queue)?;
         self.finish(reading, end)
     }
 
-    /// Like [`Reader::next`], but reads the disk on a blocking thread. Does not suspend if nothing new has arrived or the
-    /// queue has no rows.
+    /// Like [`Reader::next`], but reads the disk on a blocking thread. Does not suspend if nothing new has arrived or
+    /// the queue has no messages on disk.
     ///
     /// Cancel safe: a cancelled read moves no cursor, and the next call repeats its work.
     pub(crate) async fn read(&mut self, limit: usize, bytes: usize) -> Result<Vec<StoredMessage>, StoreError> {
@@ -93,7 +93,7 @@ impl Reader {
 
     fn begin(&mut self, limit: usize, bytes: usize) -> Reading {
         self.drained = false;
-        // Seen before the snapshot is taken: what is committed after it counts as not seen.
+        // Clear the notification before taking the snapshot, so that later commits still trigger it.
         self.arrivals.borrow_and_update();
         Reading {
             head: VecDeque::new(),
@@ -116,7 +116,7 @@ impl Reader {
                 if let Damage::Engine(_) = damage {
                     self.shared.suspect();
                 }
-                // What is before it is given first, and then it is met again.
+                // Return the preceding messages first; the next read reports the damaged one.
                 if messages.is_empty() {
                     return Err(self.shared.unreadable(position, damage));
                 }
@@ -131,22 +131,22 @@ impl Reader {
         Ok(messages)
     }
 
-    /// Waits until a message may have come that was not given yet, or the store has closed. Cancel safe.
+    /// Waits until a new message may be available or the store is closed. Cancel safe.
     pub async fn wait(&mut self) {
         if self.drained && !self.shared.closed.load(Ordering::Acquire) {
-            // The other end lives in the queue, which is held here: this can't fail.
+            // Cannot fail: `self.queue` keeps the channel's sender alive.
             let _ = self.arrivals.changed().await;
             self.drained = false;
         }
     }
 
-    /// Begins at the head again: what was given and not removed is given again.
+    /// Restarts at the beginning of the queue, so that messages not yet removed are returned again.
     pub fn rewind(&mut self) {
         self.given_below = Default::default();
         self.drained = false;
     }
 
-    /// Leaves out the message at `position`, which [`Reader::next`] found damaged. It stays in the store, and is met
+    /// Skips the damaged message at `position`, as reported by [`Reader::next`]. It stays in the store and is reported
     /// again after [`Reader::rewind`].
     pub fn skip(&mut self, position: Position) {
         if let Some(below) = self.given_below.get_mut(usize::from(position.inverse_priority)) {
@@ -164,9 +164,9 @@ enum End {
 
 /// Why a message can't be read.
 pub(super) enum Damage {
-    /// Its row, or a slice.
+    /// The message's row or one of its slices is invalid.
     Row(&'static str),
-    /// The engine, reading a slice.
+    /// The database failed while reading a slice.
     Engine(Fault),
 }
 
@@ -176,9 +176,9 @@ impl<E: Into<redb::Error>> From<E> for Damage {
     }
 }
 
-/// One look at a queue.
+/// State of a single read from a queue.
 struct Reading {
-    /// Copied, so that the head is not locked while the disk is read.
+    /// Copy of the in-memory messages, so that the head is not locked while the disk is read.
     head: VecDeque<StoredMessage>,
     repeated_below: u64,
     given_below: [u64; schema::LOWEST as usize + 1],
@@ -204,7 +204,7 @@ impl Reading {
         Ok(transaction.and_then(|transaction| guarded(move || self.read_rows(&transaction, queue.id))))
     }
 
-    /// Returns `None` if the queue has rows or the store is not open.
+    /// Reads from memory only. Returns `None` if the queue has messages on disk or the store is not open.
     fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<End> {
         let engine = shared.engine.try_read().ok()?;
         let head = queue.head();
@@ -214,7 +214,7 @@ impl Reading {
         })
     }
 
-    /// Copies one message more than the limit, which tells a full batch from the end of the queue.
+    /// Copies one message more than the limit, to distinguish a full batch from the end of the queue.
     fn copy_head(&mut self, head: &Head) {
         let last = self.last;
         let unread = (0..=schema::LOWEST).flat_map(|inverse_priority| {
@@ -237,8 +237,8 @@ impl Reading {
                 let position = schema::position_of(key.value());
                 let next = self.next_of(position.inverse_priority);
                 if position < next {
-                    // Messages of this priority were given and wait for their removal: go past them. That happens
-                    // once for each priority, in a file that is not damaged.
+                    // Seek past the messages of this priority that were returned but not yet removed. In an intact file
+                    // this happens once per priority.
                     if next <= from {
                         return Err(Fault::damage("messages are out of order"));
                     }
@@ -246,7 +246,7 @@ impl Reading {
                     continue 'seek;
                 }
                 if position.arrival > self.last {
-                    // So did everything behind it of its priority.
+                    // All further messages of this priority are also too new.
                     from = Position { inverse_priority: position.inverse_priority.saturating_add(1), arrival: 0 };
                     continue 'seek;
                 }
@@ -263,13 +263,13 @@ impl Reading {
         }
     }
 
-    /// Gives the messages of the head that stand before a row, or all of them.
+    /// Adds the in-memory messages that precede position `row` to the result, or all of them if `row` is `None`.
     fn read_head(&mut self, row: Option<Position>) -> End {
         while let Some(message) = self.head.pop_front_if(|message| row.is_none_or(|row| message.position < row)) {
             if self.is_full() {
                 return End::Limit;
             }
-            // A message that was just written has been read from its row.
+            // Skip a message that was just written and has already been read from disk.
             if message.position >= self.next_of(message.position.inverse_priority) {
                 self.give(message);
             }
@@ -289,14 +289,14 @@ impl Reading {
         self.messages.len() >= self.limit || self.bytes == 0
     }
 
-    /// The first position of a priority that was not given.
+    /// Returns the first unread position of a priority.
     fn next_of(&self, inverse_priority: u8) -> Position {
         let arrival = self.given_below.get(usize::from(inverse_priority)).copied().unwrap_or(0);
         Position { inverse_priority, arrival }
     }
 }
 
-/// The last arrival in a queue; 0 when it is empty.
+/// Returns the highest arrival number in a queue, or 0 if it is empty.
 fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
     let in_head = shared.queues.by_id_or_empty(queue).head().span().map_or(0, |(_, newest)| newest);
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
@@ -318,7 +318,7 @@ fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
     })
 }
 
-/// Puts a message together and checks it.
+/// Reassembles a message from its row and slices, and verifies its length and checksum.
 pub(super) fn read_message(
     transaction: &ReadTransaction,
     repeated_below: u64,
@@ -334,14 +334,14 @@ pub(super) fn read_message(
         let mut frame = BytesMut::with_capacity(row.head.length as usize);
         for number in 0..row.head.slices {
             let slice = slices.get(&schema::slice_key(row.head.body, number))?;
-            let slice = slice.ok_or(Damage::Row("a slice of it is missing"))?;
+            let slice = slice.ok_or(Damage::Row("a slice of the frame is missing"))?;
             frame.extend_from_slice(slice.value());
         }
         frame.extend_from_slice(row.inline);
         frame.freeze()
     };
     if frame.len() != row.head.length as usize {
-        return Err(Damage::Row("it is not as long as its head says"));
+        return Err(Damage::Row("the frame length does not match the row header"));
     }
     if crc32fast::hash(&frame) != row.head.checksum {
         return Err(Damage::Row("the checksum of the frame is wrong"));
@@ -356,7 +356,7 @@ pub(super) fn read_message(
     })
 }
 
-/// The message that stands there, if any.
+/// Returns the message at `position`, if any.
 pub(super) fn message(
     shared: &Shared,
     queue: QueueId,
@@ -385,7 +385,7 @@ pub(super) fn message(
     }
 }
 
-/// When the message at the head of the queue came.
+/// Returns when the first message in the queue was received.
 pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, StoreError> {
     let without_row =
         shared.queues.by_id_or_empty(queue).head().iter().next().map(|(at, offer)| (at, offer.message.received_at));
@@ -414,7 +414,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
     }
 }
 
-/// How far each sequence of transactional messages has come.
+/// Returns the committed state of every incoming transactional sequence.
 pub(super) fn sequences(shared: &Shared) -> Result<Vec<(SequenceKey, SequenceState)>, StoreError> {
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };

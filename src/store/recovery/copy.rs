@@ -17,20 +17,20 @@ use crate::store::schema::{
     self, FOREIGN, HISTORY, Head, LIVES, MESSAGES, META, MessageKey, NOTES, QUEUES, QueueRow, Row, SEQUENCES, SLICES,
 };
 
-/// Arrivals that are skipped if the last one is unknown. Delivery records may still refer to lost ones.
+/// Arrival numbers to skip if the last one is unknown, because delivery records may still refer to lost messages.
 const ARRIVAL_MARGIN: u64 = 1 << 32;
 
-/// What the new store is for.
+/// Why the store is being copied.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Backup,
-    /// At this time, in seconds since 1970.
+    /// A salvage at this time, in Unix seconds.
     Salvage(u32),
 }
 
 struct Copy<'a> {
     survey: &'a Survey<'a>,
-    /// `None` only checks.
+    /// The new store; `None` to verify only.
     target: Option<(&'a mut Rebuild, Purpose)>,
     queues: BTreeMap<u32, QueueReport>,
     /// Rows on intact pages whose message can't be read.
@@ -107,7 +107,7 @@ impl Copy<'_> {
         self.table(&SEQUENCES)?;
         let survey = self.survey;
         survey.root.table(&NOTES).try_walk(&survey.file, None, |row| match deliveries::row_of(row.key, row.value) {
-            // With its record, the redelivery of a lost message would be taken for a repeat.
+            // Drop the record of a lost message, or its redelivery would be discarded as a duplicate.
             Some(message) if self.may_be_lost(&message) => Ok(()),
             _ => self.put(&NOTES, row.key, row.value),
         })?;
@@ -157,7 +157,7 @@ impl Copy<'_> {
     fn meta(&mut self) -> Result<(), Fault> {
         let mut meta = self.survey.meta.clone();
         meta.entry(schema::META_VERSION.to_owned()).or_insert(schema::VERSION);
-        // The messages of a backup are delivered after it was made.
+        // Messages in a backup may be delivered after it is taken, so mark the copy as not cleanly closed.
         if matches!(self.target, Some((_, Purpose::Backup))) || !self.survey.is_whole(&META) {
             meta.insert(schema::META_CLEAN.to_owned(), 0);
         }
@@ -171,13 +171,13 @@ impl Copy<'_> {
         if !self.unreadable.is_empty() {
             report.damage.push(format!("messages with a wrong checksum or a missing part: {}", self.unreadable.len()));
         } else if !report.is_damaged() && report.queues.iter().any(QueueReport::is_affected) {
-            report.damage.push("the queues do not agree with their messages".to_owned());
+            report.damage.push("the queue counts do not match the stored messages".to_owned());
         }
         let was_stopped = survey.meta.get(schema::META_CLEAN) == Some(&1);
         let consequences = [
             (
                 report.is_damaged() && !was_stopped,
-                "Messages that were on their way when the bridge ended may repeat, as after a crash.",
+                "Messages that were in flight when the bridge stopped may be delivered again, as after a crash.",
             ),
             (
                 !survey.is_whole(&HISTORY) || !survey.is_whole(&SEQUENCES),

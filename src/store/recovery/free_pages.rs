@@ -1,4 +1,4 @@
-//! Which pages a commit does not use. They may still hold rows that were removed long ago.
+//! Finds the pages that a commit does not use. They may still contain rows that were removed long ago.
 
 use super::pages::{Blocks, PageFile, PageRef, REGION_PAGES, array, u32_at};
 use super::tree::Catalog;
@@ -40,7 +40,7 @@ fn add_region(free: &mut Blocks, region: u64, allocator: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// One of `count` sections that follow the list of their end offsets at `list`.
+/// Returns section `index` of `count`. The sections follow a table of their end offsets, which starts at `list`.
 fn section(bytes: &[u8], list: usize, count: usize, index: usize) -> Option<&[u8]> {
     let start = index.checked_sub(1).map_or(Some(list + 4 * count), |before| u32_at(bytes, list + 4 * before))?;
     bytes.get(start..u32_at(bytes, list + 4 * index)?)

@@ -17,7 +17,7 @@ pub(super) struct Commit {
     pub(super) system_root: Option<PageRef>,
 }
 
-/// A commit is `None` if its slot is damaged.
+/// The parsed file header. A commit is `None` if its slot is damaged.
 #[derive(Debug)]
 pub(super) struct Header {
     pub(super) primary: Option<Commit>,

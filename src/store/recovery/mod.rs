@@ -1,10 +1,11 @@
-//! Verifies, copies and salvages the file of a store. All three read it in the same way, and never change it:
+//! Verifies, copies and salvages a store file. All three read it in the same way and never modify it:
 //!
 //! 1. `root` chooses the commit, and `survey` checks every page of its trees against the checksum in its parent.
-//! 2. If pages are damaged, `scan` searches the file for the rows below them. `free_pages` tells current rows from old ones.
-//! 3. `copy` checks every message against its own checksums, and hands the valid rows to `rebuild`.
+//! 2. If pages are damaged, `scan` searches the file for the rows below them. `free_pages` separates current rows from
+//!    old ones.
+//! 3. `copy` checks every message against its own checksums, and passes the valid rows to `rebuild`.
 //!
-//! Memory does not grow with the store, apart from two bytes for each 4 KiB and an index of the rows that step 2 finds.
+//! Memory use does not grow with the store, apart from two bytes per 4 KiB and an index of the rows found in step 2.
 
 mod copy;
 mod free_pages;
@@ -38,17 +39,17 @@ use super::{StoreError, queue_names, schema, watermark};
 
 pub(crate) use self::report::{QueueReport, Report};
 
-/// How far the work has come. Another thread may watch it.
+/// Progress counters of a verify, backup or salvage. Other threads may read them.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Grows as long as there is any progress.
+    /// Number of file reads; increases whenever there is progress.
     pub(crate) reads: AtomicU64,
-    /// Messages.
+    /// Number of messages processed, out of `total`.
     pub(crate) done: AtomicU64,
     pub(crate) total: AtomicU64,
 }
 
-/// Why the file does not change while it is read.
+/// How the file is protected against changes while it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Locked,
@@ -64,7 +65,8 @@ pub(crate) struct StoreFile {
 }
 
 impl StoreFile {
-    /// Keeps bridges from opening the file until this is dropped. Fails with [`StoreError::InUse`] if one has it.
+    /// Opens and locks the file, so that no bridge can open it until this is dropped. Fails with [`StoreError::InUse`]
+    /// if it is in use.
     pub(crate) fn lock(path: &Path) -> Result<Self, StoreError> {
         let this = Self::open(path, Access::Locked)?;
         match this.file.try_lock() {
@@ -74,7 +76,7 @@ impl StoreFile {
         }
     }
 
-    /// For the file of a running bridge that holds a [`Pin`](pin::Pin).
+    /// Opens the file of a running bridge that holds a [`Pin`](pin::Pin).
     pub(crate) fn pinned(path: &Path) -> Result<Self, StoreError> {
         Self::open(path, Access::Pinned)
     }
@@ -86,12 +88,12 @@ impl StoreFile {
         Ok(Self { path: path.to_owned(), file, access })
     }
 
-    /// Checks every page and row. The report says what [`Self::salvage`] would recover.
+    /// Checks every page and row. The report lists what [`Self::salvage`] would recover.
     pub(crate) fn verify(&self, meter: &Meter) -> Result<Report, StoreError> {
         self.survey(meter).and_then(|survey| copy::run(&survey, None)).map_err(|fault| self.failed(&fault.why))
     }
 
-    /// Appends a copy of the store to `target`, in the same format. The copy is of no use if the report shows damage.
+    /// Appends a copy of the store to `target`, in the same format. The copy is unusable if the report shows damage.
     pub(crate) fn append_to(&self, target: &File, meter: &Meter) -> io::Result<Report> {
         let survey = self.survey(meter).map_err(|fault| io::Error::other(self.failed(&fault.why)))?;
         if survey.report.is_damaged() {
@@ -100,8 +102,8 @@ impl StoreFile {
         rebuild(&survey, target, Purpose::Backup).map_err(|fault| io::Error::other(fault.why))
     }
 
-    /// Replaces the store with one of all its valid rows, and keeps the old file as `kept`. A kill at any point leaves one of
-    /// the two under the store's name. `now` is in seconds since 1970.
+    /// Replaces the store with a new one that has all valid rows, and keeps the old file as `kept`. If interrupted, the
+    /// store's path holds either the old or the new file. `now` is in Unix seconds.
     pub(crate) fn salvage(self, kept: &Path, now: u32, meter: &Meter) -> Result<Report, StoreError> {
         let unfinished = self.path.with_extension("salvage");
         let salvaged = self.survey(meter).and_then(|survey| {
@@ -117,9 +119,9 @@ impl StoreFile {
             Ok(report)
         });
         salvaged.map_err(|fault| {
-            // The next salvage replaces a leftover.
+            // Best effort: the next salvage overwrites a leftover file.
             let _ = fs::remove_file(&unfinished);
-            self.failed(&format_args!("salvage has failed: {}", fault.why))
+            self.failed(&format_args!("salvage failed: {}", fault.why))
         })
     }
 
@@ -153,13 +155,13 @@ fn rebuild(survey: &Survey<'_>, target: &File, purpose: Purpose) -> Result<Repor
     Ok(report)
 }
 
-/// Whether this version opens a store as it is.
+/// Whether this version of mqbridge can open a store's format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Compatibility {
     Current,
-    /// The next start converts it from the first format to the second.
+    /// The next start converts the store; holds the old and the new format version.
     Converts(u64, u64),
-    /// Why not.
+    /// The format cannot be read; holds the reason.
     Unsupported(String),
 }
 

@@ -21,10 +21,11 @@ pub(super) const LEAF: u8 = 1;
 const BRANCH: u8 = 2;
 /// No page of a store is larger than 16 MiB.
 const MAX_ORDER: u64 = 12;
-/// Pages in which a flipped bit is searched. Each search hashes its page 32,768 times, which would stall a fuzzer.
+/// Maximum number of pages searched for a flipped bit. Each search hashes its page 32,768 times, which would stall a
+/// fuzzer.
 const MAX_REPAIR_ATTEMPTS: usize = if cfg!(fuzzing) { 0 } else { 32 };
 
-/// A page as its parent describes it.
+/// Location and expected checksum of a page, as recorded in its parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PageRef {
     pub(super) offset: u64,
@@ -33,7 +34,7 @@ pub(super) struct PageRef {
 }
 
 impl PageRef {
-    /// Reads a page number and the checksum behind it.
+    /// Reads a page number and the checksum that follows it.
     pub(super) fn at(bytes: &[u8], at: usize) -> Option<Self> {
         Some(Self::new(u64::from_le_bytes(array(bytes, at)?), u128::from_le_bytes(array(bytes, at + 8)?)))
     }
@@ -44,7 +45,7 @@ impl PageRef {
         Self { offset: (1 + region * REGION_PAGES + (index << order)) * PAGE_SIZE, size: PAGE_SIZE << order, checksum }
     }
 
-    /// The 4 KiB blocks of the file that it takes.
+    /// Returns the 4 KiB blocks that the page occupies.
     pub(super) const fn blocks(self) -> Range<u64> {
         self.offset / PAGE_SIZE..(self.offset + self.size) / PAGE_SIZE
     }
@@ -57,7 +58,7 @@ pub(super) struct Layout {
     pub(super) value: Option<usize>,
 }
 
-/// A leaf or a branch. No method trusts the bytes.
+/// A B-tree leaf or branch page. All methods treat the bytes as untrusted.
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     pub(super) bytes: &'a [u8],
@@ -78,7 +79,7 @@ impl<'a> Node<'a> {
         self.bytes.get(self.key_start(index)?..self.key_start(index + 1)?)
     }
 
-    /// Where a leaf's value is. That may be beyond `bytes`.
+    /// Returns the byte range of a leaf's value, which may extend past `bytes`.
     pub(super) fn value_range(self, index: usize) -> Option<Range<usize>> {
         Some(self.value_start(index)?..self.value_start(index + 1)?).filter(|range| range.start <= range.end)
     }
@@ -103,7 +104,7 @@ impl<'a> Node<'a> {
         end.and_then(|end| self.bytes.get(..end)).is_some_and(|used| checksum(used) == expected)
     }
 
-    /// Where the ends of variable keys are listed, and where the keys begin.
+    /// Returns the offsets of the key-end table and of the first key.
     fn sections(self) -> (usize, usize) {
         let ends = |width: Option<usize>| if width.is_none() { 4 * self.count() } else { 0 };
         if self.is_leaf() {
@@ -137,7 +138,7 @@ impl<'a> Node<'a> {
 /// A page that has the checksum which its parent expects.
 pub(super) struct Page {
     pub(super) bytes: Vec<u8>,
-    /// It has that checksum only after one bit was flipped back.
+    /// Whether a flipped bit had to be corrected for the checksum to match.
     pub(super) is_repaired: bool,
 }
 
@@ -145,7 +146,7 @@ pub(super) struct PageFile<'a> {
     file: &'a File,
     pub(super) length: u64,
     pub(super) meter: &'a Meter,
-    /// The flipped bit of each page that was searched for one.
+    /// Cached results of the searches for a flipped bit, by page offset and checksum.
     repairs: RefCell<HashMap<(u64, u128), Option<usize>>>,
 }
 
@@ -154,7 +155,7 @@ impl<'a> PageFile<'a> {
         Ok(Self { file, length: file.metadata()?.len(), meter, repairs: RefCell::default() })
     }
 
-    /// Bytes that are beyond the end or in a bad sector read as zeros, and so count as damage.
+    /// Reads `size` bytes at `offset`. Bytes past the end or in a bad sector read as zeros, and so count as damage.
     pub(super) fn read(&self, offset: u64, size: usize) -> Vec<u8> {
         const SECTOR: usize = 512;
         self.meter.reads.fetch_add(1, Ordering::Relaxed);
@@ -187,7 +188,8 @@ impl<'a> PageFile<'a> {
     }
 }
 
-/// Searches the first 4 KiB, which hold the page's structure. The checksum has 128 bits, so a match is the original.
+/// Searches the first 4 KiB, which hold the page's structure, for one flipped bit. The checksum has 128 bits, so a
+/// match is the original content.
 fn find_flipped_bit(bytes: &mut [u8], layout: Layout, expected: u128) -> Option<usize> {
     (0..8 * PAGE_SIZE as usize).find(|bit| {
         flip(bytes, *bit);

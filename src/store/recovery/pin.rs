@@ -9,12 +9,12 @@ use crate::store::{Store, StoreError};
 
 type Slot = Mutex<Option<ReadTransaction>>;
 
-/// While this is held, no page of the current or a later commit is overwritten. The file grows instead.
+/// Holds a read transaction, so that no page of the current or a later commit is overwritten. The file grows instead.
 #[derive(Debug)]
 pub(crate) struct Pin(Arc<Slot>);
 
 impl Pin {
-    /// A pin ends early when the store is closed, or reopened after an error.
+    /// Returns whether the pin is still active. It ends early if the store is closed, or reopened after an error.
     pub(crate) fn is_held(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
@@ -25,7 +25,7 @@ impl Pin {
 pub(in crate::store) struct Pins(Mutex<Vec<Weak<Slot>>>);
 
 impl Pins {
-    /// A transaction that outlived its database would keep the file locked.
+    /// Ends all pins: a transaction that outlived its database would keep the file locked.
     pub(in crate::store) fn release(&self) {
         for slot in self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).filter_map(|slot| slot.upgrade()) {
             slot.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -34,7 +34,7 @@ impl Pins {
 }
 
 impl Store {
-    /// Blocks while the store is being reopened.
+    /// Pins the current commit so that another process can read it. Blocks while the store is being reopened.
     pub(crate) fn pin(&self) -> Result<Pin, StoreError> {
         let shared = &self.writer.shared;
         shared.look_for_file()?;

@@ -14,7 +14,7 @@ use crate::store::fault::{Fault, guarded};
 use crate::store::{Medium, schema, writer};
 
 const BATCH_BYTES: usize = 8 << 20;
-/// Memory that a row takes beside its bytes.
+/// Estimated memory overhead per buffered row.
 const ROW_OVERHEAD: usize = 64;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
@@ -26,14 +26,14 @@ pub(super) struct Rebuild {
 }
 
 impl Rebuild {
-    /// Begins a store with these tables at `offset`, the end of `file`.
+    /// Creates a store with these tables at `offset`, the end of `file`.
     pub(super) fn new<'a>(file: &File, offset: u64, tables: impl Iterator<Item = &'a String>) -> Result<Self, Fault> {
         let place = Place::Medium(Arc::new(Tail { file: file.try_clone()?, offset }));
         let (engine, _) = place.open().map_err(|error| Fault::new(error.to_string()))?;
         Ok(Self { engine, batch: tables.map(|name| (name.clone(), Rows::new())).collect(), batch_bytes: 0 })
     }
 
-    /// Key and value are in redb's encoding.
+    /// Adds a row. Key and value are in redb's encoding.
     pub(super) fn put(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<(), Fault> {
         self.batch.entry(table.to_owned()).or_default().push((key.to_vec(), value.to_vec()));
         self.batch_bytes += key.len() + value.len() + ROW_OVERHEAD;
@@ -79,7 +79,7 @@ fn insert<K: Key + 'static, V: Value + 'static>(
     for (key, value) in inside {
         table.insert(K::from_bytes(key), V::from_bytes(value))?;
     }
-    // Appending fills the pages.
+    // Appending with a cursor packs the pages fully.
     let mut cursor = table.upper_bound_mut(Bound::<K::SelfType<'_>>::Unbounded)?;
     for (key, value) in behind {
         cursor.insert_before(K::from_bytes(key), V::from_bytes(value))?;
@@ -87,7 +87,7 @@ fn insert<K: Key + 'static, V: Value + 'static>(
     Ok(cursor.close()?)
 }
 
-/// The part of a file from `offset` on.
+/// Storage backend for the part of a file that starts at `offset`.
 #[derive(Debug)]
 struct Tail {
     file: File,
