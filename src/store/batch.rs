@@ -740,7 +740,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_removed_from_the_file_is_room_again() {
+    fn free_pages_of_the_file_count_as_free_space() {
         const MIB: u64 = 1 << 20;
         let volume = Volume { free: 3 * MIB, reserve: 2 * MIB };
         let free = |bytes, messages| {

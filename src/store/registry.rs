@@ -1,4 +1,4 @@
-//! Which queues there are.
+//! Creates, finds and drops queues.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -10,10 +10,10 @@ use super::line::{Done, Request};
 use super::schema::{QUEUES, QueueRow};
 use super::{QueueId, Store, StoreError, answer};
 
-/// The queues in the file of a store that no bridge has open, by name, without changing anything in it.
+/// Lists the names and ids of the queues in a store file that is not in use. Does not modify the file.
 ///
 /// # Errors
-/// When it is open, can't be read, or was not closed well.
+/// Fails if the file is in use, unreadable, or was not closed cleanly.
 pub fn queues_in(path: &Path) -> Result<Vec<(String, QueueId)>, StoreError> {
     let read = guarded(|| {
         let database = redb::Builder::new().open_read_only(path)?;
@@ -30,9 +30,9 @@ pub fn queues_in(path: &Path) -> Result<Vec<(String, QueueId)>, StoreError> {
 }
 
 impl Store {
-    /// The queue of this name, made when absent. Names are compared without regard to case.
+    /// Returns the queue with this name, creating it if absent. Names are case-insensitive.
     ///
-    /// A new queue takes a commit, which this waits for.
+    /// Blocks for one commit if the queue is new.
     pub fn queue(&self, name: &str) -> Result<QueueId, StoreError> {
         match self.writer.shared.queues.by_name(name) {
             Some(queue) => Ok(queue),
@@ -40,7 +40,7 @@ impl Store {
         }
     }
 
-    /// The same, for whoever must not block: resolves once a new queue is on disk.
+    /// Async variant of `queue`: resolves once a new queue is on disk.
     pub fn queue_when_made(&self, name: &str) -> impl Future<Output = Result<QueueId, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         match self.writer.shared.queues.by_name(name) {
@@ -50,10 +50,12 @@ impl Store {
         outcome
     }
 
-    /// The same, for a queue that may just be dropped: the writer knows.
+    /// Like `queue`, but always asks the writer, so it is also correct for a queue that is being dropped.
     pub fn open_queue(&self, name: &str) -> Result<QueueId, StoreError> {
         if self.writer.shared.line.on_the_writers_thread() {
-            return Err(StoreError::Disk(format!("the queue {name} can't be made by what the writer calls back")));
+            return Err(StoreError::Disk(format!(
+                "internal error: cannot create the queue {name} from a callback on the writer thread"
+            )));
         }
         let (told, outcome) = mpsc::sync_channel(1);
         let done: Done<QueueId> = Box::new(move |result| drop(told.send(result)));
@@ -61,10 +63,12 @@ impl Store {
         outcome.recv().unwrap_or(Err(StoreError::Closed))
     }
 
-    /// Drops these queues, all or none of them: resolves to whether that was done. None is while one has messages or a
-    /// sub-queue that is not among them, or `unused` says no. That is asked on the writer's thread when everything else is
-    /// fulfilled, and again when the disk made trouble; whoever says yes sees to it that nobody puts anything into these
-    /// queues any more. Their numbers are not given to others until the store is opened the next time.
+    /// Drops the queues atomically, and resolves to whether they were dropped. Nothing is dropped if a queue has
+    /// messages or a sub-queue that is not in the list, or if `unused` returns false.
+    ///
+    /// `unused` runs on the writer thread after the other checks, and again if the commit is retried. By returning
+    /// true, the caller guarantees that nothing more is put into these queues. Their ids are not reused until the store
+    /// is next opened.
     pub fn drop_queues(
         &self,
         queues: Vec<QueueId>,
@@ -75,12 +79,12 @@ impl Store {
         outcome
     }
 
-    /// The queue of this name, when there is one. Names are compared without regard to case.
+    /// Returns the queue with this name, if it exists. Names are case-insensitive.
     pub fn find(&self, name: &str) -> Option<QueueId> {
         self.writer.shared.queues.by_name(name)
     }
 
-    /// All queues by name.
+    /// Returns all queues, sorted by name.
     pub fn queues(&self) -> Vec<(String, QueueId)> {
         self.writer.shared.queues.names()
     }

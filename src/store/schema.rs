@@ -1,14 +1,14 @@
-//! What is on disk, byte by byte. Format 3. Format 2 has no `notes`, format 1 no `sequences` and `lives` either; both are read
+//! The on-disk format, version 3. Versions 2 (without `notes`) and 1 (also without `sequences` and `lives`) can be read
 //! too.
 //!
-//! Integers are big-endian everywhere, so that the bytes of a key sort as the key does.
+//! Integers are big-endian, so that keys sort correctly as bytes.
 //!
 //! ```text
 //! meta       name                                  -> u64
 //!              "version"         the format, 3
-//!              "clean"           1 while closed with nothing in flight to a foreign system
-//!              "repeated_below"  messages that arrived before may have been published before
-//!              "next_ordinal"    the next number for a message of our own; absent: 1
+//!              "clean"           1 while closed with nothing in flight to a broker
+//!              "repeated_below"  messages with a lower arrival number may already have been published
+//!              "next_ordinal"    the next ordinal for a message that the bridge creates; default 1
 //!
 //! queues     u32 queue                             -> 0   u8   version, 1
 //!                                                     1   u64  messages in the queue
@@ -17,17 +17,17 @@
 //!                                                     25  …    name, UTF-8
 //!
 //! messages   0   u32  queue                        -> 0   u8   version, 1
-//!            4   u8   7 less the priority             1   u8   flags: 0x01 set aside, 0x02 may be repeated,
+//!            4   u8   7 minus the priority            1   u8   flags: 0x01 set aside, 0x02 may be repeated,
 //!                                                          0xF0 the caller's marks
 //!            5   u64  arrival                         2   u16  slices of the frame in `slices`
 //!                                                     4   u32  length of the frame
 //!                                                     8   u64  received at, seconds since 1970 (UTC)
-//!                                                     16  u64  body: what the slices are kept under
+//!                                                     16  u64  body number: key of the slices
 //!                                                     24  u32  CRC-32 of the frame
 //!                                                     28  u32  CRC-32 of the key, bytes 0 to 27, and the next part
 //!                                                     32  …    when set aside: u16 class, u64 at,
 //!                                                              u32 length and origin, u32 length and reason
-//!                                                     …   …    what of the frame is not in `slices`
+//!                                                     …   …    the rest of the frame, after its slices
 //!
 //! slices     0   u64  body                         -> a part of a frame
 //!            8   u16  0, 1, 2, …
@@ -36,33 +36,33 @@
 //!            16  u32  first ordinal of the run        4   u64  first seen, seconds since 1970 (UTC)
 //!                                                     12  u64  last seen
 //!
-//! foreign    u64 running number                    -> 16 bytes that tell a foreign system's message from others
+//! foreign    u64 serial number                     -> 16-byte digest of a broker's message
 //!
-//! lives      u64 first arrival                     -> u32 when it began, seconds since 1970 (UTC)
+//! lives      u64 first arrival                     -> u32 start of the epoch, seconds since 1970 (UTC)
 //!
 //! sequences  0   16   source GUID, as on the wire  -> 0   u64  sequence
-//!            16  16   destination                     8   u32  the last message taken
+//!            16  16   destination                     8   u32  number of the last accepted message
 //!                                                     12  u64  when, seconds since 1970 (UTC)
 //!                                                     20  u8   1 when it was addressed by a direct name
-//!                                                     21  16   where it came from; IPv4 mapped to IPv6
+//!                                                     21  16   source address; IPv4 mapped to IPv6
 //!
-//! notes      0   u8   subject: 'm' machine, 'q' queue -> what is known of it, as whoever notes it writes it
-//!            1   …    which
+//! notes      0   u8   subject: 'm' machine, 'q' queue -> a value in the caller's encoding
+//!            1   …    the caller's key
 //!
 //!            0   u8   'r', a reservation           -> u64 when it was made, seconds since 1970 (UTC)
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096
 //!
 //!            0   u8   'd', a delivery record       -> 0   u8   flags: 1 has an id, 2 owned, 4 not unique, 8 undelivered
-//!            1   u64  running number                  1   13   the key of its message in `messages`
+//!            1   u64  serial number                   1   13   the key of its message in `messages`
 //!                                                     14  u64  source
 //!                                                     22  16   fingerprint
 //!                                                     38  36   if the MSMQ id is kept: that id, the destination's GUID
 //!                                                     …   u32  CRC-32 of the bytes before
 //! ```
 //!
-//! A message moved to another queue gets a new arrival there, and its slices stay where they are: hence the body.
-//! The engine checks its pages only when it repairs, so that each message carries its own checksums.
+//! A moved message gets a new arrival number, but its slices stay in place; they are therefore keyed by a separate body
+//! number. redb verifies page checksums only during repair, so each message carries its own checksums.
 
 use redb::TableDefinition;
 
@@ -71,15 +71,19 @@ use super::{Position, QueueId, SetAside};
 
 /// The format this program writes, and the latest it reads.
 pub(super) const VERSION: u64 = 3;
-/// The earliest it reads.
+/// The oldest format that this program reads.
 const FIRST_VERSION: u64 = 1;
 
-/// Checks that this program reads a format. What an earlier one lacks is made when the store is opened.
+/// Checks that this program can read a format. Tables missing from an older format are created when the store is
+/// opened.
 pub(super) fn check_format(version: u64) -> Result<(), String> {
     if (FIRST_VERSION..=VERSION).contains(&version) {
         return Ok(());
     }
-    Err(format!("it was written by a later version of mqbridge, in format {version}; this one reads format {VERSION}"))
+    Err(format!(
+        "the file was written by a later version of mqbridge, in format {version}; this version reads format \
+         {VERSION}"
+    ))
 }
 
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("meta");
@@ -115,7 +119,7 @@ const HEAD_SIZE: usize = 1 /* version */ + 1 /* flags */ + 2 /* slices */ + 4 /*
     + 8 /* body */ + 4 /* frame's checksum */ + 4 /* head's checksum */;
 const HEAD_CHECKED: usize = HEAD_SIZE - 4 /* the checksum itself */;
 
-/// The lowest priority, and the number of priorities less one.
+/// Inverse priority of the lowest priority; also the number of priorities minus one.
 pub(super) const LOWEST: u8 = 7;
 
 pub(super) fn message_key(queue: QueueId, position: Position) -> MessageKey {
@@ -138,7 +142,7 @@ pub(super) fn slice_key(body: u64, number: u16) -> SliceKey {
     key
 }
 
-/// The part of a message's row that says what the rest is.
+/// Fixed-size header of a message row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) may_be_repeated: bool,
@@ -150,23 +154,23 @@ pub(super) struct Head {
     pub(super) checksum: u32,
 }
 
-/// A message's row, read in place.
+/// A decoded message row that borrows from the stored value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row<'a> {
     pub(super) head: Head,
     /// The encoded [`SetAside`].
     reason: Option<&'a [u8]>,
-    /// What of the frame is not in slices.
+    /// The part of the frame that is stored in the row rather than in slices.
     pub(super) inline: &'a [u8],
 }
 
 impl<'a> Row<'a> {
-    /// Reads the row and checks its head; the frame is checked by whoever puts it together.
+    /// Decodes the row and verifies the header checksum. The caller verifies the frame after reassembling it.
     pub(super) fn decode(key: &MessageKey, value: &'a [u8]) -> Result<Self, &'static str> {
         let mut rest = Cursor(value);
         let version = rest.u8()?;
         if version != ROW_VERSION {
-            return Err("its version is not known");
+            return Err("unknown row version");
         }
         let flags = rest.u8()?;
         let head = Head {
@@ -189,12 +193,12 @@ impl<'a> Row<'a> {
         };
         let checked = value.get(..HEAD_CHECKED).unwrap_or_default();
         if checksum != head_checksum(key, checked, reason.unwrap_or_default()) {
-            return Err("the checksum of its head is wrong");
+            return Err("the checksum of the row header is wrong");
         }
         Ok(Self { head, reason, inline: rest.0 })
     }
 
-    /// Why the message was set aside.
+    /// Decodes the set-aside reason, if any.
     pub(super) fn reason(&self) -> Result<Option<SetAside>, &'static str> {
         self.reason.map(|bytes| decode_reason(&mut Cursor(bytes))).transpose()
     }
@@ -250,7 +254,7 @@ fn decode_reason(bytes: &mut Cursor<'_>) -> Result<SetAside, &'static str> {
     Ok(SetAside { origin: bytes.text()?, class, reason: bytes.text()?, at })
 }
 
-/// A queue's row.
+/// A row of the `queues` table: name and counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct QueueRow {
     pub(super) name: String,
@@ -272,20 +276,20 @@ impl QueueRow {
     pub(super) fn decode(value: &[u8]) -> Result<Self, &'static str> {
         let mut rest = Cursor(value);
         if rest.u8()? != ROW_VERSION {
-            return Err("its version is not known");
+            return Err("unknown row version");
         }
         let (messages, bytes, next_arrival) = (rest.u64()?, rest.u64()?, rest.u64()?);
-        let name = std::str::from_utf8(rest.0).map_err(|_| "its name is not UTF-8")?.to_owned();
+        let name = std::str::from_utf8(rest.0).map_err(|_| "the queue name is not valid UTF-8")?.to_owned();
         Ok(Self { name, messages, bytes, next_arrival })
     }
 }
 
-/// Bytes being read from the front.
+/// Reads big-endian values from the front of a byte slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        let (head, rest) = self.0.split_first_chunk().ok_or("it is cut short")?;
+        let (head, rest) = self.0.split_first_chunk().ok_or("the row is truncated")?;
         self.0 = rest;
         Ok(*head)
     }
@@ -308,32 +312,32 @@ impl<'a> Cursor<'a> {
 
     fn text(&mut self) -> Result<String, &'static str> {
         let length = self.u32()? as usize;
-        let (text, rest): (&'a [u8], &'a [u8]) = self.0.split_at_checked(length).ok_or("it is cut short")?;
+        let (text, rest): (&'a [u8], &'a [u8]) = self.0.split_at_checked(length).ok_or("the row is truncated")?;
         self.0 = rest;
-        String::from_utf8(text.to_vec()).map_err(|_| "a text in it is not UTF-8")
+        String::from_utf8(text.to_vec()).map_err(|_| "a string in the row is not valid UTF-8")
     }
 }
 
-/// How a frame is cut: slices just as long as a page of the engine holds, and what remains goes into the row.
+/// Splits a frame into slices that exactly fill redb pages; the remainder is stored in the message row.
 ///
-/// A page is 4 KiB times a power of two. A value of its own page that is a little longer than half the page would
-/// waste almost half of it, so a frame is cut into pages that it fills: as many of the largest as fit, then one each
-/// of the smaller ones. What remains is shorter than the smallest page and shares a page with other rows. When it is
-/// a little longer than half a page it could share with nobody, so it is cut in two, of which three fit in a page;
-/// and when the row would be a little longer than a page, it is a slice too.
+/// A page is 4 KiB times a power of two, so a value slightly larger than half a page would waste almost half of it. A
+/// frame is therefore split into as many of the largest pages as fit, then at most one of each smaller size. The
+/// remainder is smaller than the smallest page and shares a page with other rows. If it is slightly over half a page,
+/// it is split in two, because three such halves fit in a page. If the row would be slightly larger than a page, the
+/// remainder becomes a slice too.
 pub(super) mod cut {
     use std::ops::Range;
 
     use super::{HEAD_SIZE, MessageKey, SLICE_KEY_SIZE};
 
     const PAGE: usize = 4096;
-    /// The largest page used. Larger ones would save nothing and be hard to find room for in a used file.
+    /// Order of the largest page used. Larger pages would save nothing and be hard to allocate in a fragmented file.
     const LARGEST: u32 = 4; // 64 KiB
     pub(crate) const LARGEST_PAGE: usize = PAGE << LARGEST;
-    /// What the engine needs for a single entry of a table with keys of fixed length.
+    /// redb's overhead for a page with a single entry and fixed-length keys.
     const ENTRY: usize = 4 /* kind of page and number of entries */ + 4 /* end of the value */;
 
-    /// Of a row that shares its page: 4 for the end of the value, then key and head.
+    /// Overhead of a message row in a shared page: value end offset, key and row header.
     const ROW: usize = 4 /* end of the value */ + size_of::<MessageKey>() + HEAD_SIZE;
     const SHARED_PAGE: usize = PAGE - 4 /* kind of page and number of entries */;
     const SHARED_SLICE: usize = 4 /* end of the value */ + SLICE_KEY_SIZE;
@@ -342,7 +346,7 @@ pub(super) mod cut {
         (PAGE << order) - ENTRY - SLICE_KEY_SIZE
     }
 
-    /// The slices of a frame of this length; what is after the last goes into the row.
+    /// Returns the slice ranges for a frame of this length. Bytes after the last slice go into the row.
     pub(crate) fn slices(length: usize) -> Vec<Range<usize>> {
         let mut slices = Vec::new();
         let mut start = 0;
@@ -375,7 +379,7 @@ pub(super) mod cut {
 
         use super::*;
 
-        /// Bytes on disk per frame of this length when all frames are of it.
+        /// Returns the disk bytes per frame if all frames have this length.
         fn footprint(length: usize) -> f64 {
             let slices = slices(length);
             let end = slices.last().map_or(0, |last| last.end);

@@ -1,8 +1,8 @@
-//! How far the sequences of transactional messages have come: one row for each sending machine and destination, written in
-//! the transaction of the message that brought it on (MS-MQQB 3.1.5.8.6).
+//! State of incoming transactional sequences: one row per sending machine and destination, written in the same
+//! transaction as the message that advances it (MS-MQQB 3.1.5.8.6).
 //!
-//! A sender counts for each of its outgoing queues, and has one for each name that it sends to: so a destination here is
-//! a name and not a queue.
+//! A sender keeps one sequence per outgoing queue, and one outgoing queue per format name. A destination here is
+//! therefore a name, not a queue.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,61 +13,61 @@ use crate::mqqb::wire::{Guid, TxSequenceId};
 use super::Stream;
 use super::schema::{SequenceRow, SequenceRowKey};
 
-/// Whose sequence it is, and to where.
+/// Identifies an incoming transactional sequence by sender and destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SequenceKey {
-    /// The queue manager that counts.
+    /// GUID of the sending queue manager.
     pub source: Guid,
-    /// A digest of the destination's name, as the sender writes it but for case.
+    /// Case-insensitive digest of the destination name as the sender wrote it.
     pub destination: [u8; 16],
 }
 
-/// A message's part in a sequence.
+/// Sequence, position and origin of a transactional message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InSequence {
-    /// Which.
+    /// The sequence that the message belongs to.
     pub key: SequenceKey,
-    /// Where in it.
+    /// The message's position in the sequence.
     pub place: Place,
-    /// Where it came from.
+    /// Address for the message's acknowledgments.
     pub from: ReturnAddress,
 }
 
-/// Where acknowledgments for a machine's transactional messages go (3.1.7.17).
+/// Destination for the acknowledgments of a machine's transactional messages (MS-MQQB 3.1.7.17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReturnAddress {
-    /// The address that its messages came from.
+    /// Source IP address of the messages.
     pub ip: IpAddr,
-    /// Whether they were addressed by a direct name (`DirectFormatSession`).
+    /// Whether the messages were addressed by a direct format name (`DirectFormatSession`).
     pub direct: bool,
 }
 
 impl ReturnAddress {
-    /// Another machine has brought its messages, and where it is itself is not known.
+    /// Placeholder for messages relayed by another machine, whose origin address is unknown.
     pub const UNKNOWN: Self = Self { ip: IpAddr::V4(Ipv4Addr::UNSPECIFIED), direct: false };
 
-    /// Whether it is an address at all.
+    /// Returns whether this is a real address rather than the placeholder.
     pub fn is_known(&self) -> bool {
         *self != Self::UNKNOWN
     }
 }
 
-/// How far a sequence has come.
+/// Stored state of an incoming transactional sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceState {
-    /// The last message taken.
+    /// Position of the last accepted message.
     pub last: IncomingSequence,
-    /// When, seconds since 1970 (UTC).
+    /// When that message was received, in Unix seconds.
     pub seen: u64,
-    /// Where it came from.
+    /// Origin of that message.
     pub from: ReturnAddress,
 }
 
-/// Sequences that are remembered; beyond them the one that was quiet for longest goes. A sender whose sequence was
-/// forgotten begins another one as soon as everything it has sent is acknowledged.
+/// Maximum number of sequences; beyond it the least recently active one is evicted. Its sender starts a new sequence
+/// once everything it has sent is acknowledged.
 const MOST: usize = 100_000;
 
-/// The table in memory. It runs ahead of the disk within a batch.
+/// In-memory copy of the `sequences` table. Ahead of the disk during a batch.
 #[derive(Debug, Default)]
 pub(super) struct Sequences {
     states: HashMap<SequenceKey, SequenceState>,
@@ -76,21 +76,22 @@ pub(super) struct Sequences {
 }
 
 impl Sequences {
-    /// Adds a row of the table. One that can't be right is left out: the sender finds its sequence forgotten.
+    /// Loads one row from disk.
     pub(super) fn load(&mut self, key: &SequenceRowKey, row: &SequenceRow) {
         let (key, state) = decode(key, row);
         self.by_age.insert((state.seen, key));
         self.states.insert(key, state);
     }
 
-    /// Whether it is the turn of a message of `stream`, and how far its sequence has come without it.
+    /// Returns whether the message is next in order, and the state of its sequence before it.
     pub(super) fn turn(&self, message: &InSequence, stream: Option<&Stream>) -> (Turn, IncomingSequence) {
         let last = self.states.get(&message.key).map(|state| state.last).unwrap_or_default();
         let turn = last.turn(message.place);
         (stream.map_or(turn, |stream| stream.turn(message, turn, last)), last)
     }
 
-    /// Whether a message begins another sequence than the one that its machine is in, and comes from elsewhere than that.
+    /// Returns whether the message starts a new sequence from a different IP address than the sender's current
+    /// sequence.
     pub(super) fn is_from_elsewhere(&self, message: &InSequence) -> bool {
         let state = self.states.get(&message.key);
         state.is_some_and(|state| {
@@ -98,7 +99,7 @@ impl Sequences {
         })
     }
 
-    /// The message was taken.
+    /// Advances the sequence past an accepted message.
     pub(super) fn advance(&mut self, message: &InSequence, now: u64) {
         let InSequence { key, place, from } = *message;
         let state = SequenceState { last: IncomingSequence::after(place), seen: now, from };
@@ -114,7 +115,7 @@ impl Sequences {
         }
     }
 
-    /// The rows that differ from the table: `None` for one to be deleted.
+    /// Returns the changed rows; `None` means delete.
     pub(super) fn changed(&self) -> impl Iterator<Item = (SequenceRowKey, Option<SequenceRow>)> {
         self.changed.keys().map(|key| (encode_key(key), self.states.get(key).map(encode)))
     }
@@ -123,12 +124,12 @@ impl Sequences {
         !self.changed.is_empty()
     }
 
-    /// What was changed is on disk.
+    /// Marks all changes as committed.
     pub(super) fn saved(&mut self) {
         self.changed.clear();
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(super) fn rows(&self) -> usize {
         self.states.len()
     }

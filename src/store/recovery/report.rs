@@ -1,34 +1,34 @@
-//! What a check of the store has found.
+//! The results of verifying a store.
 
 use serde::Serialize;
 
 use super::tree::Damage;
 
-/// Lines about single pages of one table.
+/// Maximum number of damaged pages listed individually per table.
 const MAX_LISTED: usize = 5;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     /// The store's format; `None` if it can't be read.
     pub(crate) format: Option<u64>,
-    /// What is wrong with the file.
+    /// Descriptions of the damage found.
     pub(crate) damage: Vec<String>,
     /// Queues with messages or losses, by name.
     pub(crate) queues: Vec<QueueReport>,
-    /// Whether the numbers of lost messages are known. If not, they are estimates.
+    /// Whether the counts of lost messages are exact rather than estimates.
     pub(crate) is_exact: bool,
-    /// What else may repeat or is forgotten after a salvage.
+    /// Further effects of a salvage, such as possible duplicates.
     pub(crate) consequences: Vec<&'static str>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct QueueReport {
     pub(crate) name: String,
-    /// Messages that can be read whole.
+    /// Number of messages that can be read completely.
     pub(crate) messages: u64,
-    /// Of those, the ones that only a salvage makes readable again.
+    /// Number of `messages` that are readable only after a salvage.
     pub(crate) recovered: u64,
-    /// Of those, the ones that may have left the queue before the damage.
+    /// Number of recovered messages that may have left the queue before the damage.
     pub(crate) may_repeat: u64,
     pub(crate) lost: u64,
     #[serde(skip)]

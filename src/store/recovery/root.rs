@@ -1,4 +1,5 @@
-//! Chooses the commit to read: the one that the header names, or else the latest that is left in the file.
+//! Chooses the commit to read: the one that the file header points to, or else the latest that can be found in the
+//! file.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,12 +17,12 @@ pub(super) struct Root {
     pub(super) catalog: Catalog,
     /// Whether this is certainly the last commit.
     pub(super) is_exact: bool,
-    /// `None` if unknown.
+    /// Pages that the commit does not use; `None` if unknown.
     pub(super) free: Option<Blocks>,
 }
 
 impl Root {
-    /// Also checks the header and the engine's own tables.
+    /// Locates the last commit, and checks the file header and redb's system tables.
     pub(super) fn find(file: &PageFile<'_>, access: Access, report: &mut Report) -> Self {
         let commit = match access {
             // A read can overlap the bridge's write of the header.
@@ -57,7 +58,8 @@ impl Root {
 
 fn last_commit(file: &PageFile<'_>, report: &mut Report) -> Option<Commit> {
     let header = Header::read(file);
-    // After a crash the other slot may hold an unfinished commit. Otherwise the bit that selects the slot has flipped.
+    // A newer secondary slot is either an unfinished commit after a crash, or means that the slot selector bit has
+    // flipped.
     let later = header.secondary.filter(|other| header.primary.is_some_and(|primary| other.id > primary.id));
     if !header.is_valid
         || header.primary.is_none()
@@ -76,7 +78,8 @@ fn is_complete(file: &PageFile<'_>, commit: &Commit) -> bool {
     damage.gaps.is_empty() && catalog.values().all(|tree| tree.walk(file, None, |_| ()).gaps.is_empty())
 }
 
-/// Each commit writes the list of tables to a new page. Commits have no number there, but their queues count arrivals.
+/// Searches the file for the newest table list; each commit writes one to a new page. These pages have no commit id, so
+/// they are ranked by their queues' arrival counters.
 fn search(file: &PageFile<'_>) -> Catalog {
     let catalogs = (1..file.length / PAGE_SIZE).filter_map(|block| {
         let bytes = file.read(block * PAGE_SIZE, PAGE_SIZE as usize);

@@ -1,4 +1,4 @@
-//! Searches the whole file for rows that no intact tree leads to.
+//! Searches the whole file for rows that are not reachable from an intact tree.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,13 @@ use super::pages::{Blocks, LEAF, Layout, Node, PAGE_SIZE, PageFile, array};
 use super::root::queue_row;
 use crate::store::schema::{MessageKey, QueueRow, Row, SliceKey, cut};
 
-/// A leaf of several rows takes one block. One row with a long reason may take more.
+/// Maximum size of a leaf with a single row, which a long set-aside reason can enlarge. A leaf with several rows takes
+/// one block.
 const MAX_ROW: usize = 1 << 20;
 /// The smallest row takes 49 bytes of a leaf.
 const MAX_ROWS: usize = PAGE_SIZE as usize / 49;
 
-/// Where a value is in the file.
+/// Offset and length of a value in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Extent {
     offset: u64,
@@ -24,7 +25,7 @@ impl Extent {
     }
 }
 
-/// Whether the last commit uses a page. The more certain comes first.
+/// Whether the last commit uses a page. Ordered from most to least trustworthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Usage {
     Used,
@@ -32,7 +33,7 @@ pub(super) enum Usage {
     Free,
 }
 
-/// A message row with a valid head.
+/// A message row with a valid header that was found outside the intact trees.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Orphan {
     pub(super) key: MessageKey,
@@ -44,19 +45,20 @@ pub(super) struct Orphan {
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) messages: Vec<Orphan>,
-    /// Sorted. Slices have no checksum of their own, so these are guesses until a message's checksum confirms them.
+    /// Sorted by key. Slices have no checksum of their own, so these are candidates until a message's checksum confirms
+    /// them.
     pub(super) slices: Vec<(SliceKey, Usage, Extent)>,
-    /// The latest row that was seen of each queue.
+    /// The newest row found for each queue.
     pub(super) queues: BTreeMap<u32, QueueRow>,
 }
 
 pub(super) struct Scan<'a> {
-    /// Pages whose rows are known already.
+    /// Pages whose rows are already known.
     pub(super) intact: &'a Blocks,
     pub(super) free: Option<&'a Blocks>,
     /// Sorted offsets of damaged pages of the message table.
     pub(super) damaged: &'a [u64],
-    /// Whether a message with this key and body can be missing.
+    /// Returns whether a message with this key and body number could be missing from the intact trees.
     pub(super) wants_message: &'a dyn Fn(&MessageKey, u64) -> bool,
     pub(super) wants_slice: &'a dyn Fn(&SliceKey) -> bool,
 }
@@ -70,7 +72,7 @@ impl Scan<'_> {
             let usage =
                 self.free.map_or(Usage::Unknown, |it| if it.contains(block) { Usage::Free } else { Usage::Used });
             if self.damaged.binary_search(&offset).is_ok() {
-                // Its number of rows may be wrong too.
+                // The page's row count may be damaged too, so try every count.
                 (1..=MAX_ROWS).for_each(|count| self.carve(file, (offset, &bytes), count, usage, &mut found));
             } else if bytes.first() == Some(&LEAF) {
                 let leaf = |key| Node { bytes: &bytes, layout: Layout { key: Some(key), value: None } };
@@ -83,8 +85,8 @@ impl Scan<'_> {
         found
     }
 
-    /// Takes the valid rows of a leaf with `count` messages. A row is sought behind the one before it, and where the leaf
-    /// says: either may be damaged.
+    /// Extracts the valid rows of a leaf, assuming that it has `count` messages. Looks for each row both after the
+    /// previous one and at the offset in the leaf's index, since either may be damaged.
     fn carve(&self, file: &PageFile<'_>, (offset, page): (u64, &[u8]), count: usize, usage: Usage, found: &mut Found) {
         let keys = 4 + 4 * count;
         let mut next = keys + count * size_of::<MessageKey>();
@@ -113,7 +115,8 @@ impl Scan<'_> {
     }
 }
 
-/// Queue rows have no checksum, but other leaves hardly consist of them.
+/// Collects the rows of a leaf that looks like part of the queue table. Queue rows have no checksum, but other leaves
+/// rarely parse as such.
 fn add_queues(leaf: Node<'_>, found: &mut Found) {
     let is_plausible = |row: &QueueRow| {
         !row.name.is_empty() && !row.name.contains(char::is_control) && row.messages <= row.next_arrival.min(row.bytes)

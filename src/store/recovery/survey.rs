@@ -18,14 +18,14 @@ pub(super) struct Survey<'a> {
     pub(super) file: PageFile<'a>,
     pub(super) root: Root,
     pub(super) report: Report,
-    /// By table.
+    /// Damage found, by table name.
     damage: BTreeMap<String, Damage>,
     pub(super) meta: BTreeMap<String, u64>,
     /// The queues of the chosen commit.
     pub(super) queues: BTreeMap<u32, QueueRow>,
-    /// From `store.queues`.
+    /// Queue names read from `store.queues`.
     pub(super) names: BTreeMap<u32, String>,
-    /// Its `messages` are the accepted ones, sorted by key.
+    /// Results of the scan. Its `messages` are only the accepted ones, sorted by key.
     pub(super) found: Found,
 }
 
@@ -36,7 +36,7 @@ impl<'a> Survey<'a> {
         let meta = read_meta(&file, &root);
         report.format = meta.get(schema::META_VERSION).copied();
         if !root.catalog.is_empty() && !root.catalog.contains_key(META.name()) {
-            return Err(Fault::new("it is a database of another program"));
+            return Err(Fault::new("the file is a database of another program"));
         }
         report.format.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
         let (mut queues, _) = read_queues(&file, root.table(&QUEUES));
@@ -79,7 +79,7 @@ impl<'a> Survey<'a> {
     }
 
     fn scan(&self, intact: &Blocks) -> Found {
-        // Bodies are numbered when they are written, so these are of commits after the chosen one.
+        // Body numbers are assigned at write time, so numbers from here on belong to commits after the chosen one.
         let first_later = if self.root.is_exact { u64::MAX } else { next_arrival(&self.queues) };
         let gaps = self.damage.get(MESSAGES.name()).into_iter().flat_map(|damage| &damage.gaps);
         let mut damaged: Vec<_> = gaps.map(|gap| gap.offset).collect();
@@ -92,7 +92,8 @@ impl<'a> Survey<'a> {
         Scan { intact, free, damaged, wants_message: &wants_message, wants_slice: &wants_slice }.run(&self.file)
     }
 
-    /// Rows on used pages are certain. The others may have been removed, so a queue takes them only if it lacks messages.
+    /// Selects the candidates to recover. Rows on pages in use are always taken. The others may have been removed
+    /// earlier, so they are taken only if their queue is missing messages.
     fn select(&self, mut candidates: Vec<Orphan>) -> Vec<Orphan> {
         let first_life = self.first_life();
         candidates.retain(|orphan| {
@@ -113,7 +114,7 @@ impl<'a> Survey<'a> {
                 reachable.insert(head.body);
             }
         });
-        // Queues drain from their head, so the latest rows are the most likely to be waiting.
+        // Queues drain from the front, so the newest rows are the most likely to be undelivered.
         candidates.sort_unstable_by_key(|orphan| (orphan.usage, Reverse(arrival(orphan))));
         let complete: HashSet<u32> = missing.iter().filter(|(_, it)| **it == 0).map(|(queue, _)| *queue).collect();
         candidates.retain(|orphan| {
@@ -138,17 +139,18 @@ impl<'a> Survey<'a> {
         first.filter(|_| !self.has_gaps(&LIVES)).map_or(0, u64::from_le_bytes)
     }
 
-    /// A life is forgotten only after its last message of the lowest priority has left. An outgoing one that came back would
-    /// take the sequence number of another.
+    /// Returns whether an outgoing message is older than the first known epoch. An epoch is dropped only after its last
+    /// lowest-priority message has left, so recovering this one would reuse another message's sequence number.
     fn predates(&self, orphan: &Orphan, first_life: u64) -> bool {
         let is_outgoing =
             self.queues.get(&queue_of(&orphan.key)).is_some_and(|queue| queue.name.starts_with("outgoing:"));
         is_outgoing && schema::position_of(&orphan.key).priority() == 0 && arrival(orphan) < first_life
     }
 
-    /// Checks a message's head and frame. Returns its slices, and whether any was behind a damaged or repaired page.
+    /// Verifies a message's row header and frame. Returns its slices, and whether any was below a damaged or repaired
+    /// page.
     pub(super) fn check_frame(&self, key: &MessageKey, value: &[u8]) -> Option<(Vec<Vec<u8>>, bool)> {
-        /// Copies of a slice that are tried.
+        /// Maximum number of copies of a slice to try.
         const MAX_COPIES: usize = 4;
         let row = Row::decode(key, value).ok()?;
         let tree = self.root.table(&SLICES);

@@ -1,4 +1,5 @@
-//! Damages a store in many ways. The oracle finds messages by markers in the file, and knows nothing of its pages.
+//! Damages a store in many ways and checks the salvage. The test oracle finds messages by markers in the file, without
+//! parsing pages.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,7 @@ fn number_of(message: &StoredMessage) -> u32 {
     message.received_at as u32
 }
 
-/// Every part of its frame, and its head, contain its marker.
+/// Builds a message with its marker in the row header and throughout the frame.
 fn message(queue: QueueId, priority: u8, number: u32, length: usize) -> NewMessage {
     let frame: Vec<u8> = marker(number).into_iter().cycle().take(length).collect();
     NewMessage::plain(queue, priority, frame.into(), u64::from_be_bytes(marker(number)))
@@ -48,7 +49,7 @@ fn contents(store: &Store) -> Contents {
     store.queues().into_iter().map(read).collect()
 }
 
-/// A store's file, and what the oracle knows of it.
+/// A store file and its expected contents.
 struct Sample {
     bytes: Vec<u8>,
     /// `store.queues`.
@@ -60,7 +61,8 @@ struct Sample {
 }
 
 impl Sample {
-    /// Messages come and go in many commits, so that free pages hold old rows. Returns the file after a crash and a stop.
+    /// Adds and removes messages over many commits, so that free pages hold old rows. Returns the file as after a crash
+    /// and after a clean stop.
     fn both() -> [Self; 2] {
         let (folder, mut random) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(25));
         let path = folder.path().join("store.redb");
@@ -271,7 +273,8 @@ fn salvage_without(path: &Path, bytes: &[u8]) -> (Report, Store) {
     (report.unwrap(), Store::open(path, OPTIONS).unwrap())
 }
 
-/// A store in whose queue message 1 has come and gone in one life, and 2 waits in the next. All old pages are left.
+/// Builds a store in which message 1 was added and removed in one epoch, and message 2 is queued in the next. All old
+/// pages are preserved.
 fn with_two_lives(path: &Path, queue: &str) {
     let store = Store::open(path, OPTIONS).unwrap();
     let (queue, _pin) = (store.queue(queue).unwrap(), store.pin().unwrap());
@@ -313,7 +316,7 @@ fn a_queue_whose_name_is_nowhere_in_the_store_has_it_from_the_file_beside_it_or_
 }
 
 #[test]
-fn without_their_lives_waiting_messages_get_a_new_one() {
+fn waiting_messages_get_a_new_epoch_when_the_epoch_table_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("store.redb");
     with_two_lives(&path, QUEUES[1]);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::pages::{Blocks, Layout, Node, PageFile, PageRef, u32_at};
 
-/// Far more than any real tree has.
+/// Depth limit; far above that of any real tree.
 const MAX_DEPTH: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,7 +17,7 @@ pub(super) struct Tree {
 /// The tables of a commit, by name.
 pub(super) type Catalog = BTreeMap<String, Tree>;
 
-/// A damaged page, and the keys that were below it.
+/// A damaged page and the key range that it covered.
 #[derive(Clone, Debug)]
 pub(super) struct Gap {
     pub(super) offset: u64,
@@ -45,7 +45,7 @@ impl Damage {
 pub(super) struct Row<'a> {
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
-    /// It is in or below a repaired page.
+    /// Whether the row is in or below a repaired page.
     pub(super) is_repaired: bool,
 }
 
@@ -128,7 +128,7 @@ impl Tree {
         None
     }
 
-    /// Reads a row of the tree of tables.
+    /// Parses a row of redb's table list.
     pub(super) fn from_definition(name: &[u8], definition: &[u8]) -> Option<(String, Self)> {
         let is_set = |at: usize| definition.get(at).map(|flag| *flag != 0);
         let root = if is_set(9)? { Some(PageRef::at(definition, 10)?) } else { None };
@@ -138,7 +138,7 @@ impl Tree {
     }
 }
 
-/// Reads the tree of tables below a commit's root.
+/// Reads the table list of a commit.
 pub(super) fn read_catalog(file: &PageFile<'_>, root: Option<PageRef>) -> (Catalog, Damage) {
     let mut catalog = Catalog::new();
     let tree = Tree { root, layout: Layout::default() };
