@@ -1,14 +1,13 @@
-//! Answers of another directory, kept for a while: not every message asks it anew.
+//! Caches the results of another directory, so that not every message causes a lookup.
 //!
-//! An entry serves for its lifetime, counted from when it was asked for, and not a moment longer: what went stale lets
-//! nobody in, whatever becomes of the directory. That there is nobody is believed for a short time only, for somebody may
-//! just be being registered. That the directory can't be asked is the answer for a short time too, which grows with each
-//! further failure, so that not every message tries it.
+//! An entry expires strictly at the end of its lifetime, counted from the start of the lookup: stale data never
+//! authorizes a sender, even while the directory is down. Negative results are cached only briefly, because the object
+//! may be about to be registered. Failures are cached with exponential back-off.
 //!
-//! Whoever asks what another one is asking waits for the same answer.
+//! Concurrent lookups of the same key share one request.
 //!
-//! Whoever is about to refuse something asks [anew](Directory::user_by_sid_anew): somebody may have been registered since the
-//! entry was asked for. Each entry is asked for like that now and then only, for strangers choose what is refused.
+//! Before refusing a message, callers request a [fresh result](Directory::user_by_sid_anew), in case of a recent
+//! registration. Such refreshes are rate-limited per key, because untrusted senders can trigger them.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -28,7 +27,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
 
-/// A directory with a cache in front of it. Cheap to clone; all clones have the same answers.
+/// A caching wrapper around a directory. Cheap to clone; clones share the cache.
 #[derive(Clone)]
 pub struct CachedDirectory {
     behind: Arc<dyn Directory>,
@@ -40,36 +39,36 @@ pub struct CachedDirectory {
     queues_by_path: Arc<Shelf<String, Queue>>,
 }
 
-/// How often a cache was asked, and had to ask.
+/// Hit and miss counters of one directory cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheCounts {
-    /// Answered at once.
+    /// Requests answered from the cache.
     pub hits: u64,
-    /// Not answered at once: a lookup was begun, or one that was on its way was waited for.
+    /// Requests that started a lookup or waited for one in progress.
     pub misses: u64,
-    /// Questions that went to the directory behind.
+    /// Lookups sent to the underlying directory.
     pub lookups: u64,
 }
 
-/// The counts of every kind of question.
+/// Cache counters for each kind of directory lookup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheReport {
-    /// Users by SID.
+    /// Lookups of users by SID.
     pub users_by_sid: CacheCounts,
-    /// Users by the digest of a certificate.
+    /// Lookups of users by certificate digest.
     pub users_by_certificate: CacheCounts,
-    /// Machines by GUID.
+    /// Lookups of machines by GUID.
     pub machines_by_guid: CacheCounts,
-    /// Machines by name.
+    /// Lookups of machines by name.
     pub machines_by_name: CacheCounts,
-    /// Queues by GUID.
+    /// Lookups of queues by GUID.
     pub queues_by_guid: CacheCounts,
-    /// Queues by path.
+    /// Lookups of queues by path name.
     pub queues_by_path: CacheCounts,
 }
 
 impl CacheReport {
-    /// All kinds together.
+    /// Returns the sums over all kinds of lookup.
     pub fn total(&self) -> CacheCounts {
         let Self {
             users_by_sid,
@@ -89,29 +88,30 @@ impl CacheReport {
     }
 }
 
-/// How long it is believed that there is nobody.
+/// Lifetime of a cached "not found" result.
 const ABSENT: Duration = Duration::from_secs(30);
-/// An answer that is younger is as good as a new one.
+/// A result younger than this counts as fresh.
 const JUST_NOW: Duration = Duration::from_secs(1);
-/// One that something was refused by is asked for anew after this.
+/// Minimum interval between refreshes of a result that has already caused a refusal.
 const BETWEEN_REFUSALS: Duration = Duration::from_secs(30);
-/// For so long nobody asks again what could not be answered; each further failure doubles it.
+/// Initial back-off after a failed lookup; doubles with each further failure.
 const FIRST_REST: Duration = Duration::from_secs(2);
 const LONGEST_REST: Duration = Duration::from_secs(30);
-/// A directory that answers nothing for so long is not waited for any longer.
+/// Timeout for one lookup in the underlying directory.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Entries of one kind that are kept.
+/// Maximum number of cached entries per kind of lookup.
 const ENTRIES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
-/// Other answers of one kind. They have a place of their own, so that those who ask for nobody drive no entry out.
+/// Maximum number of negative, failed and pending results per kind. They are cached separately, so that lookups of
+/// unknown keys cannot evict valid entries.
 const OTHERS: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
-/// Questions that are on their way at once. Senders choose the users and machines that are asked for: they keep nobody
-/// from asking for queues, which are the bridge's own.
+/// Limits on concurrent lookups. They are separate because senders choose which users and machines are looked up, and
+/// must not starve the lookups of the bridge's own queues.
 const TURNS_FOR_USERS: usize = 16;
 const TURNS_FOR_MACHINES: usize = 8;
 const TURNS_FOR_QUEUES: usize = 8;
 
 impl CachedDirectory {
-    /// A cache in front of `behind`, whose entries it takes for the truth for `lifetime`.
+    /// Creates a cache in front of `behind` whose entries are valid for `lifetime`.
     pub fn new(behind: Arc<dyn Directory>, lifetime: Duration, clock: Clock) -> Self {
         let turns = |turns| Arc::new(Semaphore::new(turns));
         let (users, machines, queues) = (turns(TURNS_FOR_USERS), turns(TURNS_FOR_MACHINES), turns(TURNS_FOR_QUEUES));
@@ -126,7 +126,7 @@ impl CachedDirectory {
         }
     }
 
-    /// Forgets everything. What is on its way is given to those who wait for it, and not kept.
+    /// Clears the cache. Lookups in progress still answer their callers, but are not cached.
     pub fn forget(&self) {
         self.users_by_sid.forget();
         self.users_by_certificate.forget();
@@ -136,7 +136,7 @@ impl CachedDirectory {
         self.queues_by_path.forget();
     }
 
-    /// How often each kind was asked for, since the start.
+    /// Returns the counters for each kind of lookup since startup.
     pub fn report(&self) -> CacheReport {
         CacheReport {
             users_by_sid: self.users_by_sid.counts(),
@@ -148,7 +148,7 @@ impl CachedDirectory {
         }
     }
 
-    /// What the shelf has, or what `ask` says of it.
+    /// Returns the cached result for `key`, or looks it up with `ask`.
     async fn answer<K, T>(
         &self,
         shelf: &Arc<Shelf<K, T>>,
@@ -167,7 +167,7 @@ impl CachedDirectory {
                 let flight = sender.subscribe();
                 let (shelf, behind) = (Arc::clone(shelf), Arc::clone(&self.behind));
                 let asked_for = key.clone();
-                // Whoever asked first may be gone before there is an answer, and the others still wait.
+                // Run in a separate task: the first caller may be cancelled while others still wait.
                 tokio::spawn(async move {
                     let asked_at = shelf.clock.now();
                     let asked = async {
@@ -188,7 +188,8 @@ impl CachedDirectory {
 }
 
 async fn landed<T>(mut flight: Flight<T>) -> Answer<T> {
-    let lost = || Unavailable { reason: "the question got lost; this is a defect, please report it".to_owned() };
+    let lost =
+        || Unavailable { reason: "the lookup ended without a result; this is a bug, please report it".to_owned() };
     let answer = flight.wait_for(Option::is_some).await.map_err(|_| lost())?.clone();
     answer.unwrap_or_else(|| Err(lost()))
 }
@@ -286,41 +287,41 @@ impl CachedDirectory {
     }
 }
 
-/// Which answer will do.
+/// How fresh a lookup result must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
-    /// One that is kept.
+    /// Any unexpired cached result.
     Kept,
-    /// A new one, as far as one may be asked for.
+    /// A fresh result, subject to the refresh rate limit.
     New,
 }
 
-/// How old an answer is.
+/// When a cached result was requested, for deciding whether to refresh it.
 #[derive(Clone, Copy, Debug)]
 struct Age {
     asked_at: Moment,
-    /// Whether something was refused by it.
+    /// Whether the result has been used to confirm a refusal.
     has_refused: bool,
 }
 
 impl Age {
-    /// Whether the answer will do. One that strangers are refused by is asked for anew now and then only.
+    /// Returns whether the result is fresh enough. One that has already caused a refusal is refreshed less often.
     fn serves(self, wanted: Wanted, now: Moment) -> bool {
         let stays_new_for = if self.has_refused { BETWEEN_REFUSALS } else { JUST_NOW };
         wanted == Wanted::Kept || self.asked_at + stays_new_for > now
     }
 
-    /// Notes what it has served for.
+    /// Records whether the result was used to confirm a refusal.
     fn note(&mut self, wanted: Wanted) {
         self.has_refused |= wanted == Wanted::New;
     }
 }
 
-/// The answers of one kind.
+/// The cache for one kind of lookup.
 struct Shelf<K: Eq + Hash, T> {
     lifetime: Duration,
     clock: Clock,
-    /// Those who may ask at once.
+    /// Limits concurrent lookups.
     turns: Arc<Semaphore>,
     places: Mutex<Places<K, T>>,
     hits: AtomicU64,
@@ -331,36 +332,36 @@ struct Shelf<K: Eq + Hash, T> {
 struct Places<K: Eq + Hash, T> {
     entries: LruCache<K, Entry<T>>,
     others: LruCache<K, Other<T>>,
-    /// Questions so far.
+    /// Number of lookups started; identifies the latest one.
     number: u64,
 }
 
-/// Somebody whom the directory knows.
+/// A cached object that the directory returned.
 struct Entry<T> {
-    /// It serves until then.
+    /// Expiry time.
     until: Moment,
     age: Age,
     what: Arc<T>,
 }
 
-/// What is there instead of an entry; or besides, while that is asked for anew or can't be.
+/// A negative, failed or pending lookup. May coexist with a cached entry that is being refreshed.
 enum Other<T> {
-    /// There is none, as far as is known until then.
+    /// The object was not found; valid until `until`.
     Absent { until: Moment, age: Age },
-    /// It could not be asked, so many times in a row, and is not asked again until then.
+    /// The last `failures` lookups failed; no retry before `until`.
     Failed { until: Moment, failures: u32, why: Unavailable },
-    /// It is being asked.
+    /// A lookup is in progress.
     Asked { number: u64, failures: u32, flight: Flight<T> },
 }
 
-/// An answer that is on its way.
+/// Receives the result of a lookup in progress.
 type Flight<T> = watch::Receiver<Option<Answer<T>>>;
 
-/// What a look at the shelf gives.
+/// Result of checking the cache.
 enum Found<T> {
     Answer(Answer<T>),
     Flight(Flight<T>),
-    /// The asker's turn to find out, and to tell the others.
+    /// Cache miss: the caller must perform the lookup and publish its result through `sender`.
     Nothing {
         number: u64,
         failures: u32,
@@ -400,7 +401,7 @@ impl<K: Clone + Eq + Hash, T> Shelf<K, T> {
                 self.hits.fetch_add(1, Ordering::Relaxed);
                 return Found::Answer(Err(why.clone()));
             }
-            // One whose sender is gone without an answer has come to nothing.
+            // Ignore a lookup whose task ended without a result.
             Some(Other::Asked { flight, .. }) if flight.has_changed().is_ok() || flight.borrow().is_some() => {
                 self.misses.fetch_add(1, Ordering::Relaxed);
                 return Found::Flight(flight.clone());
@@ -417,7 +418,7 @@ impl<K: Clone + Eq + Hash, T> Shelf<K, T> {
         Found::Nothing { number, failures, sender }
     }
 
-    /// Keeps an answer, unless everything was forgotten since it was asked for.
+    /// Caches a result, unless the cache was cleared after the lookup started.
     fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: Wanted, failures: u32, answer: &Answer<T>) {
         let mut places = self.places();
         if !matches!(places.others.peek(&key), Some(Other::Asked { number: current, .. }) if *current == number) {

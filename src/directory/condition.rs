@@ -1,33 +1,33 @@
 use super::cached::CacheReport;
 use crate::mqqb::Moment;
 
-/// How it goes with a directory.
+/// Status of a directory: its kind, reachability and cache counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// Its kind, as in the configuration.
+    /// Directory kind, as named in the configuration.
     pub kind: &'static str,
-    /// Whether it can be asked.
+    /// Whether the directory is reachable.
     pub reach: Reach,
-    /// What the cache in front of it did, where there is one.
+    /// Cache counters; `None` if there is no cache.
     pub cache: Option<CacheReport>,
 }
 
-/// Whether a directory can be asked, as far as the last question to it showed.
+/// Reachability of a directory, according to the last request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Reach {
-    /// It was not asked yet.
+    /// No request has been made yet.
     #[default]
     Untried,
-    /// It answers.
+    /// The last request was answered.
     Reachable {
-        /// The server that does, where there is one.
+        /// The server that answered; `None` if the directory has no servers.
         server: Option<String>,
     },
-    /// It does not.
+    /// The last request failed.
     Unreachable {
-        /// Since when.
+        /// Start of the outage.
         since: Moment,
-        /// Why not, the last time.
+        /// The most recent error.
         reason: String,
     },
 }

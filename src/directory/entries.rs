@@ -13,17 +13,17 @@ use crate::security::{AccessList, Cipher, Provider, PublicKey};
 /// A user (`User`, MS-MQDMPR 3.1.1.15).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// Who it is.
+    /// The user's security identifier.
     pub sid: Sid,
-    /// `DOMAIN\name`.
+    /// Account name, as `DOMAIN\name`.
     pub name: String,
-    /// The groups it is in, by name.
+    /// Names of the user's groups.
     pub groups: Vec<String>,
-    /// The groups it is in that are known by their SID.
+    /// SIDs of the user's groups.
     pub group_sids: Vec<Sid>,
-    /// The certificates that are registered for it, DER.
+    /// The user's registered certificates, DER-encoded.
     pub certificates: Vec<Bytes>,
-    /// Whether what is registered is damaged, so that there may have been more.
+    /// Whether the registered certificate list is damaged, so that `certificates` may be incomplete.
     pub has_damaged_certificates: bool,
 }
 
@@ -34,25 +34,26 @@ pub struct Machine {
     pub guid: Guid,
     /// The computer name.
     pub name: String,
-    /// Where it can be reached, the best first. May be empty: its name is an address too.
+    /// Network addresses in order of preference. May be empty; the computer name can be resolved too.
     pub addresses: Vec<MachineAddress>,
-    /// What is encrypted for it is encrypted with these.
+    /// Public keys for encrypting messages to this machine.
     pub keys: PublicKeys,
-    /// Whether what is published of them can't be read at all: that there is no key then says nothing.
+    /// Whether the published keys are unreadable, so that a key missing from `keys` may still exist.
     pub has_damaged_keys: bool,
-    /// The certificates that it signs with, DER.
+    /// The machine's signing certificates, DER-encoded.
     pub certificates: Vec<Bytes>,
-    /// Whether what is registered of them is damaged, so that there may have been more.
+    /// Whether the registered certificate list is damaged, so that `certificates` may be incomplete.
     pub has_damaged_certificates: bool,
 }
 
-/// A machine without the key that a cipher takes.
+/// Error: a machine has no usable public key for the cipher.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NoKey(String);
 
 impl Machine {
-    /// The key for a cipher: of the provider with AES, or of the better one of those with RC2 and RC4.
+    /// Returns the key for a cipher: the AES provider's for AES; for RC2 and RC4 the enhanced provider's, or else the
+    /// base provider's.
     pub fn key_for(&self, cipher: Cipher) -> Result<(Provider, &PublicKey), NoKey> {
         let PublicKeys { base, enhanced, aes } = &self.keys;
         match cipher {
@@ -63,14 +64,14 @@ impl Machine {
         }
     }
 
-    /// The best key that the machine has: a JWE belongs to no provider.
+    /// Returns the key of the strongest provider available, since a JWE is not tied to a provider.
     pub fn key_for_jwe(&self) -> Result<&PublicKey, NoKey> {
         let PublicKeys { base, enhanced, aes } = &self.keys;
         let all = [(Provider::Aes, aes), (Provider::Enhanced, enhanced), (Provider::Base, base)];
         self.first_key("a JWE", &all).map(|(_, key)| key)
     }
 
-    /// The first key that there is, when it is long enough for its provider.
+    /// Returns the first key present. Fails if it is too short for its provider.
     fn first_key<'a>(
         &self,
         purpose: &str,
@@ -79,13 +80,13 @@ impl Machine {
         let name = &self.name;
         let (provider, key) =
             keys.iter().find_map(|(provider, key)| Some((*provider, key.as_ref()?))).ok_or_else(|| {
-                let why = if self.has_damaged_keys { "; what is published there is damaged" } else { "" };
+                let why = if self.has_damaged_keys { "; its published keys are damaged" } else { "" };
                 NoKey(format!("machine {name} has no key for {purpose} in the directory{why}"))
             })?;
         let (bits, least) = (key.bits(), provider.min_key_bits());
         if bits < least {
             return Err(NoKey(format!(
-                "the key of machine {name} for {purpose} has {bits} bits, and {least} is the least"
+                "the key of machine {name} for {purpose} has {bits} bits; the minimum is {least}"
             )));
         }
         Ok((provider, key))
@@ -96,21 +97,21 @@ impl Machine {
 /// MS-MQDMPR 3.1.1.1). Absent where the machine has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublicKeys {
-    /// For the base provider.
+    /// Key for the base provider.
     pub base: Option<PublicKey>,
-    /// For the enhanced provider.
+    /// Key for the enhanced provider.
     pub enhanced: Option<PublicKey>,
-    /// For the provider with AES.
+    /// Key for the AES provider.
     pub aes: Option<PublicKey>,
 }
 
 impl PublicKeys {
-    /// One key for all providers.
+    /// Uses the same key for all providers.
     pub fn all(key: PublicKey) -> Self {
         Self { base: Some(key.clone()), enhanced: Some(key.clone()), aes: Some(key) }
     }
 
-    /// Those that there are, with the provider's name in the configuration.
+    /// Returns the keys that are present, each with its provider's name in the configuration.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, &PublicKey)> {
         let all = [("base", &self.base), ("enhanced", &self.enhanced), ("aes", &self.aes)];
         all.into_iter().filter_map(|(name, key)| Some((name, key.as_ref()?)))
@@ -120,37 +121,37 @@ impl PublicKeys {
 /// A queue (`Queue`, MS-MQDMPR 3.1.1.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// Where it is.
+    /// The queue's path name.
     pub path: PathName,
-    /// Its identifier, for `PUBLIC=`.
+    /// The queue's GUID, as used in `PUBLIC=` format names.
     pub guid: Option<Guid>,
-    /// Its number on its machine, for `PRIVATE=`.
+    /// The queue's number on its machine, as used in `PRIVATE=` format names.
     pub private_id: Option<u32>,
-    /// Who may send to it. `None`: the directory says nothing of that.
+    /// Access list for senders; `None` if the directory specifies none.
     pub access: Option<AccessList>,
-    /// Whether it is for transactional messages, and for no others.
+    /// Whether the queue accepts only transactional messages.
     pub is_transactional: Option<bool>,
-    /// Whether it takes authenticated messages only.
+    /// Whether the queue accepts only authenticated messages.
     pub authenticate: Option<bool>,
-    /// Whether it takes encrypted messages only, or none.
+    /// Whether the queue requires or forbids encrypted messages.
     pub privacy: Option<PrivacyLevel>,
-    /// How much its messages may take, in KiB.
+    /// The queue's quota in KiB.
     pub quota_kib: Option<u32>,
 }
 
-/// Which messages a queue takes, encrypted or not (`PrivacyLevel`, MS-MQDMPR 3.1.1.2).
+/// Whether a queue accepts encrypted or unencrypted messages (`PrivacyLevel`, MS-MQDMPR 3.1.1.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrivacyLevel {
-    /// Only those that are not encrypted.
+    /// Only unencrypted messages.
     None,
-    /// Both.
+    /// Both encrypted and unencrypted messages.
     Optional,
-    /// Only encrypted ones.
+    /// Only encrypted messages.
     Body,
 }
 
 impl PrivacyLevel {
-    /// What a value of `mSMQPrivacyLevel` means (MS-MQDSSM 3.1.6.1.2.4); `None` for one that is not in the table.
+    /// Converts a value of `mSMQPrivacyLevel` (MS-MQDSSM 3.1.6.1.2.4). Returns `None` for an undefined value.
     pub const fn of_attribute(value: u32) -> Option<Self> {
         match value {
             0 => Some(Self::None),
@@ -161,17 +162,17 @@ impl PrivacyLevel {
     }
 }
 
-/// The MD5 hash of a certificate in DER, by which directories list it (`CertificateDigestList`, MS-MQDMPR 3.1.1.15). It
-/// finds a certificate and proves nothing.
+/// MD5 hash of a DER certificate, by which directories index it (`CertificateDigestList`, MS-MQDMPR 3.1.1.15). For
+/// lookups only; it is no proof of identity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CertificateDigest(pub [u8; 16]);
 
-/// The digest of a certificate in DER.
+/// Computes the digest of a DER-encoded certificate.
 pub fn digest(certificate: &[u8]) -> CertificateDigest {
     CertificateDigest(Md5::digest(certificate).into())
 }
 
-/// Hexadecimal.
+/// Formats the digest as hexadecimal.
 impl fmt::Display for CertificateDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -184,30 +185,30 @@ impl fmt::Debug for CertificateDigest {
     }
 }
 
-/// A queue of a machine: `machine\queue` or `machine\private$\queue` (MS-MQMQ 2.1.1).
+/// MSMQ path name of a queue: `machine\queue` or `machine\private$\queue` (MS-MQMQ 2.1.1).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PathName {
     /// The computer name.
     pub machine: String,
-    /// The queue there.
+    /// The queue's path on that machine.
     pub queue: QueuePath,
 }
 
 impl PathName {
-    /// The text by which two path names are told apart.
+    /// Returns the lower-case form used to compare path names.
     pub fn identity(&self) -> String {
         self.to_string().to_lowercase()
     }
 
-    /// Whether the queue is private, which has a number on its machine and no identifier of its own.
+    /// Returns whether the queue is private. A private queue has a number on its machine instead of a GUID.
     pub const fn is_private(&self) -> bool {
         matches!(self.queue, QueuePath::Private { .. })
     }
 }
 
-/// Text that is not a path name.
+/// Error: the text is not a valid queue path name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a machine and its queue are expected, such as 'bridge01\\orders' or 'bridge01\\private$\\orders'")]
+#[error("expected a machine and a queue, such as 'bridge01\\orders' or 'bridge01\\private$\\orders'")]
 pub struct NotAPathName(());
 
 impl FromStr for PathName {

@@ -1,8 +1,8 @@
-//! Room on the volume that removals have for themselves, when others have taken all the rest.
+//! Disk space preallocated for removals, for when other processes have filled the volume.
 //!
-//! The engine's file has holes: what was never written in it takes no room. A removal writes a few pages, and which ones is
-//! the engine's choice; where it chooses one in a hole the volume has to have room, however much was removed from the file
-//! before. So a second file holds room that nobody else can take, and shrinks by what such a page needs.
+//! The database file is sparse. A removal writes a few pages of redb's choosing; a page in a hole needs free space on
+//! the volume, however much was removed from the file before. A second file therefore holds space, and is truncated as
+//! such pages need it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -14,29 +14,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use redb::{BackendError, StorageBackend};
 
-/// The file that holds room, and how much it holds.
+/// The file that holds disk space in reserve (`store.spare`).
 #[derive(Debug)]
 pub(super) struct Spare {
     path: PathBuf,
-    /// Bytes.
+    /// Bytes currently preallocated.
     held: AtomicU64,
-    /// It holds less than it should.
+    /// Whether the file needs to be refilled.
     is_short: AtomicBool,
-    /// Those who may use it now.
+    /// Number of active guards that allow the space to be used.
     borrowers: AtomicU32,
-    /// Whoever changes the file's length.
+    /// Serializes changes to the file's length.
     changing: Mutex<()>,
 }
 
-/// What is given at once, at least: a file system that counts in larger blocks than pages gives nothing for one page.
+/// Minimum bytes released at once. On a file system with blocks larger than a page, releasing one page frees nothing.
 const LEAST_GIVEN: u64 = 64 << 10;
 
 impl Spare {
-    /// The one in the file `path`, with what it holds by now.
+    /// Returns the reserve backed by the file `path`, counting the space that it already holds.
     pub(super) fn in_file(path: PathBuf) -> Self {
-        /// What `st_blocks` counts.
+        /// Unit of `st_blocks`, in bytes.
         const BLOCK: u64 = 512;
-        // A length is no room: of a copy, or of one that was half made, the blocks count.
+        // A copied or half-written file may be sparse, so count allocated blocks and not only the length.
         let held = std::fs::metadata(&path).map_or(0, |file| file.len().min(file.blocks().saturating_mul(BLOCK)));
         Self {
             path,
@@ -47,20 +47,20 @@ impl Spare {
         }
     }
 
-    /// Bytes that it holds.
+    /// Returns the preallocated bytes.
     pub(super) fn held(&self) -> u64 {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// Whether it is to be filled when there is room.
+    /// Returns whether the file should be refilled when space is available.
     pub(super) fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Holds `wanted` bytes from now on. Where there is not so much room it is to be tried again.
+    /// Preallocates `wanted` bytes. If the volume is too full, marks the file for a later retry.
     ///
     /// # Errors
-    /// It can't be had here; it holds what it held before.
+    /// Fails on any other I/O error; the file keeps its previous size.
     pub(super) fn fill(&self, wanted: u64) -> io::Result<()> {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         self.is_short.store(false, Ordering::Relaxed);
@@ -81,13 +81,13 @@ impl Spare {
         Ok(())
     }
 
-    /// It may be used as long as there is what this gives.
+    /// Allows writes to use the space until the returned guard is dropped.
     pub(super) fn lend(&self) -> Lent<'_> {
         self.borrowers.fetch_add(1, Ordering::Relaxed);
         Lent(self)
     }
 
-    /// Gives room for so many bytes to the volume, if somebody may use it. False when there is none.
+    /// Releases at least `bytes` to the volume, if a guard is active. Returns false if nothing was released.
     fn give(&self, bytes: u64) -> bool {
         if self.borrowers.load(Ordering::Relaxed) == 0 {
             return false;
@@ -99,14 +99,14 @@ impl Spare {
         }
         let left = held.saturating_sub(bytes.max(LEAST_GIVEN));
         let given = OpenOptions::new().write(true).open(&self.path).and_then(|file| file.set_len(left));
-        // Without the file there is nothing to give any more.
+        // If the file cannot be truncated, treat the reserve as empty.
         self.held.store(if given.is_ok() { left } else { 0 }, Ordering::Relaxed);
         self.is_short.store(true, Ordering::Relaxed);
         given.is_ok()
     }
 }
 
-/// Makes a file of `length` bytes that the volume has room for.
+/// Allocates `length` bytes of disk space for the file.
 fn reserve(file: &mut File, length: u64) -> io::Result<()> {
     match rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::empty(), 0, length) {
         Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => write_zeros(file, length),
@@ -114,7 +114,7 @@ fn reserve(file: &mut File, length: u64) -> io::Result<()> {
     }
 }
 
-/// Where a file system can't promise room.
+/// Fallback for file systems without `fallocate`.
 fn write_zeros(file: &mut File, mut length: u64) -> io::Result<()> {
     let zeros = [0; 1 << 14];
     while length > 0 {
@@ -133,7 +133,7 @@ impl Drop for Lent<'_> {
     }
 }
 
-/// The engine's file: where the volume is full, a write by whoever may use the spare room does.
+/// redb backend that retries a write on a full volume after releasing spare space.
 #[derive(Debug)]
 pub(super) struct WithSpare<Backend> {
     file: Backend,
@@ -160,12 +160,12 @@ impl<Backend: StorageBackend> StorageBackend for WithSpare<Backend> {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Once that has failed nobody knows what is on the disk: trying again would only hide it.
+        // Never retry: after a failed sync the disk state is unknown, and a retry would hide that.
         self.file.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        // At most until there is nothing spare any more.
+        // Ends at the latest when the spare space is used up.
         loop {
             match self.file.write(offset, data) {
                 Err(error) if is_full(&error) && self.spare.give(data.len() as u64) => {}
@@ -215,7 +215,7 @@ mod tests {
 
     use super::*;
 
-    /// A volume on which only the spare file and what is written count.
+    /// Simulated volume whose usage is the spare file plus all bytes written.
     #[derive(Debug)]
     struct Volume {
         memory: InMemoryBackend,
@@ -253,7 +253,7 @@ mod tests {
 
     const SPARE: u64 = 256 << 10;
 
-    /// With 4096 bytes that are free.
+    /// Returns a backend whose volume has 4096 bytes free.
     fn nearly_full() -> (tempfile::TempDir, WithSpare<Volume>) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.spare");
@@ -311,12 +311,12 @@ mod tests {
         again.fill(SPARE).unwrap();
         again.fill(1).unwrap();
         assert_eq!((again.held(), Spare::in_file(path.clone()).held()), (SPARE, SPARE));
-        // A length alone is no room.
+        // A sparse file holds no space.
         File::create(&path).unwrap().set_len(SPARE).unwrap();
         assert_eq!(Spare::in_file(path).held(), 0);
     }
 
-    /// Somebody has tidied up.
+    /// The spare file was deleted externally.
     #[test]
     fn without_its_file_it_holds_nothing() {
         let (folder, file) = nearly_full();

@@ -1,4 +1,4 @@
-//! Messages that are stored in their order or not at all: those of one session.
+//! Ordering of the messages of one session: they are stored in order or not at all.
 
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,8 +9,8 @@ use lru::LruCache;
 use super::{InSequence, SequenceKey};
 use crate::mqqb::sequence::{IncomingSequence, Turn};
 
-/// Messages that are stored in their order or not at all: after one that could not be stored, none of its stream is.
-/// Whoever sent them sends them again, and in order.
+/// The messages of one session. Once one fails to be stored, all later ones fail too, so that the sender retransmits
+/// them in order.
 #[derive(Clone, Debug, Default)]
 pub struct Stream(Arc<Shared>);
 
@@ -21,31 +21,31 @@ struct Shared {
     course: Mutex<Option<Course>>,
 }
 
-/// How far sequences of transactional messages have come in this stream, whatever became of their messages.
+/// Progress of the transactional sequences seen in this stream, including refused messages.
 #[derive(Debug)]
 struct Course {
     last: LruCache<SequenceKey, IncomingSequence>,
-    /// Messages that began a sequence here although others are missing before them, until somebody asks.
+    /// Sequences that started in this stream after a gap. Kept until `began_late` reports them.
     late: Vec<(SequenceKey, IncomingSequence, IncomingSequence)>,
 }
 
-/// Sequences of one stream that are remembered. One that was forgotten begins anew.
+/// Maximum number of sequences tracked per stream. An evicted one is treated as new.
 const SEQUENCES: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
-/// Late beginnings that nobody has asked for.
+/// Maximum number of unreported sequence gaps.
 const MOST_LATE: usize = 64;
 
 impl Stream {
-    /// A stream that is whole.
+    /// Creates a stream with no failures.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether a message of it could not be stored.
+    /// Returns whether a message of this stream could not be stored.
     pub fn is_broken(&self) -> bool {
         self.0.broken.load(Ordering::Acquire)
     }
 
-    /// Nothing more of it is stored.
+    /// Marks the stream as broken, so that no further message of it is stored.
     pub(crate) fn break_off(&self) {
         self.0.broken.store(true, Ordering::Release);
     }
@@ -54,18 +54,18 @@ impl Stream {
         self.0.ended.store(true, Ordering::Release);
     }
 
-    /// Whether its sender sends again what is not taken by now.
+    /// Returns whether the stream is broken or ended, so that the sender will retransmit its remaining messages.
     pub(super) fn is_over(&self) -> bool {
         self.is_broken() || self.0.ended.load(Ordering::Acquire)
     }
 
-    /// What tells it from all others that there are.
+    /// Returns a value that is unique among live streams.
     pub(super) fn identity(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 
-    /// How far the sequence of a message that was stored had come before it, when messages between the two are missing.
-    /// Says so once.
+    /// If this message was accepted after a gap in its sequence, returns the sequence's state before the gap. Reports
+    /// each gap once.
     pub fn began_late(&self, message: &InSequence) -> Option<IncomingSequence> {
         let mut course = self.course();
         let late = &mut course.as_mut()?.late;
@@ -74,7 +74,7 @@ impl Stream {
         Some(late.swap_remove(at).2)
     }
 
-    /// Whether a message's sequence has come as far as to it here, whatever became of it.
+    /// Returns whether this stream has reached the message's sequence position, whether or not the message was stored.
     pub(crate) fn has_seen(&self, message: &InSequence) -> bool {
         let InSequence { key, place, .. } = message;
         let course = self.course();
@@ -82,10 +82,10 @@ impl Stream {
         last.is_some_and(|last| last.id == place.id && last.number >= place.number)
     }
 
-    /// Whether it is a message's turn, when `turn` is what its sequence says that has come as far as `last`.
+    /// Adjusts the order check `turn`, made against the stored state `last`, for what this stream has seen.
     ///
-    /// A sender has nothing older than the first message that it sends in a session: that one is taken whatever it names before
-    /// it. And what was refused in this stream has been seen, also where it did not bring its sequence on.
+    /// A sender has nothing older than its first message in a session, so that message is accepted whatever predecessor
+    /// it names. A message refused in this stream counts as seen even if it did not advance the stored sequence.
     pub(super) fn turn(&self, message: &InSequence, turn: Turn, last: IncomingSequence) -> Turn {
         let InSequence { key, place, .. } = message;
         let mut course = self.course();

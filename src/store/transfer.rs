@@ -1,4 +1,4 @@
-//! From one queue into another, in one transaction with what is said of it.
+//! Moves messages between queues, in one transaction with their acknowledgments.
 
 use std::future::Future;
 
@@ -8,108 +8,107 @@ use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, StoredMe
 /// Why a message is in a dead-letter queue or a sub-queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAside {
-    /// The queue it came from.
+    /// Name of the queue that the message came from.
     pub origin: String,
-    /// The class that a sender would be told.
+    /// MSMQ message class of the corresponding negative acknowledgment.
     pub class: u16,
-    /// In words.
+    /// Human-readable reason.
     pub reason: String,
-    /// Seconds since 1970 (UTC).
+    /// When the message was set aside, in Unix seconds.
     pub at: u64,
 }
 
-/// What is stored in place of a message that its queue refuses.
+/// Acknowledgments and dead letter to store in place of a refused message.
 #[derive(Clone, Debug, Default)]
 pub struct Instead {
-    /// What its sender is told.
+    /// Acknowledgments for the sender.
     pub answers: Vec<NewMessage>,
-    /// The message itself for another queue, with the reason. It is lost when there is no room for it there.
+    /// The message as a dead letter, with the reason. Dropped if the dead-letter queue is full.
     pub dead_letter: Option<Box<(NewMessage, SetAside)>>,
 }
 
-/// Messages that are to be moved. Their frames, marks, priorities and times stay what they are; so does their order.
+/// A request to move messages to another queue. Their frames, flags, priorities, times and order are preserved.
 #[derive(Clone, Debug)]
 pub struct Transfer {
-    /// Where they are.
+    /// Source queue.
     pub from: QueueId,
-    /// Where they go.
+    /// Destination queue.
     pub to: QueueId,
-    /// Which ones. Those that are gone already are left out.
+    /// Messages to move. Those that no longer exist are skipped.
     pub items: Vec<TransferItem>,
-    /// What is said of them there.
+    /// Set-aside reason to record with the moved messages.
     pub reason: Reason,
-    /// Bytes that the queue may hold, with its sub-queues.
+    /// Quota of the destination queue in bytes, including its sub-queues.
     pub quota: u64,
-    /// What happens to one for which there is no room.
+    /// What to do with a message that exceeds the quota.
     pub if_full: IfFull,
 }
 
-/// A message that is to be moved.
+/// One message of a transfer.
 #[derive(Clone, Debug)]
 pub struct TransferItem {
-    /// Where it stands.
+    /// Position in the source queue.
     pub position: Position,
-    /// It was handed to a foreign system before.
+    /// Whether the message may already have been published to a broker.
     pub is_repeat: bool,
-    /// Stored in the same transaction when it is moved.
+    /// Acknowledgments to store in the same transaction as the move.
     pub companions: Vec<NewMessage>,
 }
 
-/// Why a message is where it is moved to.
+/// How a move changes a message's set-aside reason.
 #[derive(Clone, Debug)]
 pub enum Reason {
-    /// It waits there.
+    /// Clear the reason: the message waits for delivery in its new queue.
     None,
-    /// For the reason that it has; for this one when it has none.
+    /// Keep the existing reason, or use this one if there is none.
     KeepOr(SetAside),
-    /// For this one.
+    /// Replace the reason with this one.
     Set(SetAside),
 }
 
-/// What happens to messages for which there is no room.
+/// What a transfer does when the destination queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfFull {
-    /// They stay, and so do all behind them.
+    /// Stop, leaving this and all later messages in the source queue.
     Stop,
-    /// They are removed all the same.
+    /// Remove the message from the source queue and discard it.
     Remove,
 }
 
-/// A queue for what is removed from another.
+/// A queue that retains removed messages, such as a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// Which.
+    /// The queue that receives the messages.
     pub queue: QueueId,
-    /// Bytes that it may hold; what does not fit in is removed all the same.
+    /// Its quota in bytes. Messages that do not fit are discarded.
     pub quota: u64,
 }
 
-/// What became of a [`Transfer`].
+/// Result of a [`Transfer`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transferred {
-    /// Messages that were moved.
+    /// Source positions of the moved messages.
     pub moved: Vec<Position>,
-    /// Messages that were removed for want of room.
+    /// Number of messages discarded because the destination was full.
     pub removed: u64,
-    /// Why the transfer stopped before its end.
+    /// The error that stopped the transfer early, if any.
     pub stopped: Option<StoreError>,
 }
 
 impl Store {
-    /// Moves messages in one transaction. What is moved is counted in `[store]`'s quota before and after, so that it does
-    /// not stand in the way.
+    /// Moves messages in one transaction. A move does not change the store's total size, so the store's quota does not
+    /// apply.
     ///
-    /// They are moved even when the future is dropped.
+    /// The move takes place even if the future is dropped.
     pub fn transfer(&self, transfer: Transfer) -> impl Future<Output = Result<Transferred, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         self.writer.shared.push(Request::Transfer { transfer, done });
         outcome
     }
 
-    /// Moves a message to another queue, where it has the same position. One that is gone already is no error, and no quota
-    /// stands in the way.
+    /// Moves a message to the same position in another queue, ignoring quotas. A missing message is not an error.
     ///
-    /// It is moved even when the future is dropped.
+    /// The move takes place even if the future is dropped.
     pub fn shift(
         &self,
         from: QueueId,
@@ -121,27 +120,27 @@ impl Store {
         async move { outcome.await? }
     }
 
-    /// The message that stands there; `None` when it is not there any more.
+    /// Returns the message at `position`, or `None` if it no longer exists.
     ///
     /// # Errors
-    /// As [`Reader::next`](super::Reader::next).
+    /// As for [`Reader::next`](super::Reader::next).
     pub fn message(&self, queue: QueueId, position: Position) -> Result<Option<StoredMessage>, StoreError> {
         reader::message(&self.writer.shared, queue, position)
     }
 
-    /// Begins a life of the store: from here on messages are of it. Resolves to the lives of which messages of the lowest
-    /// priority may be there: their first arrivals, and when they began, seconds since 1970 (UTC), each later than the one
-    /// before.
+    /// Starts a new epoch, to which all later messages belong. Resolves to the epochs that may still have
+    /// lowest-priority messages, as pairs of first arrival number and start time in Unix seconds. Start times strictly
+    /// increase.
     pub fn begin_life(&self, now: u32) -> impl Future<Output = Result<Vec<(u64, u32)>, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         self.writer.shared.push(Request::BeginLife { now, done });
         outcome
     }
 
-    /// Moves a message to another queue, keeping its frame, in one transaction. One that is gone already is no error.
-    /// What [`Store::limit`] says of the queue is kept to.
+    /// Moves a message to another queue with a reason, in one transaction and within that queue's [`Store::limit`]. A
+    /// missing message is not an error.
     ///
-    /// It is moved even when the future is dropped.
+    /// The move takes place even if the future is dropped.
     pub fn set_aside(
         &self,
         from: QueueId,
@@ -165,7 +164,7 @@ impl Store {
         self.move_one(from, to, TransferItem { position, is_repeat: false, companions }, Reason::Set(why))
     }
 
-    /// Moves a message that was set aside to a queue where it waits again, as [`Store::set_aside`] does the other way.
+    /// Moves a set-aside message back to a queue for delivery; the reverse of [`Store::set_aside`].
     pub fn requeue(
         &self,
         from: QueueId,
@@ -198,7 +197,7 @@ impl Store {
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
         let (to, items) =
             (successor.queue, vec![TransferItem { position, is_repeat: false, companions: vec![successor] }]);
-        // With no quota the original is removed instead of moved, and only its companion arrives.
+        // With a quota of 0 the original is removed instead of moved, and only its companion is stored.
         let done = self.transfer(Transfer { from, to, items, reason: Reason::None, quota: 0, if_full: IfFull::Remove });
         async move {
             let Transferred { removed, stopped, .. } = done.await?;
@@ -206,14 +205,14 @@ impl Store {
         }
     }
 
-    /// Bytes that a queue may be filled to by [`Store::set_aside`] and [`Store::requeue`]. As many as there are until this
-    /// is called; forgotten when the store is closed.
+    /// Sets the byte limit up to which [`Store::set_aside`] and [`Store::requeue`] may fill a queue. The default is
+    /// unlimited. The limit is not persisted.
     pub fn limit(&self, queue: QueueId, bytes: u64) {
         self.writer.shared.queues.by_id_or_empty(queue).set_limit(bytes);
     }
 
-    /// Removes messages as [`Store::remove_with`] does, and keeps them in another queue, as far as there is room; resolves
-    /// to the number of those for which there was none. They are marked as handed over before.
+    /// Removes messages like [`Store::remove_with`], and moves those that fit to the `keep` queue, marked as possible
+    /// redeliveries. Resolves to the number that did not fit.
     pub fn remove_keeping(
         &self,
         queue: QueueId,
@@ -229,8 +228,8 @@ impl Store {
         outcome
     }
 
-    /// Stores a message that was in a queue before and may have been handed over from there since, with the reason that it
-    /// had. Behind one of its stream that could not be stored nothing is.
+    /// Stores a message that was queued before, with its earlier set-aside reason, and marks it as a possible
+    /// redelivery. Fails if an earlier message of its stream failed.
     pub fn restore(
         &self,
         message: NewMessage,

@@ -1,7 +1,7 @@
-//! `store.watermark`: how far message ids and sequences had come at a known time.
+//! `store.watermark`: a checkpoint of the message id and sequence counters at a known time.
 //!
-//! It is a file of its own, so that it survives the loss of the store. Any older watermark is valid too. It records which
-//! file it was written to, so that a restored copy is recognised.
+//! It is a separate file, so that it survives the loss of the store. An older watermark is still valid. It records the
+//! identity of its own file, so that a restored copy can be detected.
 
 use std::fs::{self, Metadata, OpenOptions};
 use std::io::{self, Write};
@@ -16,13 +16,13 @@ use super::database::Place;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Watermark {
-    /// Since 1970.
+    /// Time of the checkpoint, since the Unix epoch.
     pub(crate) time: Duration,
     /// The next message id at that time.
     pub(crate) next_id: u32,
-    /// Written at a stop.
+    /// Whether this was written at shutdown.
     pub(crate) is_final: bool,
-    /// The time stamp of the latest sequences.
+    /// Timestamp of the latest epoch, which is used in sequence ids.
     pub(crate) life: u32,
 }
 
@@ -30,25 +30,25 @@ pub(crate) struct Watermark {
 struct Contents {
     watermark: Watermark,
     restored_below: u64,
-    /// See [`birth`].
+    /// Identity of the file that this was written to; see [`birth`].
     birth: Option<u64>,
 }
 
-/// What the watermark said when the store was opened.
+/// What the watermark showed about the store's origin when it was opened.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Provenance {
     pub(super) watermark: Option<Watermark>,
-    /// The store is certainly a copy that no bridge has used yet.
+    /// Whether the store is definitely a restored copy that no bridge has used yet.
     pub(super) is_restored: bool,
     /// See [`Store::restored_below`].
     pub(super) restored_below: u64,
 }
 
 impl Provenance {
-    /// `life` and `next_arrival` are the store's.
+    /// Compares the watermark file with the store's latest epoch timestamp (`life`) and `next_arrival`.
     pub(super) fn of(place: &Place, life: u32, next_arrival: u64) -> Self {
         let Place::File { path, .. } = place else { return Self::default() };
-        // Without a watermark, a store of an older version can't be told from a copy.
+        // Without a watermark, a store from an older version is indistinguishable from a restored copy.
         let Some((contents, is_original)) = read(&path_beside(path)) else {
             return Self { restored_below: next_arrival, ..Self::default() };
         };
@@ -69,12 +69,12 @@ impl Store {
         self.writer.shared.provenance.is_restored
     }
 
-    /// Messages that arrived before this may come from a copy of the store.
+    /// Returns the arrival number below which messages may come from a restored copy.
     pub(crate) fn restored_below(&self) -> u64 {
         self.writer.shared.provenance.restored_below
     }
 
-    /// Replaces the watermark. Blocks.
+    /// Replaces the watermark file. Blocks on disk I/O.
     pub(crate) fn write_watermark(&self, watermark: Watermark) -> io::Result<()> {
         let Place::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
         let restored_below = self.restored_below();
@@ -82,7 +82,7 @@ impl Store {
     }
 }
 
-/// The watermark of the store in the file `store`.
+/// Returns the path of the watermark for the store file `store`.
 pub(crate) fn path_beside(store: &Path) -> PathBuf {
     store.with_extension("watermark")
 }
@@ -93,7 +93,8 @@ pub(super) fn mark_as_restored(store: &Path) -> io::Result<()> {
     read(&path).map_or(Ok(()), |(contents, _)| write(&path, |_| Contents { birth: None, ..contents }))
 }
 
-/// Also returns whether the file is the one that was written. A damaged file counts as absent.
+/// Reads the watermark, and returns whether the file is the original rather than a copy. A damaged file counts as
+/// absent.
 fn read(path: &Path) -> Option<(Contents, bool)> {
     let metadata = fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 4096)?;
     let text = fs::read_to_string(path).ok()?;
@@ -116,7 +117,7 @@ fn write(path: &Path, contents: impl FnOnce(&Metadata) -> Contents) -> io::Resul
     fs::rename(unfinished, path)
 }
 
-/// What no copy of a file shares with it: its creation time, or else its inode number.
+/// Returns a value that copying does not preserve: the file's creation time, or else its inode number.
 fn birth(file: &Metadata) -> u64 {
     let created = file.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
     created.map_or(file.ino(), |created| created.as_nanos() as u64)

@@ -1,11 +1,11 @@
-//! The only place that opens a write transaction: one thread, and group commit without a timer.
+//! The writer thread: the only code that opens write transactions. It uses group commit without a timer.
 //!
-//! The writer takes everything that waits, applies it in one transaction, commits, and tells whoever asked. While it
-//! syncs, the next batch gathers; so a batch is as large as the disk is slow, and one message alone waits for nothing.
+//! The writer takes all queued requests, applies them in one transaction, commits, and runs their callbacks. The next
+//! batch accumulates during the sync, so batches grow with disk latency while a single message is never delayed.
 //!
-//! A failed commit fails its whole batch, and may nevertheless have reached the disk. The engine does nothing more
-//! after an error of the disk, so the writer opens the database anew, reads its books from it, and goes on. When that
-//! fails, or the next batch does, it backs off; what comes meanwhile is refused at once.
+//! A failed commit fails its whole batch, but may still have reached the disk. redb stops working after an I/O error,
+//! so the writer reopens the database and reloads its state. If that or the next batch fails, it backs off and fails
+//! new requests immediately.
 
 mod heads;
 
@@ -32,25 +32,26 @@ use super::sequences::Sequences;
 use super::watermark::Provenance;
 use super::{Shared, StoreError, StoreOptions};
 
-/// How often a writer that backs off looks at what waits.
+/// Interval at which the writer drains its queue during a back-off.
 const TICK: Duration = Duration::from_millis(25);
-/// Ticks of the first back-off, and of the longest: 50 ms and 3.2 s.
+/// First and longest back-off, in ticks: 50 ms and 3.2 s.
 const FIRST_BACK_OFF: u32 = 2;
 const LONGEST_BACK_OFF: u32 = 128;
-/// Scratch space kept between batches.
+/// Capacity of the scratch buffer that is kept between batches.
 const SCRATCH_BYTES: usize = 1 << 20;
 
-/// Holds room for removals, where there is any.
+/// Preallocates the disk space for removals, and logs a failure.
 pub(super) fn fill_spare(place: &Place) {
     if let Err(error) = place.fill_spare() {
         tracing::warn!(
             event = "store_spare_not_filled", reason = %error,
-            "no room can be held for removals; where others fill the volume messages that are done with may stay until there is room"
+            "cannot reserve disk space for removals; if the volume fills up, delivered messages may stay in the \
+             store until space is freed"
         );
     }
 }
 
-/// Makes the database ready to be served: makes its tables when it is new, and notes durably that it is open.
+/// Creates missing tables, loads the writer state, and records on disk that the store is open.
 pub(super) fn prepare(
     engine: &Engine,
     place: &Place,
@@ -63,7 +64,7 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
     let transaction = begin(engine)?;
     let is_ours = transaction.list_tables()?.any(|table| table.name() == schema::META.name());
     if !is_ours && transaction.list_tables()?.next().is_some() {
-        return Err(Fault::new("it is a database of another program"));
+        return Err(Fault::new("the file is a database of another program"));
     }
     let ledger;
     let repeated_below;
@@ -128,8 +129,8 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
 pub(super) fn begin(engine: &Engine) -> Result<WriteTransaction, Fault> {
     let mut transaction = engine.get()?.begin_write()?;
     transaction.set_durability(Durability::Immediate)?;
-    // Opening after a crash then takes milliseconds however much is stored, and a commit is two-phase: when the first
-    // sync fails the last state stands, when the second fails everything the new one refers to is on disk.
+    // Quick repair makes opening after a crash take milliseconds at any size, and makes commits two-phase: if the first
+    // sync fails the previous state remains, and if the second fails all data of the new state is already on disk.
     transaction.set_quick_repair(true);
     Ok(transaction)
 }
@@ -200,7 +201,7 @@ fn read_reservations(notes: &impl ReadableTable<&'static [u8], &'static [u8]>) -
     Ok(reservations)
 }
 
-/// The writer's thread. It serves until the store is closed and everything that was submitted is done.
+/// Main loop of the writer thread. Runs until the store is closed and all submitted requests are done.
 pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>, names: QueueNames) {
     shared.line.serve_on_this_thread();
     let shelf = || shared.books.lock().unwrap_or_else(PoisonError::into_inner);
@@ -211,7 +212,7 @@ pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>, n
         if !writer.books.is_stale {
             *shelf() = Some(writer.books);
             shared.line.wait();
-            // Others use them where they lie.
+            // Take the state back; other threads only use it in place, under the lock.
             let Some(books) = shelf().take() else { return };
             writer.books = books;
         }
@@ -274,7 +275,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Whoever acknowledges what is put into a file that nobody will find again loses it. Removals from it may go on.
+    /// Fails the batch's messages if the store file is missing: acknowledging writes to a deleted file would lose them.
+    /// Removals may continue.
     fn refuse_without_file(&self, batch: Vec<Request>) -> Vec<Request> {
         if !batch.iter().any(is_message) {
             return batch;
@@ -286,8 +288,8 @@ impl Writer<'_> {
         others
     }
 
-    /// On a full disk a removal may go through that the messages of its batch kept from it, and then makes room. Gives
-    /// back what did not; `None` when there was nothing to try.
+    /// Retries requests individually: on a full disk, a removal may succeed without the messages of its batch and free
+    /// space. Returns the requests that still failed, or `None` if there were none to try.
     fn write_one_by_one(&mut self, requests: Vec<Request>) -> Option<Vec<Request>> {
         if requests.is_empty() {
             return None;
@@ -315,7 +317,7 @@ impl Writer<'_> {
         let transaction = if let Ok(transaction) = guarded(|| self.begin()) {
             transaction
         } else {
-            // A reader has met an error, say. Nothing of this batch has been tried yet.
+            // A reader may have hit an I/O error. Nothing of this batch has been attempted yet, so reopen and retry.
             self.reopen()?;
             guarded(|| self.begin()).map_err(|fault| self.failed(&fault))?
         };
@@ -366,8 +368,8 @@ impl Writer<'_> {
         begin(engine.as_ref().ok_or_else(|| Fault::new("the database is not open"))?)
     }
 
-    /// After a failed batch: opens the database anew. Waits before that, longer each time, when the batch before
-    /// failed too, and refuses what comes meanwhile.
+    /// Reopens the database after a failed batch. After consecutive failures it first backs off exponentially, failing
+    /// new requests meanwhile.
     fn recover(&mut self, failures: &mut u32, mut error: StoreError) {
         refuse(self.books.parked.take_all(), &error);
         loop {
@@ -375,7 +377,7 @@ impl Writer<'_> {
                 event = "store_failed",
                 reason = %error,
                 attempt = *failures + 1,
-                "the store could not write; nothing is acknowledged until it can"
+                "cannot write to the store; no messages are acknowledged until it recovers"
             );
             if *failures > 0 && !self.back_off(*failures, &error) {
                 return;
@@ -388,7 +390,7 @@ impl Writer<'_> {
         }
     }
 
-    /// False when the store is being closed.
+    /// Waits out the back-off, failing all queued requests. Returns false if the store is closing.
     fn back_off(&self, failures: u32, error: &StoreError) -> bool {
         let ticks = FIRST_BACK_OFF.saturating_mul(1 << (failures - 1).min(16)).min(LONGEST_BACK_OFF);
         for _ in 0..ticks {
@@ -403,7 +405,7 @@ impl Writer<'_> {
         true
     }
 
-    /// Opens the database anew and reads the books from it.
+    /// Reopens the database and reloads the writer state from it.
     fn reopen(&mut self) -> Result<(), StoreError> {
         let shared = self.shared;
         let _at_disk = shared.beat.at_disk();
@@ -421,10 +423,10 @@ impl Writer<'_> {
             books.history = read_history(&transaction.open_table(schema::HISTORY)?, &self.options)?;
             books.foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
             books.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
-            // What was given out before and did not reach the disk was told to nobody; what did is not given again.
+            // Ordinals of a failed commit were never returned to a caller; committed ones must not be reused.
             let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(books.ordinals.next);
             books.lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
-            // What only memory knew of safe messages is lost, as in a crash.
+            // Uncommitted history and sequence state is lost, as in a crash, so reload the reservations as in doubt.
             books.reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
             books.ordinals = Ordinals { next, changed: false };
             books.ledger = ledger;
@@ -432,13 +434,13 @@ impl Writer<'_> {
             Ok(engine)
         });
         let engine = result.map_err(|fault| self.failed(&fault))?;
-        // The depths first, for what is read from now on must agree with them; and then the readers may look.
+        // Publish the depths before readers get the database, so that both agree.
         self.books.ledger.publish_all(&self.shared.queues);
         *self.shared.engine.write().unwrap_or_else(PoisonError::into_inner) = Some(engine);
         self.find_written().map_err(|fault| self.failed(&fault))?;
         self.books.is_stale = false;
         self.shared.queues.wake_all();
-        tracing::info!(event = "store_reopened", place = %self.shared.place, "the store writes again");
+        tracing::info!(event = "store_reopened", place = %self.shared.place, "the store was reopened and is writable again");
         Ok(())
     }
 
@@ -467,11 +469,11 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes what only memory knows, so that the next start has no doubt about it.
+    /// Commits in-memory messages and state at shutdown, so that the next start has no id blocks in doubt.
     fn save(&mut self) -> Result<(), StoreError> {
         let shared = self.shared;
         match self.write_late_heads() {
-            // None of them was acknowledged: their senders have them.
+            // None of these messages was acknowledged, so their senders still have them.
             Ok(()) | Err(StoreError::VolumeFull { .. } | StoreError::Missing(_)) => {}
             Err(error) => return Err(error),
         }
@@ -488,24 +490,25 @@ impl Writer<'_> {
     }
 }
 
-/// What is opened again must be what was open before.
+/// Checks that the reopened file is still a store in the current format.
 fn check_version(transaction: &ReadTransaction) -> Result<(), Fault> {
     let meta = match transaction.open_table(schema::META) {
-        Err(TableError::TableDoesNotExist(_)) => return Err(Fault::new("the file is another one than before")),
+        Err(TableError::TableDoesNotExist(_)) => return Err(Fault::new("the store file was replaced")),
         meta => meta?,
     };
     match meta.get(schema::META_VERSION)?.map(|version| version.value()) {
         Some(schema::VERSION) => Ok(()),
-        _ => Err(Fault::new("the file is another one than before")),
+        _ => Err(Fault::new("the store file was replaced")),
     }
 }
 
-/// Whether a request may put something into the file.
+/// Returns whether a request may add data to the file.
 fn needs_room(request: &Request) -> bool {
     is_message(request) || matches!(request, Request::Remove { .. } | Request::Transfer { .. })
 }
 
-/// What is refused has its turn in the line of what is stored.
+/// Returns whether a request carries an incoming message. Refusals count too, because they are ordered with stored
+/// messages.
 const fn is_message(request: &Request) -> bool {
     matches!(
         request,
@@ -524,9 +527,12 @@ fn refuse(batch: Vec<Request>, error: &StoreError) {
     }
 }
 
-/// Calls back. One caller's panic must not keep the others from being told, nor end the writer.
+/// Runs a callback and catches its panic, so that the other callbacks and the writer keep running.
 pub(super) fn undisturbed(call: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(call)).is_err() {
-        tracing::error!(event = "store_callback_panicked", "a caller of the store has panicked: please report this");
+        tracing::error!(
+            event = "store_callback_panicked",
+            "a store callback panicked; this is a bug, please report it"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! What the writer does about heads before a transaction. No head changes within one, so that a failed commit leaves nothing
-//! to undo.
+//! The writer's handling of in-memory heads before and after a transaction. No head changes during one, so a failed
+//! commit leaves nothing to undo.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::PoisonError;
@@ -13,12 +13,12 @@ use crate::store::late::reservations::Block;
 use crate::store::line::{LateRow, Request};
 use crate::store::{Enqueued, Offer, Position, QueueId, StoreError, Stream, Writing, schema};
 
-/// The next transaction, as it is gathered.
+/// The requests collected for the next transaction.
 #[derive(Default)]
 struct Gathered {
     requests: Vec<Request>,
     round: Round,
-    /// With the time of a message of each.
+    /// Id blocks to reserve, each with the arrival time of one of its messages.
     blocks: HashMap<Block, u64>,
 }
 
@@ -30,14 +30,15 @@ impl Gathered {
     }
 }
 
-/// Which messages of a head need rows.
+/// Which in-memory messages of a queue must be written.
 enum Need {
     All,
     These(Vec<Position>),
 }
 
 impl Writer<'_> {
-    /// Does what needs no disk, parks what has to wait, and gives the rest. What was parked comes first.
+    /// Executes the requests that need no disk, parks those that must wait, and returns the rest. Parked requests are
+    /// considered first.
     pub(super) fn sort_out(&mut self, batch: Vec<Request>) -> Vec<Request> {
         let mut next = Gathered::default();
         let mut has_moved = !batch.is_empty();
@@ -67,7 +68,8 @@ impl Writer<'_> {
             {
                 self.go(Way::Wait, evicted, &mut next);
             }
-            // A reservation takes one commit. Anything else may take as long as a broker is away.
+            // A reservation takes only one commit. Other waits can last as long as a broker outage, so they are
+            // limited.
             if way != Way::Reserve && self.books.parked.is_full() {
                 self.go(Way::Wait, request, &mut next);
             } else {
@@ -84,7 +86,8 @@ impl Writer<'_> {
         next.requests
     }
 
-    /// Sends a request on its way. One that would have to wait stays with its sender.
+    /// Executes a request in memory or adds it to the next transaction. Fails one that would have to wait; its sender
+    /// keeps the message.
     fn go(&mut self, way: Way, request: Request, next: &mut Gathered) {
         match way {
             Way::Memory => self.books.in_memory(self.shared, request).tell(),
@@ -121,8 +124,8 @@ impl Writer<'_> {
         Request::Store { message, may_be_repeated: may_be_repeated || self.books.reservations.is_in_doubt(id), done }
     }
 
-    /// Writes the rows that these requests need or must not overtake, in a transaction of their own. Gives the requests that can
-    /// be done then.
+    /// Writes, in a separate transaction, the in-memory messages that these requests need or must not overtake. Returns
+    /// the requests that can proceed.
     pub(super) fn write_heads_for(&mut self, batch: Vec<Request>) -> Vec<Request> {
         if self.books.pending.is_empty() {
             return batch;
@@ -143,7 +146,7 @@ impl Writer<'_> {
                 free
             }
         };
-        // What was to be stored with a message's row is stored with its removal instead.
+        // The companions of a message that was never written are stored with its removal instead.
         for request in &mut batch {
             if let Request::Remove { queue, positions, companions, .. } = request {
                 let queue = self.shared.queues.by_id_or_empty(*queue);
@@ -183,7 +186,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes every head that may be written: the store closes.
+    /// Writes all heads whose policy allows it. Called when the store closes.
     pub(super) fn write_late_heads(&mut self) -> Result<(), StoreError> {
         let queues = self.shared.heads.queues().into_iter();
         let late = queues.filter(|queue| queue.head().writing() == Some(Writing::Late));
@@ -221,7 +224,7 @@ impl Writer<'_> {
         self.write(&requests).map(drop).inspect_err(|_| self.shared.record.failed())
     }
 
-    /// A transaction is on disk: what it has written or removed leaves the heads.
+    /// Settles the in-memory messages that a committed batch wrote or removed.
     pub(super) fn settle_heads(&mut self, batch: &[Request]) {
         for request in batch {
             if self.books.pending.is_empty() {
@@ -236,7 +239,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A commit that failed may have reached the disk: messages whose rows are there leave the heads.
+    /// Settles the in-memory messages that are found on disk after a reopen: a failed commit may have succeeded.
     pub(super) fn find_written(&mut self) -> Result<(), Fault> {
         for queue in self.shared.heads.queues() {
             let positions: Vec<_> = queue.head().iter().map(|(position, _)| position).collect();
