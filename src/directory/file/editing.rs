@@ -1,7 +1,7 @@
-//! Additions to a directory file by a command: one more entry, and everything else as its author wrote it.
+//! Adds an entry to a directory file while preserving the rest of its text and formatting.
 //!
-//! The file is read whole before and after, with the reader that the bridge uses: one that is faulty is not touched, and
-//! a result that would be faulty is not written. The new text takes the file's place in one step.
+//! The file is validated before and after the edit with the bridge's own parser: an invalid file is not touched, and an
+//! invalid result is not written. The file is replaced atomically.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -18,65 +18,65 @@ use crate::config::{Problems, files};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::Provider;
 
-/// A certificate whose signatures are a user's or a machine's.
+/// A signing certificate to register for a user or machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCertificate {
-    /// A user's SID, a machine's GUID, or a name.
+    /// The owner: a user's SID, a machine's GUID, or a name.
     pub owner: String,
-    /// Where the certificate is.
+    /// Path of the certificate file.
     pub file: PathBuf,
-    /// For a user who is not in the file yet.
+    /// Details of the owner, if it is a user who is not in the file yet.
     pub new_user: Option<NewUser>,
 }
 
-/// What else is said of a user.
+/// Details of a user to add.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewUser {
-    /// For people.
+    /// Display name.
     pub name: String,
-    /// As access lists name them.
+    /// Group names, as used in access lists.
     pub groups: Vec<String>,
 }
 
-/// A machine with a queue manager.
+/// A machine to add to the directory file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMachine {
     /// The queue manager's identifier.
     pub guid: Guid,
     /// The computer name.
     pub name: String,
-    /// Where it can be reached, the best first.
+    /// Network addresses in order of preference.
     pub addresses: Vec<String>,
-    /// Where its public keys are: one for all providers, or one for each of some.
+    /// Public key files: one for all providers, or one per named provider.
     pub key_files: Vec<(Option<Provider>, PathBuf)>,
-    /// Where the certificates are that it signs with.
+    /// Paths of the machine's signing certificates.
     pub certificates: Vec<PathBuf>,
 }
 
-/// Why nothing was added.
+/// Error from editing a directory file.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
-    /// The file is faulty as it is.
+    /// The existing file is invalid.
     #[error("{0}")]
     Faulty(Problems),
-    /// It would be.
+    /// The edit would make the file invalid.
     #[error("{0}")]
     WouldBeFaulty(Problems),
-    /// It is there already, or can't be said.
+    /// The entry already exists or cannot be added.
     #[error("{0}")]
     Refused(String),
     /// The file can't be written.
-    #[error("{} can't be written: {why}; it is as it was", path.display())]
+    #[error("{} can't be written: {why}; the file is unchanged", path.display())]
     Write {
-        /// The file.
+        /// Path of the directory file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The I/O error.
         why: io::Error,
     },
 }
 
-/// Adds a certificate to a user or a machine, and the user where `new_user` says so. Gives whose it is, and what looks wrong
-/// with the file.
+/// Adds a certificate to a user or machine, creating the user if `new_user` is set. Returns the owner and any warnings
+/// about the file.
 pub fn add_certificate(
     path: &Path,
     new: &NewCertificate,
@@ -85,12 +85,12 @@ pub fn add_certificate(
     let edit = Edit::begin(path, environment)?;
     let certificate = read_certificate(&new.file)?;
     if let Some(owner) = edit.owner_of(&certificate) {
-        return Err(EditError::Refused(format!("{} is a certificate of {owner} already", new.file.display())));
+        return Err(EditError::Refused(format!("{} is already registered for {owner}", new.file.display())));
     }
     let file = edit.path_in_file(&new.file)?;
     let (owner, text) = match (edit.find_owner(&new.owner)?, &new.new_user) {
         (Some(_), Some(_)) => {
-            let why = format!("{} is there already; name and groups are for a new user", new.owner);
+            let why = format!("{} already exists; a name and groups can be given only for a new user", new.owner);
             return Err(EditError::Refused(why));
         }
         (Some(place), None) => (place.to_string(), edit.with_certificate(&place, &file)?),
@@ -121,16 +121,16 @@ pub fn add_certificate(
     edit.finish(&text, environment).map(|warnings| (owner, warnings))
 }
 
-/// A certificate that can verify something.
+/// Reads a certificate file and checks that it can verify signatures.
 fn read_certificate(file: &Path) -> Result<Bytes, EditError> {
     let certificate = reading::read_file(file, material::certificate).map_err(EditError::Refused)?;
     match material::fault_of_certificate(&certificate) {
         None => Ok(certificate),
-        Some(why) => Err(EditError::Refused(format!("{} is of no use: {why}", file.display()))),
+        Some(why) => Err(EditError::Refused(format!("{} cannot be used: {why}", file.display()))),
     }
 }
 
-/// Adds a machine. Gives what looks wrong with the file.
+/// Adds a machine. Returns any warnings about the file.
 pub fn add_machine(
     path: &Path,
     new: &NewMachine,
@@ -139,7 +139,7 @@ pub fn add_machine(
     let edit = Edit::begin(path, environment)?;
     let there = edit.before.machine_by_guid(new.guid).or_else(|| edit.before.machine_by_name(&new.name));
     if let Some(there) = there {
-        let why = format!("machine {} ({}) is there already; change it in {}", there.name, there.guid, path.display());
+        let why = format!("machine {} ({}) already exists; edit it in {}", there.name, there.guid, path.display());
         return Err(EditError::Refused(why));
     }
     let mut entry = Table::new();
@@ -162,15 +162,15 @@ pub fn add_machine(
     edit.finish(&text, environment)
 }
 
-/// An entry of the file that has certificates.
+/// The user or machine entry to which a certificate is added.
 enum Place {
-    /// The user of this number among the users.
+    /// A user, by index in the file and SID.
     User(usize, Sid),
-    /// The machine of this number among the machines.
+    /// A machine, by index in the file and GUID.
     Machine(usize, Guid),
 }
 
-/// By its identifier.
+/// Formats the entry as its SID or GUID.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -180,15 +180,15 @@ impl fmt::Display for Place {
     }
 }
 
-/// A file that is being added to.
+/// An edit of a directory file in progress.
 struct Edit {
-    /// As it is called; paths in it are relative to its directory.
+    /// The path as given; paths in the file are relative to its directory.
     path: PathBuf,
-    /// The file itself, behind all links.
+    /// The path with symbolic links resolved.
     target: PathBuf,
     text: String,
     before: Snapshot,
-    /// Its directory, locked: two commands at once would lose what one of them adds.
+    /// Lock on the parent directory, so that concurrent commands do not overwrite each other's changes.
     _alone: File,
 }
 
@@ -198,7 +198,7 @@ impl Edit {
             Err(problems) => EditError::Faulty(problems),
             Ok(_) => EditError::Refused(format!("{} {why}", path.display())),
         };
-        // The first entry makes the file. A link that leads nowhere is not taken for one that is to be made.
+        // The first entry creates the file. A dangling symbolic link does not count as absent.
         let is_absent = fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let target = if is_absent { std::path::absolute(path) } else { fs::canonicalize(path) };
         let target = target.map_err(|error| unreadable(&files::why(&error)))?;
@@ -206,7 +206,7 @@ impl Edit {
         let alone = alone.map_err(|why| EditError::Write { path: path.to_owned(), why })?;
         alone.try_lock().map_err(|error| match error {
             fs::TryLockError::WouldBlock => {
-                EditError::Refused(format!("another command changes {} just now; try again", path.display()))
+                EditError::Refused(format!("another command is editing {}; try again", path.display()))
             }
             fs::TryLockError::Error(why) => EditError::Write { path: path.to_owned(), why },
         })?;
@@ -219,7 +219,7 @@ impl Edit {
         Ok(Self { path: path.to_owned(), target, text, before, _alone: alone })
     }
 
-    /// Whose a certificate is already, for people.
+    /// Describes the existing owner of a certificate, if any.
     fn owner_of(&self, certificate: &Bytes) -> Option<String> {
         let user = self.before.user_by_certificate(digest(certificate));
         let machine = || self.before.machines().iter().find(|machine| machine.certificates.contains(certificate));
@@ -229,7 +229,7 @@ impl Edit {
         }
     }
 
-    /// The place of a user or a machine in the file, by SID, GUID or name.
+    /// Finds a user or machine in the file by SID, GUID or name.
     fn find_owner(&self, wanted: &str) -> Result<Option<Place>, EditError> {
         let (sid, guid) = (wanted.parse::<Sid>().ok(), wanted.parse::<Guid>().ok());
         let lower_case = wanted.to_lowercase();
@@ -249,19 +249,19 @@ impl Edit {
         match (found.next(), found.next()) {
             (Some(one), Some(other)) => {
                 let id = if matches!(other, Place::User(..)) { "SID" } else { "SID or the GUID" };
-                Err(EditError::Refused(format!("{wanted} is {one} and {other}; give the {id}")))
+                Err(EditError::Refused(format!("{wanted} matches both {one} and {other}; give the {id}")))
             }
             (found, _) => Ok(found),
         }
     }
 
-    /// A path as the file is to name it: relative where that is shorter.
+    /// Returns the path to write into the file: relative if it is below the file's directory, otherwise absolute.
     fn path_in_file(&self, named: &Path) -> Result<String, EditError> {
         let refused = |why: &str| EditError::Refused(format!("{} {why}", named.display()));
         let base = self.path.parent().unwrap_or_else(|| Path::new(""));
         let base = if base == Path::new("") { Path::new(".") } else { base };
         let (Ok(whole), Ok(base)) = (std::path::absolute(named), std::path::absolute(base)) else {
-            return Err(refused("is no path"));
+            return Err(refused("is not a valid path"));
         };
         let path = whole.strip_prefix(base).unwrap_or(&whole);
         path.to_str().map(str::to_owned).ok_or_else(|| refused("has a name that is not UTF-8"))
@@ -274,7 +274,8 @@ impl Edit {
         let mut of_providers = InlineTable::new();
         for (provider, file) in files {
             let Some(provider) = provider else {
-                let why = "one key file serves all providers; for several write base=FILE, enhanced=FILE, aes=FILE";
+                let why = "give either one key file for all providers, or one per provider: base=FILE, enhanced=FILE, \
+                     aes=FILE";
                 return Err(EditError::Refused(why.to_owned()));
             };
             if of_providers.insert(provider.to_string(), text(&self.path_in_file(file)?)).is_some() {
@@ -284,7 +285,7 @@ impl Edit {
         Ok((!of_providers.is_empty()).then(|| Item::Value(of_providers.into())))
     }
 
-    /// The text with one more entry, at its end.
+    /// Returns the file's text with `entry` appended.
     fn with_entry(&self, kind: &str, entry: Table) -> Result<String, EditError> {
         let mut document = self.document()?;
         if let Some(Item::Value(Value::Array(entries))) = document.get_mut(kind) {
@@ -303,7 +304,7 @@ impl Edit {
         Ok(self.like_before(format!("{}{gap}{}", self.text, addition.to_string().trim_start())))
     }
 
-    /// The text with one more certificate of this user or machine.
+    /// Returns the file's text with a certificate added to this user or machine.
     fn with_certificate(&self, place: &Place, file: &str) -> Result<String, EditError> {
         let mut document = self.document()?;
         let (kind, index) = match place {
@@ -321,8 +322,12 @@ impl Edit {
             let there = entry.entry("certificates").or_insert_with(|| list_item(&[]));
             there.as_array_mut().map(|files| push(files, text(file)))
         });
-        let unknown =
-            || EditError::Refused(format!("{} is written in a way that is not understood", self.path.display()));
+        let unknown = || {
+            EditError::Refused(format!(
+                "cannot edit {}: unsupported TOML layout; add the certificate by hand",
+                self.path.display()
+            ))
+        };
         added.ok_or_else(unknown)?;
         Ok(self.like_before(document.to_string()))
     }
@@ -331,20 +336,20 @@ impl Edit {
         self.text.parse().map_err(|_| EditError::Refused(format!("{} is not TOML", self.path.display())))
     }
 
-    /// With the line ends that the file has.
+    /// Converts `text` to the file's existing line endings.
     fn like_before(&self, text: String) -> String {
         if self.text.contains("\r\n") { text.replace("\r\n", "\n").replace('\n', "\r\n") } else { text }
     }
 
-    /// Puts `text` into the file's place, when it is right.
+    /// Validates `text` and replaces the file with it.
     fn finish(&self, text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Problems, EditError> {
         let (_, warnings) = reading::check(&self.path, text, environment).map_err(EditError::WouldBeFaulty)?;
         self.replace(text).map_err(|why| EditError::Write { path: self.path.clone(), why })?;
         Ok(warnings)
     }
 
-    /// Complete or not at all; with the owner and the mode that the file has. A new one is for everybody to read: there are no
-    /// secrets in it.
+    /// Replaces the file atomically, preserving its owner and mode. A new file is world-readable, because it contains
+    /// no secrets.
     fn replace(&self, text: &str) -> io::Result<()> {
         let name = self.target.file_name().unwrap_or_default().to_string_lossy();
         let beside = self.target.with_file_name(format!(".{name}.{:016x}.new", rand::random::<u64>()));
@@ -377,7 +382,7 @@ impl Edit {
     }
 }
 
-/// A string as the file holds it: `${` would be the beginning of a variable.
+/// Returns a TOML string with `${` escaped, which would otherwise start a variable.
 fn text(value: &str) -> Value {
     value.replace("${", "$${").into()
 }
@@ -390,7 +395,7 @@ fn list_item(values: &[String]) -> Item {
     Item::Value(values.iter().map(|value| text(value)).collect::<Array>().into())
 }
 
-/// Adds to a list in the way in which it is written: in the same line, or in a line of its own.
+/// Appends to an array in its existing style: on the same line, or on a new one.
 fn push(list: &mut Array, value: Value) {
     let trailing = list.trailing().as_str().unwrap_or_default().to_owned();
     let (mut before, mut after) = (String::new(), String::new());
@@ -400,7 +405,7 @@ fn push(list: &mut Array, value: Value) {
             |text: Option<&toml_edit::RawString>| text.and_then(|text| text.as_str()).unwrap_or_default().to_owned();
         before = owned(decor.prefix());
         after = owned(decor.suffix());
-        // A comment stays with what it is about.
+        // Keep a trailing comment with its element.
         if after.trim().is_empty() {
             decor.set_suffix("");
         } else {

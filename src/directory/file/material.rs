@@ -1,4 +1,4 @@
-//! Certificates and keys, out of the bytes of their files.
+//! Parses certificate and public key files.
 
 use bytes::Bytes;
 use rsa::pkcs8::der::asn1::AnyRef;
@@ -6,17 +6,17 @@ use rsa::pkcs8::der::{Decode, Reader, SliceReader, Tag, Tagged, pem};
 
 use crate::security::{Certificate, CertificateError, PublicKey};
 
-/// A certificate, DER or PEM. Gives DER.
+/// Parses a DER or PEM certificate and returns it as DER.
 ///
 /// # Errors
-/// The second half of a sentence about the file.
+/// Returns a message to be prefixed with the file name.
 pub(crate) fn certificate(bytes: &[u8]) -> Result<Bytes, String> {
     const BEGIN: &[u8] = b"-----BEGIN ";
     let Some(begin) = find(bytes, BEGIN) else {
         return if is_certificate(bytes) { Ok(Bytes::copy_from_slice(bytes)) } else { Err(NO_CERTIFICATE.to_owned()) };
     };
     if is_certificate(bytes) {
-        // The letters can stand in a certificate too.
+        // A DER certificate may happen to contain the PEM marker.
         return Ok(Bytes::copy_from_slice(bytes));
     }
     let rest = bytes.get(begin..).unwrap_or_default();
@@ -25,7 +25,9 @@ pub(crate) fn certificate(bytes: &[u8]) -> Result<Bytes, String> {
     }
     let (label, der) = pem::decode_vec(rest.trim_ascii_end()).map_err(|error| format!("is not PEM: {error}"))?;
     if label.contains("PRIVATE KEY") {
-        return Err("holds a private key; a certificate is expected, and the key belongs to its owner alone".to_owned());
+        return Err(
+            "holds a private key; a certificate is expected, and the private key must stay with its owner".to_owned()
+        );
     }
     if label != "CERTIFICATE" || !is_certificate(&der) {
         return Err(NO_CERTIFICATE.to_owned());
@@ -33,10 +35,10 @@ pub(crate) fn certificate(bytes: &[u8]) -> Result<Bytes, String> {
     Ok(der.into())
 }
 
-const NO_CERTIFICATE: &str = "is not a certificate, neither DER nor PEM (BEGIN CERTIFICATE)";
+const NO_CERTIFICATE: &str = "is not a certificate in DER or PEM (BEGIN CERTIFICATE) format";
 
-/// The outline of X.509 and nothing beside it: to be certified, an algorithm, a signature (RFC 5280 4.1). What is inside
-/// is looked at when something is verified with it.
+/// Checks only the outer X.509 structure: certificate body, algorithm and signature (RFC 5280 4.1). The contents are
+/// parsed when a signature is verified.
 fn is_certificate(der: &[u8]) -> bool {
     let outline = || {
         let outer = AnyRef::from_der(der).ok().filter(|outer| outer.tag() == Tag::Sequence)?;
@@ -49,7 +51,7 @@ fn is_certificate(der: &[u8]) -> bool {
     outline().is_some()
 }
 
-/// Why no signature can be verified with a certificate, where that is certain; `None` when one may be.
+/// Returns the reason if the certificate definitely cannot verify signatures, otherwise `None`.
 pub(crate) fn fault_of_certificate(der: &Bytes) -> Option<CertificateError> {
     match Certificate::from_der(der.clone()) {
         Err(error @ (CertificateError::NotRsa | CertificateError::Key(_))) => Some(error),
@@ -57,19 +59,19 @@ pub(crate) fn fault_of_certificate(der: &Bytes) -> Option<CertificateError> {
     }
 }
 
-/// A public key, PEM or PUBLICKEYBLOB.
+/// Parses a public key in PEM or PUBLICKEYBLOB format.
 ///
 /// # Errors
-/// The second half of a sentence about the file.
+/// Returns a message to be prefixed with the file name.
 pub(crate) fn public_key(bytes: &[u8]) -> Result<PublicKey, String> {
     let read = match std::str::from_utf8(bytes) {
         Ok(text) if text.contains("PRIVATE KEY-----") => {
-            return Err("holds a private key; only its public half is wanted here: openssl pkey -pubout".to_owned());
+            return Err("holds a private key; extract the public key with: openssl pkey -pubout".to_owned());
         }
         Ok(text) if text.contains("-----BEGIN ") => PublicKey::from_pem(text),
         _ => PublicKey::from_blob(bytes),
     };
-    read.map_err(|error| format!("is of no use: {error}"))
+    read.map_err(|error| format!("cannot be used: {error}"))
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {

@@ -1,7 +1,7 @@
-//! `kind = "file"`: a directory in one file, with certificates and keys in files beside it.
+//! The directory of `kind = "file"`: one TOML file, which refers to certificate and key files.
 //!
-//! The file is read whole and checked whole, as the configuration is; then nothing of it can be unavailable. What was
-//! read never changes: a new reading replaces it, when it is right, and whoever still holds an old answer keeps that.
+//! The file is loaded and validated in full, like the configuration, so lookups never fail. A snapshot is immutable: a
+//! valid reload replaces it, and results already returned remain usable.
 
 mod editing;
 pub(crate) mod material;
@@ -25,7 +25,7 @@ pub(crate) use reading::named_files;
 pub use reading::{read, read_for};
 pub use snapshot::Snapshot;
 
-/// The directory of a file. Cheap to clone; all clones see a new reading.
+/// A directory backed by a TOML file. Cheap to clone; all clones see a reload.
 #[derive(Clone, Debug)]
 pub struct FileDirectory {
     path: Arc<PathBuf>,
@@ -33,19 +33,19 @@ pub struct FileDirectory {
 }
 
 impl FileDirectory {
-    /// Reads the file. `environment` gives the values for `${NAME}`. The warnings are given besides.
+    /// Loads the file, and returns the directory with any warnings. `environment` resolves `${NAME}`.
     ///
     /// # Errors
-    /// All that is wrong, warnings among it.
+    /// Returns all errors and warnings if the file is invalid.
     pub fn open(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<(Self, Problems), Problems> {
         let (snapshot, warnings) = read(path, environment)?;
         Ok((Self::of(path, snapshot), warnings))
     }
 
-    /// The same for a bridge with this configuration: see [`read_for`].
+    /// Like `open`, for a bridge with this configuration; see [`read_for`].
     ///
     /// # Errors
-    /// All that is wrong, warnings among it.
+    /// Returns all errors and warnings if the file is invalid.
     pub fn open_for(
         config: &Config,
         path: &Path,
@@ -55,30 +55,30 @@ impl FileDirectory {
         Ok((Self::of(path, snapshot), warnings))
     }
 
-    /// What is wrong when a file that had entries is not there any more.
+    /// Returns the error for a file that had entries and has since disappeared.
     pub fn missed(path: &Path) -> Problems {
-        let text = "does not exist, and had entries: access lists among them would no longer hold; restore it, or leave an \
-                    empty file to drop them all";
+        let text = "does not exist, but had entries before, whose access lists would stop applying; restore it, or \
+             create an empty file to drop all entries";
         let (file, severity) = (path.to_owned(), Severity::Error);
         Problems::sorted(vec![Problem { severity, file, line: None, key: None, text: text.to_owned() }], &[])
     }
 
-    /// A directory that says this.
+    /// Creates a directory that serves `snapshot`.
     pub fn of(path: &Path, snapshot: Snapshot) -> Self {
         Self { path: Arc::new(path.to_owned()), current: Arc::new(RwLock::new(Arc::new(snapshot))) }
     }
 
-    /// Where it is.
+    /// Returns the path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Says from now on what another one says.
+    /// Replaces this directory's contents with those of `other`.
     pub fn adopt(&self, other: &Self) {
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = other.snapshot();
     }
 
-    /// What was read last.
+    /// Returns the current contents.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -1,4 +1,4 @@
-//! How lists call the users and groups of a directory file.
+//! Resolves the user and group names in sender lists against a directory file.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -7,21 +7,21 @@ use super::super::User;
 use crate::config::problem::suggestion;
 use crate::mqqb::wire::Sid;
 
-/// Whom a name in a list of senders means.
+/// What a name in a sender list refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WhoseName {
-    /// A group that somebody is in, or a user with his domain.
+    /// A group with at least one member, or a user name that includes its domain.
     Known,
-    /// The whole name of a user, and not one of Windows: a group may be called so, too.
+    /// A user whose name has no domain, and could therefore be confused with a group.
     UserWithoutDomain(Sid),
-    /// Nobody is called so, and nobody is in such a group.
+    /// Neither a user nor a group with members.
     Nobodys {
-        /// What may have been meant, as the end of a sentence.
+        /// Suggested names, to append to the error message.
         hint: String,
     },
 }
 
-/// Whom of these users a name means.
+/// Resolves a name against these users and their groups.
 pub fn whose_name<U: Borrow<User>>(name: &str, users: impl Iterator<Item = U> + Clone) -> WhoseName {
     let is_it = |known: &str| known.to_lowercase() == name.to_lowercase();
     if let Some(user) = users.clone().find(|user| is_it(&user.borrow().name)) {
@@ -35,7 +35,8 @@ pub fn whose_name<U: Borrow<User>>(name: &str, users: impl Iterator<Item = U> + 
     WhoseName::Nobodys { hint: suggestion(name, written.iter().map(String::as_str), "there are the groups") }
 }
 
-/// The groups of a user by all of their names: those without a domain are of the user's, as Active Directory has them.
+/// Returns a user's groups, each with and without its domain. A group without a domain belongs to the user's, as in
+/// Active Directory.
 pub fn groups(user: &User) -> Vec<String> {
     let domain = user.name.split_once('\\').map(|(domain, _)| domain);
     let both = |group: &String| {

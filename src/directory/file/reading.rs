@@ -1,4 +1,4 @@
-//! From the text of a directory file to a [`Snapshot`], or to all that is wrong with it.
+//! Parses and validates a directory file into a [`Snapshot`], reporting all problems at once.
 
 use std::collections::HashMap;
 use std::fs;
@@ -20,42 +20,42 @@ use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTOR
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
 
-/// No certificate and no key is longer.
+/// Size limit for a certificate or key file.
 const MAX_MATERIAL: u64 = 64 << 10;
 
-/// Reads a directory file and the files that it names, which are beside it unless their paths say otherwise.
-/// `environment` gives the values for `${NAME}`. The warnings are given besides.
+/// Reads a directory file and the files that it refers to; relative paths start at its directory. `environment`
+/// resolves `${NAME}`. Returns the snapshot with any warnings.
 ///
 /// # Errors
-/// All that is wrong, warnings among it.
+/// Returns all errors and warnings if the file is invalid.
 pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<(Snapshot, Problems), Problems> {
     read_from(path, files::read(path).as_deref().map_err(String::as_str), environment)
 }
 
-/// The same for a bridge with this configuration. Before there is anything to write into it, the usual file need not be there:
-/// whoever begins has no users and no machines yet.
+/// Like `read`, for a bridge with this configuration. The default file may be absent, since a new installation has no
+/// users or machines yet.
 ///
 /// # Errors
-/// All that is wrong, warnings among it; also that the file is not there, when a route can't do without it.
+/// Returns all errors and warnings if the file is invalid, or if it is absent and a route needs it.
 pub fn read_for(
     config: &Config,
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(Snapshot, Problems), Problems> {
     let is_absent = || fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
-    // A file that somebody has named was there; so was one that a link leads to.
+    // Only the default file may be absent, not an explicitly configured one or the target of a symbolic link.
     let is_usual = config.source_files.first().is_some_and(|main| main.with_file_name(USUAL_NAME) == path);
     if !is_usual || !is_absent() || config.needs_directory().is_some() || files::misnamed(path).is_some() {
         return read(path, environment);
     }
-    let text = "does not exist: the bridge knows no users, no machines and no access lists; mqbridge directory add-machine makes \
-                it, and an empty file ends this warning";
+    let text = "does not exist: the bridge knows no users, no machines and no access lists; create it with mqbridge \
+         directory add-machine, or create an empty file to silence this warning";
     let (file, severity) = (path.to_owned(), Severity::Warning);
     let warning = Problem { severity, file, line: None, key: None, text: text.to_owned() };
     Ok((Snapshot::default(), Problems::sorted(vec![warning], &[])))
 }
 
-/// The certificates and keys that a directory file names, even if it has errors.
+/// Returns the certificate and key files that a directory file refers to, even if it has errors.
 pub(crate) fn named_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
     let context = Context::new(path.parent().unwrap_or_else(|| Path::new("")).to_owned(), environment);
     if let Ok(text) = files::read(path) {
@@ -64,7 +64,7 @@ pub(crate) fn named_files(path: &Path, environment: &dyn Fn(&str) -> Option<Stri
     context.named_files.take().into_iter().map(|file| file.path).collect()
 }
 
-/// The same of a text that is in the file, or is to be.
+/// Validates `text` as the contents of the directory file at `path`.
 pub(super) fn check(
     path: &Path,
     text: &str,
@@ -83,12 +83,10 @@ fn read_from(
     let snapshot = match text {
         Ok(text) => read_text(&Document::new(path, text, &context)),
         Err(why) => {
-            // Not so when it is there and can't be read.
+            // Add a hint only if the file is absent, not if it is unreadable.
             let hint = match (path.try_exists(), files::misnamed(path)) {
                 (Ok(false), Some(other)) => format!("; there is {}: rename it", other.display()),
-                (Ok(false), None) => {
-                    "; an empty file will do to begin with, and so does: mqbridge directory add-machine".to_owned()
-                }
+                (Ok(false), None) => "; create an empty file, or run: mqbridge directory add-machine".to_owned(),
                 (Ok(true) | Err(_), _) => String::new(),
             };
             context.report(Severity::Error, path, None, None, format!("{why}{hint}"));
@@ -119,7 +117,10 @@ fn read_users(root: &Section<'_>) -> Vec<User> {
     for section in root.tables("user") {
         let sid = section.text("sid").and_then(|text| section.parsed("sid", &text, str::parse::<Sid>));
         if sid.is_none() && !section.has("sid") {
-            section.missing("sid", "write sid = \"S-1-5-21-…\"; on Windows \"whoami /user\" shows one's own");
+            section.missing(
+                "sid",
+                "write sid = \"S-1-5-21-…\"; on Windows, \"whoami /user\" shows the current user's SID",
+            );
         }
         sids.check(&section, "sid", sid.as_ref(), "another user");
         let name = read_name(&section, r"write the user's name for people, such as name = 'CORP\alice'");
@@ -145,7 +146,7 @@ fn read_users(root: &Section<'_>) -> Vec<User> {
     users
 }
 
-/// Names of groups and SIDs of groups.
+/// Reads `groups`, and returns the group names and the group SIDs.
 fn read_groups(section: &Section<'_>) -> (Vec<String>, Vec<Sid>) {
     let (mut names, mut sids) = (Vec::new(), Vec::new());
     for text in section.texts("groups").unwrap_or_default() {
@@ -153,7 +154,7 @@ fn read_groups(section: &Section<'_>) -> (Vec<String>, Vec<Sid>) {
             Ok(Trustee::Group(name)) => names.push(name),
             Ok(Trustee::Sid(sid)) => sids.push(sid),
             Ok(Trustee::Everyone) => {
-                section.error("groups", text.line, "everyone is in \"everyone\"; remove it".to_owned());
+                section.error("groups", text.line, "every user is already in \"everyone\"; remove it".to_owned());
             }
             Err(why) => section.error("groups", text.line, why),
         }
@@ -182,7 +183,8 @@ fn read_machines(root: &Section<'_>) -> Vec<Machine> {
         names.check(&section, "name", lower_case.as_ref(), "another machine");
         let addresses = section.texts("addresses").unwrap_or_default();
         let addresses = addresses.iter().filter_map(|text| {
-            let named = |text: &str| text.parse().map_err(|error| format!("{} is no address: {error}", Quoted(text)));
+            let named =
+                |text: &str| text.parse().map_err(|error| format!("{} is not a valid address: {error}", Quoted(text)));
             section.parsed::<MachineAddress, String>("addresses", text, named)
         });
         let addresses = addresses.map(|address| address.value).collect();
@@ -204,7 +206,7 @@ fn read_machines(root: &Section<'_>) -> Vec<Machine> {
     machines
 }
 
-/// `key_files`: a list with the key of all providers, or a section with a file for each.
+/// Reads `key_files`: either a list with one key for all providers, or a table with a file per provider.
 fn read_keys(section: &Section<'_>) -> PublicKeys {
     if section.has_section("key_files") {
         let providers = section.section("key_files");
@@ -231,22 +233,22 @@ fn read_keys(section: &Section<'_>) -> PublicKeys {
         (file.line, key)
     });
     let Some((_, first)) = keys.next() else { return PublicKeys::default() };
-    // The others are read too, so that all that is wrong is said at once.
+    // Read the remaining files too, so that all errors are reported at once.
     if let Some((line, _)) = keys.last() {
-        let text = "a list holds the one key that serves all providers; for several write key_files = { base = \"…\", \
-                    enhanced = \"…\", aes = \"…\" }";
+        let text = "a list can hold only one key, used for all providers; for several write key_files = { base = \
+             \"…\", enhanced = \"…\", aes = \"…\" }";
         section.error("key_files", line, text.to_owned());
     }
     first.map(PublicKeys::all).unwrap_or_default()
 }
 
-/// A key below the length of its provider is never encrypted for.
+/// Warns if a key is too short for any of `providers`; such a key is never used for encryption.
 fn warn_of_length(section: &Section<'_>, key: &str, file: &At<String>, read: &PublicKey, providers: &[Provider]) {
     let short = providers.iter().filter(|provider| read.bits() < provider.min_key_bits());
     let short: Vec<_> = short.map(ToString::to_string).collect();
     if !short.is_empty() {
         let text = format!(
-            "the key in {} has {} bits; for {} it takes at least {}, and nothing is encrypted with it",
+            "the key in {} has {} bits; it is not used for {}, where the minimum is {}",
             Quoted(&file.value),
             read.bits(),
             short.join(" and "),
@@ -261,11 +263,11 @@ fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
     let mut queues = Vec::new();
     for section in root.tables("queue") {
         let path = section.text("path").and_then(|text| {
-            // A path begins with a machine, which may be called "private".
+            // A path starts with a machine name, which may legitimately be "private".
             let hint =
                 check_spelling(&text.value).err().filter(|_| !text.value.to_lowercase().starts_with(r"private\"));
             parse_with_hint(&section, "path", &text, hint, |text| {
-                text.parse::<PathName>().map_err(|error| format!("{} is no path name: {error}", Quoted(text)))
+                text.parse::<PathName>().map_err(|error| format!("{} is not a valid path name: {error}", Quoted(text)))
             })
         });
         if path.is_none() && !section.has("path") {
@@ -282,7 +284,7 @@ fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
             section.error("guid", guid.line, text.to_owned());
         }
         if let (Some(false), Some(id)) = (is_private, &private_id) {
-            let text = "a public queue has no such number; write guid, or private$\\ before the queue's name";
+            let text = "a public queue has no private_id; write guid, or put private$\\ before the queue's name";
             section.error("private_id", id.line, text.to_owned());
         }
         guids.check(&section, "guid", guid.as_ref(), "another queue");
@@ -320,7 +322,7 @@ fn read_access(section: &Section<'_>, users: &[User]) -> Option<AccessList> {
                     section.error("access", trustee.line, format!("{} is a user; write \"{sid}\"", Quoted(name)));
                 }
                 WhoseName::Nobodys { hint } => {
-                    let text = format!("nobody in this file is in a group {}{hint}", Quoted(name));
+                    let text = format!("no user in this file is in the group {}{hint}", Quoted(name));
                     section.warning("access", trustee.line, text);
                 }
             }
@@ -330,11 +332,11 @@ fn read_access(section: &Section<'_>, users: &[User]) -> Option<AccessList> {
     Some(AccessList::new(access))
 }
 
-/// `everyone`, a SID, or the name of a group or, with the domain, of a user.
+/// Parses `everyone`, a SID, a group name, or a user name with its domain.
 fn trustee(text: &str) -> Result<Trustee, String> {
     let text = text.trim();
     if text.is_empty() {
-        return Err("an empty name is nobody's".to_owned());
+        return Err("a name must not be empty".to_owned());
     }
     if text.eq_ignore_ascii_case("everyone") {
         return Ok(Trustee::Everyone);
@@ -345,16 +347,13 @@ fn trustee(text: &str) -> Result<Trustee, String> {
     check_name(text).map(|()| Trustee::Group(text.to_owned()))
 }
 
-/// Names are shown in lists and lines, which they must not forge.
+/// Rejects names with characters that could forge lines in logs and listings.
 fn check_name(name: &str) -> Result<(), String> {
     if let Some(why) = with_backslash(name) {
         return Err(why);
     }
     if name.chars().any(breaks_lines) {
-        return Err(format!(
-            "{} holds control characters, or such as turn the reading direction; remove them",
-            Quoted(name)
-        ));
+        return Err(format!("{} contains control or text-direction characters; remove them", Quoted(name)));
     }
     Ok(())
 }
@@ -381,14 +380,14 @@ fn computer_name(text: &str) -> Result<String, String> {
     if is_host_name(text) {
         return Ok(text.to_owned());
     }
-    Err(format!("{} is not the name of a computer; where it can be reached goes into addresses", Quoted(text)))
+    Err(format!("{} is not a valid computer name; put network addresses in addresses", Quoted(text)))
 }
 
 fn read_guid(section: &Section<'_>) -> Option<At<Guid>> {
     let text = section.text("guid")?;
     let guid = section.parsed("guid", &text, str::parse::<Guid>)?;
     if guid.value.is_null() {
-        section.error("guid", guid.line, "the null GUID identifies nothing".to_owned());
+        section.error("guid", guid.line, "must not be the null GUID".to_owned());
         return None;
     }
     Some(guid)
@@ -399,14 +398,14 @@ fn read_certificates(section: &Section<'_>) -> Vec<At<Bytes>> {
     let read = |file: &At<String>| {
         let certificate = read_material(section, "certificates", file, material::certificate)?;
         if let Some(why) = material::fault_of_certificate(&certificate) {
-            section.warning("certificates", file.line, format!("{} is of no use: {why}", Quoted(&file.value)));
+            section.warning("certificates", file.line, format!("{} cannot be used: {why}", Quoted(&file.value)));
         }
         Some(file.with(certificate))
     };
     files.iter().filter_map(read).collect()
 }
 
-/// What a file beside the directory file holds.
+/// Reads and parses a certificate or key file that the directory file refers to.
 fn read_material<T>(
     section: &Section<'_>,
     key: &'static str,
@@ -414,7 +413,7 @@ fn read_material<T>(
     parse: impl FnOnce(&[u8]) -> Result<T, String>,
 ) -> Option<T> {
     if file.value.is_empty() {
-        section.error(key, file.line, "an empty path".to_owned());
+        section.error(key, file.line, "the path is empty".to_owned());
         return None;
     }
     read_file(&section.named(key, file, FileUse::Public).value, parse)
@@ -422,16 +421,16 @@ fn read_material<T>(
         .ok()
 }
 
-/// What a file holds.
+/// Reads a file and parses it with `parse`.
 ///
 /// # Errors
-/// A sentence about the file.
+/// Returns a message that includes the path.
 pub(super) fn read_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
     let parsed = files::read_bytes(path, MAX_MATERIAL).and_then(|bytes| parse(&bytes));
     parsed.map_err(|why| format!("{} {why}", path.display()))
 }
 
-/// Values that may be there once only, with their lines.
+/// Detects duplicate values by remembering the line on which each first appeared.
 struct Unique<T>(HashMap<T, u32>);
 
 impl<T> Default for Unique<T> {
@@ -444,7 +443,7 @@ impl<T: Clone + Eq + Hash> Unique<T> {
     fn check(&mut self, section: &Section<'_>, key: &str, value: Option<&At<T>>, whose: &str) {
         let Some(At { value, line, .. }) = value else { return };
         match self.0.get(value) {
-            Some(first) => section.error(key, *line, format!("is that of {whose} too, in line {first}")),
+            Some(first) => section.error(key, *line, format!("is already used by {whose}, in line {first}")),
             None => {
                 self.0.insert(value.clone(), *line);
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use super::super::{CertificateDigest, Machine, PathName, Queue, User, digest};
 use crate::mqqb::wire::{Guid, Sid};
 
-/// All that a file says, unchangeable, found by every name.
+/// Immutable, indexed contents of a directory file.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     users: Vec<Arc<User>>,
@@ -19,7 +19,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Of two entries with one name the first is found; whoever reads a file refuses such.
+    /// Indexes the entries. If keys collide the first entry wins; the parser rejects such files anyway.
     pub(super) fn new(users: Vec<User>, machines: Vec<Machine>, queues: Vec<Queue>) -> Self {
         let mut snapshot = Self::default();
         for (index, user) in users.iter().enumerate() {
@@ -44,7 +44,7 @@ impl Snapshot {
         snapshot
     }
 
-    /// Whether there is nothing in it.
+    /// Returns whether there are no users, machines or queues.
     pub const fn is_empty(&self) -> bool {
         self.users.is_empty() && self.machines.is_empty() && self.queues.is_empty()
     }
@@ -64,32 +64,32 @@ impl Snapshot {
         &self.queues
     }
 
-    /// The user of a security identifier.
+    /// Finds a user by security identifier.
     pub fn user_by_sid(&self, sid: &Sid) -> Option<&Arc<User>> {
         self.users.get(*self.user_of_sid.get(sid)?)
     }
 
-    /// The user for whom a certificate is registered.
+    /// Finds the user for whom a certificate is registered.
     pub fn user_by_certificate(&self, digest: CertificateDigest) -> Option<&Arc<User>> {
         self.users.get(*self.user_of_certificate.get(&digest)?)
     }
 
-    /// The machine of a queue manager's identifier.
+    /// Finds a machine by its queue manager's GUID.
     pub fn machine_by_guid(&self, guid: Guid) -> Option<&Arc<Machine>> {
         self.machines.get(*self.machine_of_guid.get(&guid)?)
     }
 
-    /// The machine of a computer name.
+    /// Finds a machine by computer name, ignoring case.
     pub fn machine_by_name(&self, name: &str) -> Option<&Arc<Machine>> {
         self.machines.get(*self.machine_of_name.get(&name.to_lowercase())?)
     }
 
-    /// The queue of an identifier.
+    /// Finds a queue by GUID.
     pub fn queue_by_guid(&self, guid: Guid) -> Option<&Arc<Queue>> {
         self.queues.get(*self.queue_of_guid.get(&guid)?)
     }
 
-    /// The queue of a path name.
+    /// Finds a queue by path name.
     pub fn queue_by_path(&self, path: &PathName) -> Option<&Arc<Queue>> {
         self.queues.get(*self.queue_of_path.get(&path.identity())?)
     }

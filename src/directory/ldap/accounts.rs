@@ -3,18 +3,18 @@ use super::names::{full_name, sid_of};
 use super::{LdapDirectory, filter};
 use crate::mqqb::wire::Sid;
 
-/// What a name is that somebody takes for a group's.
+/// What a name that is used as a group name refers to in Active Directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Account {
     /// A security group.
     Group,
-    /// A distribution group: nobody's login says that he is in it (MS-ADTS 3.1.1.4.5.19).
+    /// A distribution group, which never appears in a user's security token (MS-ADTS 3.1.1.4.5.19).
     Distribution,
     /// A user or a computer.
     User(Sid),
-    /// Nothing; but the same name in other domains is something.
+    /// Not found in the given domain; holds the matching accounts of other domains.
     Elsewhere(Vec<String>),
-    /// Nothing.
+    /// No account has this name.
     Nobody,
 }
 
@@ -22,10 +22,10 @@ pub enum Account {
 const SECURITY_ENABLED: u32 = 0x8000_0000;
 
 impl LdapDirectory {
-    /// What `DOMAIN\name` or `name` is, without regard to case.
+    /// Looks up `DOMAIN\name` or `name`, ignoring case.
     ///
     /// # Errors
-    /// The directory can't say.
+    /// Fails if the directory is unavailable.
     pub async fn account(&self, name: &str) -> Result<Account, Unavailable> {
         const ATTRIBUTES: [&str; 4] = ["objectSid", "sAMAccountName", "objectClass", "groupType"];
         let short = name.rsplit_once('\\').map_or(name, |(_, short)| short);
@@ -50,7 +50,7 @@ impl LdapDirectory {
             let is_group = entry.values("objectClass").iter().any(|class| class.eq_ignore_ascii_case(b"group"));
             best = match entry.number("groupType")? {
                 _ if !is_group => Account::User(sid),
-                // A signed number of 32 bits.
+                // `groupType` is a signed 32-bit number.
                 Some(kind) if kind & i64::from(SECURITY_ENABLED) == 0 => Account::Distribution,
                 _ => return Ok(Account::Group),
             };

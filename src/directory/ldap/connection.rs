@@ -22,17 +22,17 @@ use crate::config::problem::Visible;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri};
 use crate::net;
 
-/// A connection to one server, logged in. Many questions can be on their way at once.
+/// An authenticated connection to one LDAP server. Supports concurrent requests.
 pub(super) struct Connection {
     ldap: Ldap,
     guard: Guard,
-    /// The server, for reasons.
+    /// The server's URI, for error messages.
     server: LdapUri,
-    /// Below this everything is looked for.
+    /// The configured search base.
     base_dn: String,
-    /// How long an answer may take.
+    /// Timeout for one request.
     patience: Duration,
-    /// Whether a question was ever answered here.
+    /// Whether any search has succeeded on this connection.
     pub(super) has_answered: AtomicBool,
 }
 
@@ -42,19 +42,20 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// A question.
+/// Parameters of an LDAP search.
 #[derive(Clone, Debug)]
 pub(super) struct Search<'a> {
     pub(super) base: &'a str,
     pub(super) scope: Scope,
     pub(super) filter: &'a str,
     pub(super) attributes: &'a [&'static str],
-    /// Whether owner, group and DACL of `nTSecurityDescriptor` are wanted: without being asked for by their own control
-    /// the SACL belongs to it, which only administrators may read, and then nothing of it comes (MS-ADTS 3.1.1.3.4.1.11).
+    /// Whether to request only the owner, group and DACL of `nTSecurityDescriptor`. Without that control the SACL is
+    /// included, which only administrators may read, and the server then omits the whole attribute (MS-ADTS
+    /// 3.1.1.3.4.1.11).
     pub(super) with_descriptor: bool,
 }
 
-/// Why a server gave no answer: a sentence that names it.
+/// A failed LDAP request. `reason` includes the server's URI.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub(super) struct Failure {
@@ -62,53 +63,55 @@ pub(super) struct Failure {
     pub(super) reason: String,
 }
 
-/// What can be done about it.
+/// Category of an LDAP failure, which determines how to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailureKind {
-    /// The connection is of no use any more, or there is none: another one may be.
+    /// The connection failed or was lost; a new one may work.
     Lost,
-    /// No answer in time: this server should not be asked for a while.
+    /// The request timed out; avoid this server for a while.
     Slow,
-    /// The server does not let us in, and others of the domain would not either.
+    /// The bind was refused, as it would be by the domain's other servers.
     Login,
-    /// This question is not answered, as long as nobody changes something there.
+    /// The request was refused; a retry does not help until the directory changes.
     Refused,
 }
 
-/// Entries of a page. Active Directory gives no more.
+/// Entries per result page; Active Directory's maximum.
 const PAGE: i32 = 1000;
-/// Entries of an answer: more than that nothing here asks for.
+/// Maximum number of entries in a search result.
 const MAX_ENTRIES: usize = 100_000;
-/// Bytes of an answer: all that is found is in memory at once.
+/// Maximum bytes in a search result, which is held in memory as a whole.
 const MAX_ANSWER: usize = 64 << 20;
 
 impl Connection {
-    /// Connects, and logs in. Within the configured time, which the reading of password and authorities is part of.
+    /// Connects and binds within the connect timeout, which also covers reading the password and CA files.
     pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>) -> Result<Self, Failure> {
         let limit = config.connect_timeout;
         let (at, config) = (server.clone(), Arc::clone(config));
-        // An answer that is LDAP and none to a login makes the library panic: that must be nobody's end but its own.
+        // ldap3 panics on a valid LDAP message that is not a bind response, so isolate it in its own task.
         let opening = tokio::spawn(async move { timeout(limit, establish(at, config)).await });
         let failed = |kind, why: &dyn fmt::Display| Failure { kind, reason: format!("{server}: {why}") };
         match (Aborting(opening)).join().await {
             Ok(Ok(opened)) => opened.map_err(|Failure { kind, reason }| failed(kind, &reason)),
-            Ok(Err(_)) => Err(failed(FailureKind::Slow, &format!("not connected and logged in within {limit:?}"))),
-            Err(_) => Err(failed(FailureKind::Lost, &"it answered the login with something that is no answer to one")),
+            Ok(Err(_)) => {
+                Err(failed(FailureKind::Slow, &format!("timed out connecting and logging in after {limit:?}")))
+            }
+            Err(_) => Err(failed(FailureKind::Lost, &"the server sent an invalid response to the login")),
         }
     }
 
-    /// The server.
+    /// Returns the server's URI.
     pub(super) const fn server(&self) -> &LdapUri {
         &self.server
     }
 
-    /// Whether it is known to be of no use.
+    /// Returns whether the connection is known to be closed.
     pub(super) fn is_closed(&self) -> bool {
         self.ldap.clone().is_closed()
     }
 
-    /// Asks. All that is found, and nothing but the whole of it: an answer that ends before the server has said that it is
-    /// complete is none. Referrals to other servers are not followed.
+    /// Runs a search and returns all matching entries. A result that ends before the server reports completion is an
+    /// error. Referrals are not followed.
     pub(super) async fn search(&self, search: &Search<'_>) -> Result<Vec<Entry>, Failure> {
         let found = timeout(self.patience, self.all_pages(search)).await;
         let found = found.unwrap_or_else(|_| {
@@ -123,13 +126,13 @@ impl Connection {
         }
     }
 
-    /// Makes an object.
+    /// Creates an object.
     pub(super) async fn add(&self, dn: &str, attributes: Vec<(Vec<u8>, HashSet<Vec<u8>>)>) -> Result<(), Failure> {
         let mut ldap = self.ldap.clone();
         self.written(timeout(self.patience, ldap.add(dn, attributes)).await)
     }
 
-    /// Changes an object, in all of these ways or in none.
+    /// Applies all changes to an object atomically.
     pub(super) async fn modify(&self, dn: &str, changes: Vec<Mod<Vec<u8>>>) -> Result<(), Failure> {
         let mut ldap = self.ldap.clone();
         self.written(timeout(self.patience, ldap.modify(dn, changes)).await)
@@ -142,26 +145,27 @@ impl Connection {
             Ok(Err(error)) => lost(&error, &self.guard),
             Err(_) => Failure {
                 kind: FailureKind::Slow,
-                reason: format!("no answer within {:?}; whether it was done is not known", self.patience),
+                reason: format!("no answer within {:?}; the change may or may not have been applied", self.patience),
             },
         };
         Err(Failure { kind: failure.kind, reason: format!("{}: {}", self.server, failure.reason) })
     }
 
-    /// A refused question, with what it means that the base is not there.
+    /// Adds a hint to the failure if the result code means that the configured `base_dn` does not exist.
     fn no_answer(&self, base: &str, failure: Failure, code: u32) -> Failure {
-        /// referral, by which Active Directory answers what it has no part of; noSuchObject.
+        /// Result codes `referral` (which Active Directory returns for a base outside its partitions) and
+        /// `noSuchObject`.
         const NOT_HERE: [u32; 2] = [10, 32];
         if base != self.base_dn || !NOT_HERE.contains(&code) {
             return failure;
         }
-        Failure { kind: failure.kind, reason: format!("base_dn {} is not there: {}", Visible(base), failure.reason) }
+        Failure { kind: failure.kind, reason: format!("base_dn {} does not exist: {}", Visible(base), failure.reason) }
     }
 
     async fn all_pages(&self, search: &Search<'_>) -> Result<Vec<Entry>, Failure> {
         let mut found = Found { entries: Vec::new(), size: 0 };
         let mut cookie = Vec::new();
-        // A page may be empty and not the last one; the time for an answer ends this.
+        // A page may be empty without being the last; the caller's timeout bounds this loop.
         loop {
             cookie = self.page(search, cookie, &mut found).await?;
             if cookie.is_empty() {
@@ -170,7 +174,7 @@ impl Connection {
         }
     }
 
-    /// One page of the answer. Gives the cookie for the next one, an empty one at the end.
+    /// Fetches one page of results. Returns the cookie for the next page, which is empty after the last.
     async fn page(&self, search: &Search<'_>, cookie: Vec<u8>, found: &mut Found) -> Result<Vec<u8>, Failure> {
         let mut controls: Vec<RawControl> = vec![PagedResults { size: PAGE, cookie }.critical().into()];
         if search.with_descriptor {
@@ -188,7 +192,7 @@ impl Connection {
             }
             let entry = Entry::read(item.0).ok_or_else(|| Failure {
                 kind: FailureKind::Lost,
-                reason: "an entry came that can't be read".to_owned(),
+                reason: "the server sent a malformed entry".to_owned(),
             })?;
             found.add(entry)?;
         }
@@ -200,7 +204,7 @@ impl Connection {
     }
 }
 
-/// What came of an answer so far.
+/// Accumulates the entries of a search within the size limits.
 struct Found {
     entries: Vec<Entry>,
     size: usize,
@@ -212,16 +216,16 @@ impl Found {
         self.entries.push(entry);
         let refused = |reason| Err(Failure { kind: FailureKind::Refused, reason });
         if self.entries.len() > MAX_ENTRIES {
-            return refused(format!("its answer has more than {MAX_ENTRIES} entries"));
+            return refused(format!("the search result has more than {MAX_ENTRIES} entries"));
         }
         if self.size > MAX_ANSWER {
-            return refused(format!("its answer has more than {MAX_ANSWER} bytes"));
+            return refused(format!("the search result has more than {MAX_ANSWER} bytes"));
         }
         Ok(())
     }
 }
 
-/// Ends the task when nobody waits for it any more.
+/// Task handle that aborts the task when dropped.
 struct Aborting<T>(tokio::task::JoinHandle<T>);
 
 impl<T> Aborting<T> {
@@ -250,12 +254,12 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     }
     let stream = tls::begin(stream, &server.host, tls).await.map_err(|why| broken(format!("TLS: {why}")))?;
     let (guard, stream) = Guard::new(stream).map_err(|error| broken(error.to_string()))?;
-    // The form of a URL that goes with such a stream; it leads nowhere.
+    // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
     let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(stream));
     let connected = LdapConnAsync::with_settings(settings, "ldapi:///").await;
     let (connection, mut ldap) = connected.map_err(|error| broken(cause(&error)))?;
     tokio::spawn(async move {
-        // Whoever asks next is told that there is no connection any more.
+        // Ignore the error: the next request reports the lost connection.
         let _ = connection.drive().await;
     });
     let login = ldap.simple_bind(&config.bind_dn, password.expose()).await;
@@ -267,10 +271,10 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     Ok(Connection { ldap, guard, server, base_dn, patience, has_answered: AtomicBool::new(false) })
 }
 
-/// Asks for TLS, in the only exchange without it: nothing that comes here is read as anything but a yes (RFC 4511, 4.14).
+/// Sends `StartTLS`, the only unencrypted exchange. Only the response's result code is used (RFC 4511, 4.14).
 async fn start_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<(), String> {
     const OID: &[u8] = b"1.3.6.1.4.1.1466.20037";
-    /// A refusal may explain itself.
+    /// Size limit for the response, which may include a diagnostic message.
     const MAX_ANSWER: usize = 4096;
     // LDAPMessage { messageID 1, extendedReq [APPLICATION 23] { requestName [0] OID } }
     let mut request = vec![0x30, 29, 0x02, 1, 1, 0x77, 24, 0x80, 22];
@@ -280,7 +284,7 @@ async fn start_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result
     let mut head = [0; 2];
     stream.read_exact(&mut head).await.map_err(failed)?;
     let [tag, length] = head;
-    let no_ldap = || "StartTLS: it answered something that is no LDAP".to_owned();
+    let no_ldap = || "StartTLS: the response is not LDAP".to_owned();
     let mut size = usize::from(length);
     if length >= 0x80 {
         let mut bytes = vec![0; size - 0x80];
@@ -299,11 +303,11 @@ async fn start_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result
     }
 }
 
-/// The result code of an extended response to the first message.
+/// Returns the result code of an extended response to message 1.
 fn result_code(message: &[u8]) -> Option<u8> {
     let rest = message.strip_prefix(&[0x02, 1, 1])?.strip_prefix(&[0x78])?;
     let (&length, rest) = rest.split_first()?;
-    // A long form has so many bytes more.
+    // In the BER long form, the low bits give the number of length bytes to skip.
     let rest = if length < 0x80 { rest } else { rest.get(usize::from(length - 0x80)..)? };
     rest.strip_prefix(&[0x0A, 1])?.first().copied()
 }
@@ -315,14 +319,14 @@ fn descriptor_parts() -> RawControl {
     RawControl { ctype: "1.2.840.113556.1.4.801".to_owned(), crit: true, val: Some(value) }
 }
 
-/// The cookie for the next page (RFC 2696). A server without pages has sent everything.
+/// Returns the cookie for the next page (RFC 2696). A server that does not page has already sent everything.
 fn next_page(controls: &[Control]) -> Result<Vec<u8>, Failure> {
     const PAGED_RESULTS: &str = "1.2.840.113556.1.4.319";
     let Some(Control(_, raw)) = controls.iter().find(|Control(_, raw)| raw.ctype == PAGED_RESULTS) else {
         return Ok(Vec::new());
     };
     let cookie = raw.val.as_deref().and_then(|value| {
-        // SEQUENCE { INTEGER, OCTET STRING }, inside of a value that the guard could not look into.
+        // SEQUENCE { INTEGER, OCTET STRING }, nested in an opaque value that the guard has not validated.
         check_elements(value).ok()?;
         let (_, tag) = parse_tag(value).ok()?;
         let PL::C(parts) = tag.payload else { return None };
@@ -333,14 +337,14 @@ fn next_page(controls: &[Control]) -> Result<Vec<u8>, Failure> {
     });
     cookie.ok_or_else(|| Failure {
         kind: FailureKind::Lost,
-        reason: "the end of a page came that can't be read".to_owned(),
+        reason: "the server sent a malformed paging control".to_owned(),
     })
 }
 
 fn lost(error: &LdapError, guard: &Guard) -> Failure {
     match error {
         LdapError::FilterParsing | LdapError::AdapterInit(_) => {
-            Failure { kind: FailureKind::Refused, reason: format!("a question that can't be asked: {error}") }
+            Failure { kind: FailureKind::Refused, reason: format!("invalid LDAP request: {error}") }
         }
         _ => Failure {
             kind: FailureKind::Lost,
@@ -349,51 +353,53 @@ fn lost(error: &LdapError, guard: &Guard) -> Failure {
     }
 }
 
-/// What there is to say of an error, less the library's own words.
+/// Describes an error without ldap3's internal details.
 fn cause(error: &LdapError) -> String {
     match error {
         LdapError::Io { source } => source.to_string(),
         LdapError::EndOfStream | LdapError::OpSend { .. } | LdapError::ResultRecv { .. } => {
-            "it was closed before there was an answer".to_owned()
+            "closed before the server responded".to_owned()
         }
         other => other.to_string(),
     }
 }
 
 fn refused(result: &LdapResult) -> Failure {
-    /// operationsError, by which Active Directory says that nobody is logged in; busy; unavailable.
+    /// Result codes for which another connection may work: `operationsError` (Active Directory's "not bound"), `busy`
+    /// and `unavailable`.
     const OF_THE_SERVER: [u32; 3] = [1, 51, 52];
     let kind = if OF_THE_SERVER.contains(&result.rc) { FailureKind::Lost } else { FailureKind::Refused };
-    Failure { kind, reason: format!("it answered {}", described(result)) }
+    Failure { kind, reason: format!("the server returned {}", described(result)) }
 }
 
 fn not_let_in(bind_dn: &str, result: &LdapResult) -> Failure {
-    /// Those that are about who logs in and how: authMethodNotSupported, strongerAuthRequired, confidentialityRequired,
-    /// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.
+    /// Result codes that concern the account or the bind method: `authMethodNotSupported`, `strongerAuthRequired`,
+    /// `confidentialityRequired`, `inappropriateAuthentication`, `invalidCredentials`, `insufficientAccessRights` and
+    /// `unwillingToPerform`.
     const OF_THE_LOGIN: [u32; 7] = [7, 8, 13, 48, 49, 50, 53];
     let kind = if OF_THE_LOGIN.contains(&result.rc) { FailureKind::Login } else { FailureKind::Lost };
     let meaning = meaning_of_login(&result.text).map(|meaning| format!(": {meaning}")).unwrap_or_default();
-    Failure { kind, reason: format!("it does not let {} in{meaning}: {}", Visible(bind_dn), described(result)) }
+    Failure { kind, reason: format!("login as {} was refused{meaning}: {}", Visible(bind_dn), described(result)) }
 }
 
-/// What Active Directory says in the text of a refused login, as `data 52e` (system error codes of Windows).
+/// Translates the Windows error code in Active Directory's bind diagnostic, such as `data 52e`.
 fn meaning_of_login(text: &str) -> Option<&'static str> {
     let code = text.split("data ").nth(1)?.split([',', ' ', '\0']).next()?;
     match code {
         "525" => Some("there is no such user"),
         "52e" => Some("wrong name or password"),
-        "530" => Some("not at this time of day"),
-        "531" => Some("not from this machine"),
-        "532" => Some("its password has expired"),
-        "533" => Some("it is disabled"),
-        "701" => Some("it has expired"),
-        "773" => Some("its password must be changed first"),
-        "775" => Some("it is locked out"),
+        "530" => Some("login is not allowed at this time of day"),
+        "531" => Some("login is not allowed from this machine"),
+        "532" => Some("the password has expired"),
+        "533" => Some("the account is disabled"),
+        "701" => Some("the account has expired"),
+        "773" => Some("the password must be changed first"),
+        "775" => Some("the account is locked out"),
         _ => None,
     }
 }
 
-/// The name of the result code, and what the server says besides.
+/// Formats a result code with its name and the server's diagnostic message.
 fn described(result: &LdapResult) -> String {
     let name = match result.rc {
         1 => "operationsError",
@@ -437,7 +443,7 @@ mod tests {
     #[test]
     fn what_active_directory_says_of_a_login_is_translated() {
         let text = "80090308: LdapErr: DSID-0C09050F, comment: AcceptSecurityContext error, data 775, v4563\0";
-        assert_eq!(meaning_of_login(text), Some("it is locked out"));
+        assert_eq!(meaning_of_login(text), Some("the account is locked out"));
         assert_eq!(meaning_of_login("data"), None);
     }
 }

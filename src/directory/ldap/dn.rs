@@ -1,18 +1,18 @@
-//! Distinguished names (RFC 4514), as far as they say where an object is.
+//! Minimal parsing of distinguished names (RFC 4514): parent, own name and domain.
 
-/// The name of the object that an object is in.
+/// Returns the DN of the object's parent.
 pub(crate) fn parent(dn: &str) -> Option<&str> {
     first_comma(dn).and_then(|at| dn.get(at + 1..)).map(str::trim_start).filter(|parent| !parent.is_empty())
 }
 
-/// What an object is called where it is: the value of its first part, without escapes.
+/// Returns the unescaped value of the DN's first component.
 pub(super) fn own_name(dn: &str) -> Option<String> {
     let first = dn.get(..first_comma(dn).unwrap_or(dn.len()))?;
     let (_, value) = first.split_once('=')?;
     unescape(value.trim())
 }
 
-/// The domain that an object is in, in lower case: what begins with its first `DC=`.
+/// Returns the DN of the object's domain in lower case: everything from the first `DC=`.
 pub(super) fn domain(dn: &str) -> Option<String> {
     let mut rest = Some(dn);
     while let Some(dn) = rest {
@@ -24,7 +24,7 @@ pub(super) fn domain(dn: &str) -> Option<String> {
     None
 }
 
-/// By what two spellings of a domain's name are compared.
+/// Normalizes a domain's DN for comparison.
 pub(super) fn identity(dn: &str) -> String {
     dn.split(',').map(str::trim).collect::<Vec<_>>().join(",").to_lowercase()
 }
@@ -38,7 +38,7 @@ fn first_comma(dn: &str) -> Option<usize> {
     })
 }
 
-/// `\,` is a comma, `\2C` too. `None` when it is no text.
+/// Decodes escapes such as `\,` and `\2C`. Returns `None` if an escape is incomplete or the result is not UTF-8.
 fn unescape(value: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(value.len());
     let mut rest = value.as_bytes();

@@ -1,25 +1,25 @@
-//! What a search finds: an object with those of its attributes that were asked for.
+//! An LDAP search result entry: an object with the requested attributes.
 
 use bytes::Bytes;
 use ldap3::asn1::{PL, StructureTag};
 
 use crate::config::problem::Visible;
 
-/// An object of the directory. Values are bytes: which of them are texts the reader knows.
+/// An LDAP object. Attribute values are raw bytes, which the caller interprets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Its distinguished name.
+    /// The object's distinguished name.
     pub(super) dn: String,
     attributes: Vec<(String, Vec<Bytes>)>,
 }
 
-/// An attribute that is not what it should be: a sentence that names the object.
+/// Error: an attribute has an invalid value. The message names the attribute and the object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Damaged(pub(super) String);
 
 impl Entry {
-    /// Reads a `SearchResultEntry` (RFC 4511, 4.5.2). `None` when it is none.
+    /// Parses a `SearchResultEntry` (RFC 4511, 4.5.2). Returns `None` if it is malformed.
     pub(super) fn read(tag: StructureTag) -> Option<Self> {
         let mut parts = constructed(tag)?.into_iter();
         let dn = text(parts.next()?)?;
@@ -33,20 +33,20 @@ impl Entry {
         Some(Self { dn, attributes })
     }
 
-    /// Bytes of names and values.
+    /// Returns the total bytes of the DN, attribute names and values.
     pub(super) fn size(&self) -> usize {
         let of_attribute =
             |(name, values): &(String, Vec<Bytes>)| name.len() + values.iter().map(Bytes::len).sum::<usize>();
         self.dn.len() + self.attributes.iter().map(of_attribute).sum::<usize>()
     }
 
-    /// All values of an attribute, none when it is not there or may not be read.
+    /// Returns all values of an attribute; empty if it is absent or access is denied.
     pub(super) fn values(&self, name: &str) -> &[Bytes] {
         let found = self.attributes.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         found.map_or(&[], |(_, values)| values)
     }
 
-    /// The only value of an attribute.
+    /// Returns the value of a single-valued attribute.
     pub(super) fn value(&self, name: &str) -> Result<Option<&Bytes>, Damaged> {
         match self.values(name) {
             [] => Ok(None),
@@ -55,19 +55,19 @@ impl Entry {
         }
     }
 
-    /// The only value of an attribute, a text.
+    /// Returns the value of a single-valued attribute as text.
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, Damaged> {
         let Some(value) = self.value(name)? else { return Ok(None) };
-        std::str::from_utf8(value).map(Some).map_err(|_| self.damaged(name, "is not a text in UTF-8"))
+        std::str::from_utf8(value).map(Some).map_err(|_| self.damaged(name, "is not valid UTF-8"))
     }
 
-    /// The only value of an attribute, a whole number in decimal digits.
+    /// Returns the value of a single-valued attribute as a decimal integer.
     pub(super) fn number(&self, name: &str) -> Result<Option<i64>, Damaged> {
         let Some(value) = self.text(name)? else { return Ok(None) };
         value.parse().map(Some).map_err(|_| self.damaged(name, "is not a number"))
     }
 
-    /// What is wrong with an attribute.
+    /// Returns an error for an invalid attribute of this object.
     pub(super) fn damaged(&self, name: &str, why: impl std::fmt::Display) -> Damaged {
         Damaged(format!("{name} of {} {why}", Visible(&self.dn)))
     }
@@ -93,7 +93,7 @@ fn text(tag: StructureTag) -> Option<String> {
 
 #[cfg(test)]
 impl Entry {
-    /// An object as a test wants it.
+    /// Builds an entry for tests.
     pub(super) fn of(dn: &str, attributes: &[(&str, &[&[u8]])]) -> Self {
         let values = |values: &[&[u8]]| values.iter().map(|value| Bytes::copy_from_slice(value)).collect();
         let attributes = attributes.iter().map(|(name, given)| ((*name).to_owned(), values(given))).collect();

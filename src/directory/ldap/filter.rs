@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// An attribute has these bytes.
+/// Builds an equality filter for a binary value.
 pub(super) fn bytes(attribute: &str, value: &[u8]) -> String {
     let mut filter = format!("({attribute}=");
     for byte in value {
@@ -12,7 +12,7 @@ pub(super) fn bytes(attribute: &str, value: &[u8]) -> String {
     filter
 }
 
-/// An attribute has this text.
+/// Builds an equality filter for a text value.
 pub(super) fn text(attribute: &str, value: &str) -> String {
     let mut filter = format!("({attribute}=");
     push_text(&mut filter, value);
@@ -20,7 +20,7 @@ pub(super) fn text(attribute: &str, value: &str) -> String {
     filter
 }
 
-/// An attribute's text begins like this.
+/// Builds a filter for values that start with `value`.
 pub(super) fn prefix(attribute: &str, value: &str) -> String {
     let mut filter = format!("({attribute}=");
     push_text(&mut filter, value);
@@ -28,22 +28,22 @@ pub(super) fn prefix(attribute: &str, value: &str) -> String {
     filter
 }
 
-/// Objects of a class.
+/// Builds a filter for an object class.
 pub(super) fn class(name: &str) -> String {
     format!("(objectClass={name})")
 }
 
-/// All of these.
+/// Builds the conjunction of `filters`.
 pub(super) fn and(filters: &[String]) -> String {
     format!("(&{})", filters.concat())
 }
 
-/// Any of these.
+/// Builds the disjunction of `filters`.
 pub(super) fn or(filters: &[String]) -> String {
     format!("(|{})", filters.concat())
 }
 
-/// Whatever is more than a letter or a digit is escaped, so that nobody's name ends a filter and begins another.
+/// Appends `value` with all special characters escaped, to prevent filter injection.
 fn push_text(filter: &mut String, value: &str) {
     for byte in value.bytes() {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b' ') {
