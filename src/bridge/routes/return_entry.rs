@@ -3,19 +3,19 @@ use std::sync::Arc;
 use crate::config::{Options, ReturnOptions, ReturnRoute};
 use crate::telemetry::RouteCounters;
 
-/// A route from a foreign system that runs.
+/// The runtime state of a route from a broker to MSMQ.
 #[derive(Debug)]
 pub(crate) struct ReturnEntry {
-    /// What the operator asked for.
+    /// The route's configuration.
     pub(crate) config: ReturnRoute,
     /// The settings that `config` has no field for.
     pub(crate) options: ReturnOptions,
-    /// What it has done.
+    /// The route's counters.
     pub(crate) counters: Arc<RouteCounters>,
 }
 
 impl ReturnEntry {
-    /// A route that begins. What was counted under its name before goes on.
+    /// Creates the entry, keeping the counters of a previous route with the same name.
     pub(crate) fn new(config: ReturnRoute, options: &Options, before: &[Arc<Self>]) -> Self {
         let namesake = before.iter().find(|entry| entry.config.name == config.name);
         let options = options.return_route(&config.name);

@@ -1,10 +1,10 @@
-//! Properties and headers without a place in MSMQ, as JSON in the extension (`carry_headers`).
+//! Carries properties and headers that have no MSMQ equivalent as JSON in the message extension (`carry_headers`).
 
 use connector_api::{Headers, Incoming, Value};
 use serde_json::{Map, Number, Value as Json, json};
 
-/// The extension that carries what else the message has: one JSON object in UTF-8 with the properties that are set and,
-/// under `headers`, the headers that have no place of their own. `None` when there is nothing to carry.
+/// Builds the extension: a UTF-8 JSON object with the properties that are set and, under `headers`, the headers that
+/// have no MSMQ field. Returns `None` if there is nothing to carry.
 pub(super) fn extension(incoming: &Incoming, has_place: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
     let mut carried = Map::new();
     for (name, value) in [
@@ -33,7 +33,8 @@ pub(super) fn extension(incoming: &Incoming, has_place: impl Fn(&str) -> bool) -
     if carried.is_empty() { None } else { serde_json::to_vec(&carried).ok() }
 }
 
-/// Bytes and what JSON has no number for become objects with one member that says so. Nesting is bounded by the connector.
+/// Converts a header value to JSON. Types that JSON lacks become objects with one member that names the type. The
+/// connector limits the nesting depth.
 pub(super) fn render(value: &Value) -> Json {
     match value {
         Value::Bool(value) => json!(value),

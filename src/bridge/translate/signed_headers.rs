@@ -1,8 +1,9 @@
 //! Carries what a signature covers (MS-MQMQ 2.5) through AMQP, exactly as its sender wrote it.
 //!
-//! The readable headers lose the spelling and the type code of queue names and invalid UTF-16 in labels, and have no place for
-//! flags, connector type and queue lists. So a signed message also gets its packet without content in a header. On the way back
-//! the readable headers still decide: the packet supplies a field's form only if both say the same.
+//! The readable headers lose the spelling and type code of queue names and invalid UTF-16 in labels, and cannot hold
+//! flags, connector type or queue lists. A signed message therefore also carries its packet, without content, in a
+//! header. On the way back the readable headers take precedence: the packet supplies a field's encoding only if both
+//! agree.
 
 use bytes::Bytes;
 use connector_api::{Headers, Value};
@@ -44,7 +45,7 @@ pub(super) fn write(message: &UserMessage, headers: &mut Headers) {
     }
 }
 
-/// The signature of a delivery on a transparent route, and what came with it.
+/// The signature metadata of a delivery on a transparent route.
 pub(super) struct Signed {
     /// Known only if a bridge has verified the signature, which it can't for an encrypted body.
     version: Option<SignatureVersion>,
@@ -52,13 +53,13 @@ pub(super) struct Signed {
     original: Option<UserMessage>,
 }
 
-/// The header is not what [`write`] makes.
+/// Error: the header is not in the format that [`write`] produces.
 pub(super) struct Malformed;
 
 impl Signed {
     pub(super) const HEADER: &'static str = HEADER;
 
-    /// `None` for a delivery without a signature.
+    /// Reads the metadata from the headers. Returns `None` for an unsigned delivery.
     pub(super) fn read(headers: &Headers) -> Result<Option<Self>, Malformed> {
         if !is_signed(headers) {
             return Ok(None);
@@ -82,13 +83,13 @@ impl Signed {
         self.version >= Some(version)
     }
 
-    /// The label as it was signed, unless `msmq-label` has been changed.
+    /// Returns the label as it was signed, unless `msmq-label` has been changed.
     pub(super) fn label(&self, headers: &Headers) -> Option<WideText> {
         let label = self.original.as_ref()?.properties.label.as_ref()?;
         (text(headers, "msmq-label")? == label.to_text()).then(|| label.clone())
     }
 
-    /// Puts the fields back that have no readable header, and gives the queues their signed form.
+    /// Restores the fields that have no readable header, and the signed encoding of the queue names.
     pub(super) fn restore(self, headers: &Headers, destination: &FormatName, message: &mut UserMessage) {
         let Some(original) = self.original else { return };
         if original.destination().is_some_and(|name| is_same(&name.to_string(), destination)) {
@@ -102,14 +103,15 @@ impl Signed {
             message.user.admin = relative_to(message, &original, &original.user.admin);
             message.user.response = relative_to(message, &original, &original.user.response);
         }
-        // These flags make the bridge keep copies, and wait for final acknowledgments: not without need.
+        // These flags make the bridge keep copies and wait for final acknowledgments, so restore them only if the
+        // signature may cover them.
         if self.version != Some(SignatureVersion::V1) && message.transaction().is_none() {
             message.user.flags |= original.user.flags & JOURNAL_FLAGS;
         }
         message.user.connector_type = original.user.connector_type;
         message.properties.ack_request = original.properties.ack_request;
         message.multi_queue = original.multi_queue;
-        // `msmq-signature` is that of the lists if the security header had none.
+        // If the security header had no signature, `msmq-signature` came from the multi-queue header.
         if let (Some(lists), Some(security)) = (&message.multi_queue, &mut message.security)
             && lists.signature.value == security.signature.data
         {
@@ -118,10 +120,10 @@ impl Signed {
     }
 }
 
-/// A queue field of `original` that means the same queue in `message`.
+/// Re-encodes a queue field of `original` so that it refers to the same queue in `message`.
 fn relative_to(message: &UserMessage, original: &UserMessage, field: &QueueField) -> QueueField {
     let (before, now) = (&original.user, &message.user);
-    // The machine of a public queue is entered when the message is sent.
+    // The machine of a public queue is filled in only when the message is sent.
     let is_same_address =
         before.queue_manager_address == now.queue_manager_address && !matches!(now.destination, QueueField::Public(_));
     match *field {
@@ -135,7 +137,7 @@ fn relative_to(message: &UserMessage, original: &UserMessage, field: &QueueField
     }
 }
 
-/// Why the signature of a delivery is known to be invalid for the message that was made of it.
+/// Returns the reason if the delivery's signature is known to be invalid for the translated message.
 pub(in crate::bridge) fn why_invalidated(
     headers: &Headers,
     destination: &FormatName,
@@ -144,13 +146,13 @@ pub(in crate::bridge) fn why_invalidated(
     let version = version(headers).filter(|version| is_signed(headers) && *version > SignatureVersion::V1)?;
     let source = text(headers, "msmq-source-machine").and_then(|source| source.parse::<Guid>().ok());
     if source.is_some_and(|source| source != message.id().source) {
-        Some("it covers the source machine, and the message got an id of this bridge")
+        Some("the signature covers the source machine, and the message was given an ID of this bridge")
     } else if version == SignatureVersion::V2
         && text(headers, "msmq-destination").is_some_and(|signed| !is_same(signed, destination))
     {
-        Some("it covers the destination, and to.queue is another one")
+        Some("the signature covers the destination, and to.queue is a different queue")
     } else if version == SignatureVersion::V3 && headers.get("msmq-extension-omitted").is_some() {
-        Some("it covers the extension, which was longer than to.extension_limit")
+        Some("the signature covers the extension, which was longer than to.extension_limit")
     } else {
         headers.get(OMITTED).map(|_| "the signed headers were too long for AMQP")
     }
@@ -167,12 +169,13 @@ fn version(headers: &Headers) -> Option<SignatureVersion> {
         .find(|known| known.to_string() == text)
 }
 
-/// MSMQ compares names without regard to case.
+/// Compares format names case-insensitively, as MSMQ does.
 fn is_same(text: &str, name: &FormatName) -> bool {
     text.to_lowercase() == name.to_string().to_lowercase()
 }
 
-/// RabbitMQ gives long strings of AMQP 0-9-1, and those with a NUL, to AMQP 1.0 as binary values.
+/// Returns a text header. Binary values count too, because RabbitMQ converts long AMQP 0-9-1 strings, and those with a
+/// NUL, to binary for AMQP 1.0.
 pub(super) fn text<'a>(headers: &'a Headers, name: &str) -> Option<&'a str> {
     match headers.get(name) {
         Some(Value::Text(text)) => Some(text),

@@ -1,4 +1,4 @@
-//! `NServiceBus`: what .NET's `XmlSerializer` makes of a list of keys and values.
+//! The header format of `NServiceBus`: a list of keys and values as written by .NET's `XmlSerializer`.
 //!
 //! ```text
 //! <?xml version="1.0"?>
@@ -7,9 +7,9 @@
 //! </ArrayOfHeaderInfo>
 //! ```
 //!
-//! Read as leniently as its own reader does: prefixes and attributes don't matter but for `xsi:nil`, unknown elements are
-//! passed over, a header without value has an empty one, one without key is none, and characters that XML forbids may be
-//! written as references. There are no entities but the five of XML: a document type ends the reading.
+//! Parsing is as lenient as the framework's own: prefixes and attributes other than `xsi:nil` are ignored, unknown
+//! elements are skipped, a missing value is empty, a header without a key is dropped, and character references may name
+//! characters that XML forbids. Only the five predefined entities are known; a document type declaration is an error.
 
 use std::fmt::Write as _;
 
@@ -24,19 +24,19 @@ const ITEM: &str = "HeaderInfo";
 const KEY: &str = "Key";
 const VALUE: &str = "Value";
 
-/// Deeper than the four levels of the form, for elements that somebody added.
+/// Maximum nesting depth. The format needs four levels; the rest allows for unknown elements.
 const MAX_DEPTH: usize = 16;
 
-/// How far in the name of the root stands, at the latest: behind the declaration and a comment.
+/// The root element's name must appear within this many bytes, which allows for a declaration and a comment.
 const ROOT_WITHIN: usize = 512;
 
-/// Whether this is XML with the name of the list in its beginning.
+/// Returns whether this looks like XML with the list's root element near the start.
 pub(super) fn is_meant(text: &[u8]) -> bool {
     let beginning = text.get(..ROOT_WITHIN).unwrap_or(text);
     text.starts_with(b"<") && beginning.windows(LIST.len()).any(|bytes| bytes == LIST.as_bytes())
 }
 
-/// Reads the list up to its end; what comes behind is not looked at.
+/// Parses the header list, ignoring any bytes after it.
 pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
     let (text, end) = match std::str::from_utf8(bytes) {
         Ok(text) => (text, Unparsed::CutOff),
@@ -52,7 +52,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
     loop {
         let event = match reader.read_event() {
             Ok(event) => event,
-            // Where the text stops in the middle of a tag, that is what is wrong with it.
+            // If the text ends inside a tag, report the truncation rather than a syntax error.
             Err(_) if reader.buffer_position() as usize >= text.len() => return Err(end),
             Err(_) => return Err(Unparsed::Xml(reader.error_position())),
         };
@@ -78,26 +78,26 @@ pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
     }
 }
 
-/// A number stands for any character that there is, those that XML forbids too: .NET's writer makes such references of
-/// control characters.
+/// Resolves an entity or character reference. Characters that XML forbids are allowed, because .NET writes control
+/// characters this way.
 fn resolve<'a>(reference: &BytesRef<'_>, character: &'a mut [u8; 4]) -> Option<&'a str> {
     let Some(number) = reference.strip_prefix('#') else { return resolve_predefined_entity(reference) };
     let (digits, radix) = number.strip_prefix('x').map_or((number, 10), |digits| (digits, 16));
-    // from_str_radix takes a sign, XML does not.
+    // `from_str_radix` accepts a sign, but XML does not.
     let is_number = digits.chars().all(|digit| digit.is_digit(radix));
     let code = u32::from_str_radix(digits, radix).ok().filter(|_| is_number)?;
     char::from_u32(code).map(|code| &*code.encode_utf8(character))
 }
 
-/// What was read of the list.
+/// The parser state for a header list.
 #[derive(Default)]
 struct List {
     pairs: Vec<(String, String)>,
-    /// How many elements are open.
+    /// Number of open elements.
     depth: usize,
-    /// The open item, when it is one.
+    /// The open `HeaderInfo` element, if any.
     item: Option<Item>,
-    /// Which of its parts is open.
+    /// The open child of that element, if any.
     part: Option<Part>,
 }
 
@@ -141,7 +141,7 @@ impl List {
         if self.depth > MAX_DEPTH { Err(Unparsed::TooDeep) } else { Ok(()) }
     }
 
-    /// `true` when that was the end of the list.
+    /// Handles an end tag. Returns `true` at the end of the list.
     fn close(&mut self) -> Result<bool, Unparsed> {
         self.depth = self.depth.saturating_sub(1);
         match self.depth {
@@ -164,7 +164,7 @@ impl List {
         if self.depth == 0 && !text.trim_ascii().is_empty() {
             return Err(Unparsed::Root);
         }
-        // What stands in an element inside of a key or value belongs to neither.
+        // Ignore text in elements nested inside a key or value.
         if self.depth == 3
             && let (Some(item), Some(part)) = (&mut self.item, self.part)
         {
@@ -178,7 +178,8 @@ impl List {
     }
 }
 
-/// `xsi:nil="true"`: .NET's way to write null. Whether a name occurs twice is not worth the memory of half a million names.
+/// Checks for `xsi:nil="true"`, .NET's null. Skips the check for duplicate attributes, whose memory use the sender
+/// would control.
 fn is_nil(element: &BytesStart<'_>) -> bool {
     let mut attributes = element.attributes();
     attributes.with_checks(false).flatten().any(|attribute| {
@@ -186,7 +187,7 @@ fn is_nil(element: &BytesStart<'_>) -> bool {
     })
 }
 
-/// As .NET writes it, without a byte-order mark: earlier versions of the framework refuse messages that have one.
+/// Serializes the list as .NET does, but without a byte-order mark, which older versions of the framework refuse.
 pub(super) fn write(headers: &FrameworkHeaders) -> Vec<u8> {
     let mut xml = String::from(concat!(
         r#"<?xml version="1.0"?><ArrayOfHeaderInfo xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" "#,
@@ -203,7 +204,7 @@ pub(super) fn write(headers: &FrameworkHeaders) -> Vec<u8> {
     xml.into_bytes()
 }
 
-/// References for what is markup, for what a reader would change (carriage returns), and for what XML forbids.
+/// Escapes markup, characters that a parser would normalize (carriage returns), and characters that XML forbids.
 fn escape(text: &str, xml: &mut String) {
     for character in text.chars() {
         match character {
@@ -234,7 +235,7 @@ mod tests {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    /// With the declaration, the namespaces and the line ends that .NET's serializer gives it.
+    /// Wraps items in the declaration, namespaces and line endings that .NET's serializer writes.
     fn list(items: &str) -> Vec<u8> {
         format!(
             "<?xml version=\"1.0\"?>\r\n<ArrayOfHeaderInfo xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" \
@@ -262,7 +263,7 @@ mod tests {
         assert_eq!(pairs(&xml).unwrap(), expected);
     }
 
-    /// Each shape that senders are known to make, and what it comes to.
+    /// Each form that senders are known to produce, with its expected headers.
     #[test]
     fn what_its_own_reader_takes_is_taken() {
         for (items, expected) in [

@@ -8,16 +8,16 @@ use serde_json::{Map, Value as Json};
 
 use super::{FrameworkHeaders, MAX_HEADERS, Unparsed};
 
-/// What the keys of either version begin with.
+/// The key prefixes of the Rebus versions.
 const PREFIXES: [&str; 2] = ["rbs2-", "rebus-"];
 
 /// The key that `MassTransit` always writes.
 const CONTENT_TYPE: &str = "Content-Type";
 
-/// How far in a broken object is searched for a key of a framework.
+/// Number of bytes of malformed JSON that are searched for a framework key.
 const KEY_WITHIN: usize = 512;
 
-/// What [`read`] makes of it, when it is a JSON object with a key of Rebus or `MassTransit`, or was meant to be one.
+/// Returns the result of [`read`] if the bytes look like a JSON object with a Rebus or `MassTransit` key.
 pub(super) fn read_what_is_meant(bytes: &[u8]) -> Option<Result<FrameworkHeaders, Unparsed>> {
     if !bytes.starts_with(b"{") {
         return None;
@@ -41,7 +41,7 @@ fn is_own(key: &str) -> bool {
     key == CONTENT_TYPE || PREFIXES.into_iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// Reads the first value; what comes behind is not looked at.
+/// Parses the first JSON value, ignoring any bytes after it.
 pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
     headers(first_value(bytes))
 }
@@ -59,7 +59,7 @@ fn first_value(bytes: &[u8]) -> Result<Read, serde_json::Error> {
     Read::deserialize(&mut serde_json::Deserializer::from_slice(bytes))
 }
 
-/// An object's members. A value that is no string is kept as its JSON text, null as nothing.
+/// The members of a JSON object. Non-string values are kept as JSON text, and null as an empty string.
 #[derive(Default)]
 struct Read {
     pairs: Vec<(String, String)>,
@@ -101,7 +101,7 @@ impl<'de> Deserialize<'de> for Read {
     }
 }
 
-/// One object, without blanks and without a byte-order mark.
+/// Serializes the headers as a compact JSON object without a byte-order mark.
 pub(super) fn write(headers: &FrameworkHeaders) -> Vec<u8> {
     let members: Map<String, Json> =
         headers.iter().map(|(key, value)| (key.to_owned(), Json::String(value.to_owned()))).collect();
@@ -122,7 +122,7 @@ mod tests {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    /// Each shape that senders are known to make, and what it comes to.
+    /// Each form that senders are known to produce, with its expected headers.
     #[test]
     fn objects_are_read_and_what_is_behind_them_is_not() {
         let message = r#"{"rbs2-msg-id":"9d4fd5b4-0b8c-4a4d-8a5c-1f0d1c1b7a11","rbs2-content-type":"application/json;charset=utf-8","rbs2-msg-type":"Shop.PlaceOrder, Shop"}"#;
