@@ -1,14 +1,14 @@
-//! May this sender write to this queue (MS-MQQB 3.1.5.8.3, last part)?
+//! Access control: whether a sender may write to a queue (MS-MQQB 3.1.5.8.3, last part).
 
 use std::fmt;
 
 use crate::mqqb::wire::{SenderId, Sid};
 
-/// Who may send to a queue: entries in order, the first that concerns the sender decides. Whom none concerns may not.
+/// The ordered list of who may send to a queue. The first matching entry decides; without a match, access is denied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessList {
     entries: Vec<AccessEntry>,
-    /// Why nobody may, whatever the entries are.
+    /// If set, the list could not be parsed for this reason, and denies all senders.
     unreadable: Option<String>,
 }
 
@@ -17,105 +17,105 @@ pub struct AccessList {
 pub struct AccessEntry {
     /// Allow or deny.
     pub access: Access,
-    /// Whom it concerns.
+    /// The senders that the entry applies to.
     pub trustee: Trustee,
 }
 
-/// What an entry does.
+/// The effect of an access list entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Lets the message in.
+    /// Accepts the message.
     Allow,
-    /// Refuses it.
+    /// Refuses the message.
     Deny,
 }
 
-/// Whom an entry concerns.
+/// The senders that an access list entry applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trustee {
-    /// All senders, those without sender id too.
+    /// All senders, including those without a sender ID.
     Everyone,
-    /// A user, or the members of a group, by SID. Some SIDs are more than that (MS-DTYP 2.4.2.4):
+    /// A user, or the members of a group, by SID. Some SIDs have a special meaning (MS-DTYP 2.4.2.4):
     ///
     /// * S-1-1-0 is [`Everyone`](Self::Everyone);
-    /// * S-1-5-11, authenticated users, is every sender with a SID but anonymous ones and guests;
-    /// * S-1-5-7, anonymous, is who sends without sender id;
-    /// * placeholders, which stand for others (S-1-3-0 to S-1-3-4, S-1-5-10), are nobody.
+    /// * S-1-5-11, authenticated users, matches every sender with a SID except anonymous users and guests;
+    /// * S-1-5-7, anonymous, matches messages without a sender ID;
+    /// * placeholders (S-1-3-0 to S-1-3-4, S-1-5-10) match no sender.
     Sid(Sid),
-    /// The members of a group, by its name in the directory, or a user by `DOMAIN\name`: no group of the domain is called as a
-    /// user of it is. Letters of either case are the same.
+    /// The members of a group by its name in the directory, or a user by `DOMAIN\name`; users and groups of a domain
+    /// never share a name. Case-insensitive.
     Group(String),
 }
 
-/// The groups that the directory has for a sender.
+/// A sender's group memberships according to the directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Groups<'a> {
-    /// By name.
+    /// The groups' names.
     pub names: &'a [String],
-    /// By SID.
+    /// The groups' SIDs.
     pub sids: &'a [Sid],
 }
 
-/// That a sender may write to a queue. Can only come from [`AccessList::permit`].
+/// Proof that a sender may write to a queue. Only [`AccessList::permit`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permit(());
 
-/// That the sender may not.
+/// The reason why a sender may not write to a queue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessDenied {
-    /// An entry says so.
-    #[error("the list denies it to the sender")]
+    /// A deny entry matches the sender.
+    #[error("an entry of the access list denies the sender")]
     Denied,
-    /// No entry lets it in.
-    #[error("neither the sender nor a group that the directory has for it is in the list")]
+    /// No entry matches the sender.
+    #[error("neither the sender nor any of its groups in the directory is in the access list")]
     NotAllowed,
-    /// Without sender id, to a queue that not everyone may send to.
-    #[error("the message has no sender id, and the list does not let everyone send")]
+    /// The message has no sender ID, and the queue is not open to everyone.
+    #[error("the message has no sender id, and the access list does not allow everyone")]
     NoSenderId,
-    /// From a queue manager, to a queue that not everyone may send to.
-    #[error("a queue manager as sender counts as everyone, and the list does not let everyone send")]
+    /// The sender is a queue manager, and the queue is not open to everyone.
+    #[error("a queue manager as sender counts as everyone, and the access list does not allow everyone")]
     QueueManager,
-    /// The list is not understood, so that it lets nobody in.
-    #[error("the list can't be judged, so that nobody may send: {0}")]
+    /// The list could not be parsed, so it denies all senders.
+    #[error("cannot evaluate the access list, so all senders are denied: {0}")]
     Unreadable(String),
 }
 
 impl AccessList {
-    /// A list of these entries, in this order.
+    /// Creates a list with these entries, in this order.
     pub fn new(entries: impl IntoIterator<Item = AccessEntry>) -> Self {
         Self { entries: entries.into_iter().collect(), unreadable: None }
     }
 
-    /// A list that lets everyone in.
+    /// Creates a list that allows everyone.
     pub fn everyone() -> Self {
         Self::new([AccessEntry { access: Access::Allow, trustee: Trustee::Everyone }])
     }
 
-    /// A list that there is but that can't be judged: it lets nobody in, and says why.
+    /// Creates a stand-in for a list that could not be parsed. It denies all senders with this reason.
     pub fn unreadable(reason: impl Into<String>) -> Self {
         Self { entries: Vec::new(), unreadable: Some(reason.into()) }
     }
 
-    /// The entries, in their order. Of an unreadable list there are none.
+    /// Returns the entries in order; empty for an unreadable list.
     pub fn entries(&self) -> &[AccessEntry] {
         &self.entries
     }
 
-    /// Why the list can't be judged, if so.
+    /// Returns the reason if the list could not be parsed.
     pub fn why_unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()
     }
 
-    /// Walks the list for a sender and its groups.
+    /// Checks a sender and its groups against the list.
     ///
-    /// A sender without SID, be it a queue manager (3.1.5.8.3: everyone, S-1-1-0), may send only when the list lets
-    /// everyone in before it denies it to anybody: it could be whom an entry denies it to. One without sender id is
-    /// anonymous too.
+    /// A sender without a SID, including a queue manager (3.1.5.8.3: everyone, S-1-1-0), may send only if an entry
+    /// allows everyone before any deny entry, since it could be the denied user. A message without a sender ID also
+    /// matches the anonymous SID.
     pub fn permit(&self, sender: &SenderId, groups: Groups<'_>) -> Result<Permit, AccessDenied> {
         self.permit_user(sender, None, groups)
     }
 
-    /// The same for a sender that the directory has as the user `name`.
+    /// Like [`Self::permit`], and also matches the sender's user `name` from the directory.
     pub fn permit_user(
         &self,
         sender: &SenderId,
@@ -164,7 +164,7 @@ impl Trustee {
         match self {
             Self::Everyone => true,
             Self::Group(name) => {
-                // Without its domain a user's name may be that of a group, too.
+                // Without a domain, a user's name could also be that of a group.
                 user.is_some_and(|user| name.contains('\\') && same_name(user, name))
                     || groups.names.iter().any(|group| same_name(group, name))
             }
@@ -190,7 +190,7 @@ impl Trustee {
         matches!(self, Self::Sid(sid) if sid.as_wire()[..] == ANONYMOUS)
     }
 
-    /// Whether it stands for somebody else, whom the list does not know: a creator or owner, its group, or oneself.
+    /// Returns whether the SID is a placeholder that the list cannot resolve: creator, owner, their group, or self.
     fn is_placeholder(&self) -> bool {
         let Self::Sid(sid) = self else { return false };
         let wire = &sid.as_wire()[..];
@@ -198,7 +198,7 @@ impl Trustee {
     }
 }
 
-/// `everyone`, the SID, or the group's name.
+/// Formats as `everyone`, the SID, or the group's name.
 impl fmt::Display for Trustee {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -209,7 +209,7 @@ impl fmt::Display for Trustee {
     }
 }
 
-/// Whom it lets in; before whom it does not, `not`.
+/// Formats as the trustee, preceded by `not` for a deny entry.
 impl fmt::Display for AccessEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.access {
@@ -219,7 +219,7 @@ impl fmt::Display for AccessEntry {
     }
 }
 
-/// Its entries, in their order; `nobody` when there are none.
+/// Formats as the entries in order, or `nobody` if there are none.
 impl fmt::Display for AccessList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(reason) = &self.unreadable {
@@ -233,7 +233,7 @@ impl fmt::Display for AccessList {
 
 /// S-1-1-0.
 const WORLD: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
-/// S-1-3-, one number short.
+/// The prefix S-1-3- of the creator SIDs.
 const CREATOR: [u8; 8] = [1, 1, 0, 0, 0, 0, 0, 3];
 /// S-1-5-7.
 const ANONYMOUS: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 5, 7, 0, 0, 0];
@@ -241,9 +241,9 @@ const ANONYMOUS: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 5, 7, 0, 0, 0];
 const PRINCIPAL_SELF: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 5, 10, 0, 0, 0];
 /// S-1-5-11.
 const AUTHENTICATED_USERS: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 5, 11, 0, 0, 0];
-/// S-1-5-21-, the beginning of every account of a domain or a machine.
+/// The prefix S-1-5-21- of every domain or machine account.
 const ACCOUNT: [u8; 12] = [1, 5, 0, 0, 0, 0, 0, 5, 21, 0, 0, 0];
-/// The last number of a guest's SID, 501.
+/// The relative ID of the guest account, 501.
 const GUEST: [u8; 4] = [0xF5, 0x01, 0, 0];
 
 /// Whether a sender is one of the authenticated users: neither anonymous nor a guest (MS-DTYP 2.4.2.4).

@@ -1,4 +1,4 @@
-//! Is a message what its sender signed (MS-MQQB 3.1.5.8.3, first half)?
+//! Signature verification (MS-MQQB 3.1.5.8.3, first half).
 
 mod signed_hash;
 
@@ -10,17 +10,16 @@ use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, Reading, Si
 use crate::mqqb::wire::{UserMessage, WideText};
 use signed_hash::{Place, SignedHash};
 
-/// What is known of the bytes of a message. A [`Proof`] can only come from [`OpenedSignature::verify`].
+/// The result of verifying a message's signature. Only [`OpenedSignature::verify`] creates a [`Proof`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authenticity {
-    /// There is no signature. A certificate that came along is no more than that.
+    /// The message has no signature. A certificate alone proves nothing.
     Unsigned,
-    /// The owner of the certificate signed them. Whose certificate it is, is another question: see
-    /// [`Owner`](super::Owner).
+    /// The message was signed with the certificate's key. [`Owner`](super::Owner) determines whose certificate it is.
     Proven(Box<Proof>),
 }
 
-/// What a verified signature is.
+/// The details of a verified signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
     certificate: Certificate,
@@ -30,105 +29,106 @@ pub struct Proof {
     place: Place,
 }
 
-/// What a signature must be worth.
+/// The minimum requirements for accepting a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignaturePolicy {
-    /// The weakest hash.
+    /// The weakest accepted hash algorithm.
     pub min_hash: HashAlgorithm,
-    /// The shortest key, in bits.
+    /// The shortest accepted key, in bits.
     pub min_key_bits: usize,
-    /// The version that covers least. A signature does not say of which version it is: what is signed by one can look like
-    /// another message that is signed by an earlier one.
+    /// The lowest accepted signature version. A signature does not state its version, so signed data can be passed off
+    /// as a different message signed under an earlier version.
     pub min_version: SignatureVersion,
 }
 
 impl SignaturePolicy {
-    /// The longest key of a signer, in bits, and the largest public exponent. Whoever sends chooses the key with which his
-    /// signature is opened, and with it what that costs: 8192 bits and an exponent of 32 bits take a hundred times as long as
-    /// what anybody uses.
+    /// The longest accepted signing key, in bits. The sender chooses the key and thus the cost of verification: 8192
+    /// bits with a 32-bit exponent take a hundred times as long as common keys.
     pub const MAX_KEY_BITS: usize = 4096;
-    /// 65537 is what there is, 2^17 what it may be.
+    /// The largest accepted public exponent. Real keys use 65537.
     pub const MAX_EXPONENT: u32 = 1 << 17;
 }
 
-/// SHA-1, keys of 1024 bits, and every version: what Windows made for many years.
+/// Accepts SHA-1, 1024-bit keys and every version, which Windows produced for many years.
 impl Default for SignaturePolicy {
     fn default() -> Self {
         Self { min_hash: HashAlgorithm::Sha1, min_key_bits: 1024, min_version: SignatureVersion::V1 }
     }
 }
 
-/// Why a signed message is not taken for genuine. To the sender all of them are a bad signature.
+/// The reason why a signature is not accepted. The sender gets the same acknowledgment class for all of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSignature {
-    /// Nothing to verify it with.
-    #[error("there is a signature but no certificate")]
+    /// The message has no certificate to verify the signature with.
+    #[error("the message has a signature but no certificate")]
     NoCertificate,
-    /// A certificate that can't verify it.
+    /// The certificate is invalid or unsupported.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
-    /// A number outside the table of MS-MQMQ 2.2.19.3.
+    /// The hash algorithm is not listed in MS-MQMQ 2.2.19.3.
     #[error("the hash algorithm 0x{0:X} is unknown")]
     UnknownHash(u32),
-    /// MD2 or MD4.
+    /// The hash algorithm is MD2 or MD4.
     #[error("the hash algorithm {0} is obsolete and not supported")]
     ObsoleteHash(HashAlgorithm),
-    /// Below the policy.
-    #[error("the hash algorithm {found} is weaker than {least}, the least that is accepted here")]
+    /// The hash algorithm is weaker than the policy allows.
+    #[error("the hash algorithm {found} is weaker than the required minimum, {least}")]
     WeakHash {
-        /// The message's.
+        /// The message's hash algorithm.
         found: HashAlgorithm,
-        /// The policy's.
+        /// The policy's minimum.
         least: HashAlgorithm,
     },
-    /// Below the policy.
-    #[error("the certificate's key has {found} bits, {least} is the least that is accepted here")]
+    /// The key is shorter than the policy allows.
+    #[error("the certificate's key has {found} bits; at least {least} are required")]
     ShortKey {
-        /// The certificate's.
+        /// The key size in bits.
         found: usize,
-        /// The policy's.
+        /// The policy's minimum in bits.
         least: usize,
     },
-    /// It would take too long.
-    #[error("the certificate's key has {0} bits, {most} is the most for a signature", most = SignaturePolicy::MAX_KEY_BITS)]
+    /// The key is so long that verification would be too expensive.
+    #[error("the certificate's key has {0} bits; at most {most} are allowed for a signature", most = SignaturePolicy::MAX_KEY_BITS)]
     LongKey(usize),
-    /// It would take too long, and nobody has such a one.
-    #[error("the public exponent of the certificate's key is {0}, {most} is the most", most = SignaturePolicy::MAX_EXPONENT)]
+    /// The public exponent is so large that verification would be too expensive.
+    #[error("the public exponent of the certificate's key is {0}; at most {most} is allowed", most = SignaturePolicy::MAX_EXPONENT)]
     Exponent(u32),
-    /// Not as long as the key, and in no part that is as long a signature.
-    #[error("the signature has {found} octets, the certificate's key {modulus}")]
+    /// The signature's length differs from the key's, and no key-sized part of it is a valid signature.
+    #[error("the signature has {found} octets, but the certificate's key has {modulus}")]
     Length {
-        /// Octets of the signature.
+        /// The signature's length in bytes.
         found: usize,
-        /// Octets of the modulus.
+        /// The modulus length in bytes.
         modulus: usize,
     },
-    /// The certificate's key does not make a hash of the named kind of it.
-    #[error("the certificate's key does not open the signature as one of a {0} hash")]
+    /// The signature does not decode to a hash of the stated algorithm with the certificate's key.
+    #[error("the signature is not a valid {0} signature for the certificate's key")]
     NotOpened(HashAlgorithm),
-    /// A label ends at its first NUL for whoever reads it, and goes on for the hash: another message may be in there.
-    #[error("the label of the signed message goes on behind a NUL")]
+    /// The label contains a NUL. Readers stop there but the hash does not, so the rest could hide another message's
+    /// fields.
+    #[error("the label of the signed message contains a NUL")]
     LabelWithNul,
-    /// Below the policy.
-    #[error("the message is signed as {found} has it, {least} is the least that is accepted here (from.min_signature)")]
+    /// The signature version is lower than the policy allows.
+    #[error("the message has a version {found} signature; from.min_signature requires at least {least}")]
     WeakVersion {
-        /// The version under which it verifies.
+        /// The version under which the signature verifies.
         found: SignatureVersion,
-        /// The policy's.
+        /// The policy's minimum.
         least: SignatureVersion,
     },
-    /// Under no reading does the message give the hash that was signed.
-    #[error("the message is not the one that was signed: its hash differs")]
+    /// The signed hash does not match the message under any supported layout.
+    #[error("the message does not match its signature: the hash differs")]
     HashDiffers,
 }
 
 impl BadSignature {
-    /// Whether only the form of the signature is not understood. It may be genuine: nothing is said against it.
+    /// Returns whether the signature merely has an unknown format, so that it is neither verified nor known to be
+    /// invalid.
     pub const fn is_unread(&self) -> bool {
         matches!(self, Self::Length { .. })
     }
 
-    /// Why the signature of `message` is not understood, when that is known already.
+    /// Rebuilds the error for a message whose signature is already known to have an unknown format.
     pub(crate) fn of_unread(message: &UserMessage) -> Option<Self> {
         let found = CarriedSignature::of(message)?.value.len();
         let certificate = Certificate::from_der(message.security.as_ref()?.sender_certificate.data.clone()).ok()?;
@@ -136,17 +136,18 @@ impl BadSignature {
     }
 }
 
-/// A signature of a message, and which versions it can be, in the order in which they are tried.
+/// A message's raw signature, and the versions that it may have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CarriedSignature {
-    /// The value, as on the wire.
+    /// The signature as on the wire.
     pub value: Bytes,
-    /// What it can be.
+    /// The candidate versions, in the order in which they are tried.
     pub versions: &'static [SignatureVersion],
 }
 
 impl CarriedSignature {
-    /// The signature that counts: that of the security header, else that of the lists (MS-MQQB 3.1.5.8.3, A-22, A-53).
+    /// Returns the signature from the security header, else from the multi-queue header (MS-MQQB 3.1.5.8.3, A-22,
+    ///
     pub fn of(message: &UserMessage) -> Option<Self> {
         use SignatureVersion::{V1, V2, V3};
         let header = message.security.as_ref().map(|security| &security.signature.data);
@@ -159,8 +160,8 @@ impl CarriedSignature {
     }
 }
 
-/// What a signed message says of its signature, as far as a look at it tells: a certificate that reads well and is within
-/// the policy, as is the hash. Nothing is proven by it. Can only come from [`SignatureClaim::of`].
+/// An unverified signature whose certificate parses, and whose key and hash algorithm satisfy the policy. Only
+/// [`SignatureClaim::of`] creates it.
 #[derive(Clone, Debug)]
 pub struct SignatureClaim {
     signature: CarriedSignature,
@@ -170,9 +171,8 @@ pub struct SignatureClaim {
     min_version: SignatureVersion,
 }
 
-/// A signature whose value the key of its certificate opens as one of a hash, or as two: made by the certificate's owner, of
-/// whatever message. Can only come from [`SignatureClaim::open`], and takes no plaintext: whoever has none yet knows before he
-/// decrypts anything.
+/// A signature from which the certificate's key recovered one or two hashes, not yet compared with the message. Only
+/// [`SignatureClaim::open`] creates it. It needs no plaintext, so forged signatures are refused before any decryption.
 #[derive(Clone, Debug)]
 pub struct OpenedSignature {
     claim: SignatureClaim,
@@ -180,7 +180,8 @@ pub struct OpenedSignature {
 }
 
 impl SignatureClaim {
-    /// What `message` says; `None` when it is not signed.
+    /// Extracts the signature of `message` and checks it against the policy. Returns `None` if the message is not
+    /// signed.
     pub fn of(message: &UserMessage, policy: &SignaturePolicy) -> Result<Option<Self>, BadSignature> {
         let Some(signature) = CarriedSignature::of(message) else { return Ok(None) };
         if message.properties.label.as_ref().is_some_and(WideText::has_nul) {
@@ -209,13 +210,13 @@ impl SignatureClaim {
         Ok(Some(Self { signature, certificate, hash, start, min_version: policy.min_version }))
     }
 
-    /// The certificate whose owner is said to have signed.
+    /// Returns the claimed signer's certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// Opens the signature's value with the certificate's key: one or two RSA operations, and four at the most where there
-    /// may be two signatures in it.
+    /// Recovers the signed hash with the certificate's key. Costs one or two RSA operations, or up to four if the field
+    /// may hold two signatures.
     pub fn open(self) -> Result<OpenedSignature, BadSignature> {
         let signed = SignedHash::open_all(&self.signature.value, self.certificate.key(), self.hash)?;
         Ok(OpenedSignature { claim: self, signed })
@@ -223,18 +224,18 @@ impl SignatureClaim {
 }
 
 impl OpenedSignature {
-    /// The certificate whose owner has made it.
+    /// Returns the signer's certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.claim.certificate
     }
 
-    /// Compares what was signed with `message`, whose opened body is `body`.
+    /// Compares the signed hash with `message` and its decrypted `body`.
     ///
-    /// What is hashed is the plaintext. Where two plaintexts are possible (RC2 and RC4 with the salts and lengths of
-    /// ) the signature decides which it is, and `body` has it afterwards.
+    /// The hash covers the plaintext. If two plaintexts are possible (RC2 and RC4 with the salts and key lengths of
+    /// ), the signature selects one, and `body` is updated to it.
     pub fn verify(self, message: &UserMessage, body: &mut ClearBody) -> Result<Authenticity, BadSignature> {
         let Self { claim: SignatureClaim { signature, certificate, hash, start, min_version: least }, signed } = self;
-        // The plaintext, the other plaintext when there is one, and the ciphertext.
+        // Try the plaintext, any alternative plaintext, and the ciphertext.
         let ciphertext = message.is_encrypted().then_some(&message.properties.body);
         let plaintexts = [Some(body.plaintext()), body.alternative()];
         let bodies = plaintexts.into_iter().chain([ciphertext]).enumerate();
@@ -269,7 +270,7 @@ impl OpenedSignature {
 }
 
 impl Authenticity {
-    /// Verifies the signature of `message`, whose opened body is `body`, in one go.
+    /// Verifies the signature of `message` and its decrypted `body` in one step.
     pub fn of(message: &UserMessage, body: &mut ClearBody, policy: &SignaturePolicy) -> Result<Self, BadSignature> {
         match SignatureClaim::of(message, policy)? {
             Some(claim) => claim.open()?.verify(message, body),
@@ -277,7 +278,7 @@ impl Authenticity {
         }
     }
 
-    /// The proof, when there is one.
+    /// Returns the proof if the message is signed.
     pub fn proof(&self) -> Option<&Proof> {
         match self {
             Self::Unsigned => None,
@@ -287,27 +288,27 @@ impl Authenticity {
 }
 
 impl Proof {
-    /// The certificate whose owner signed.
+    /// Returns the signer's certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// What the signature covers.
+    /// Returns the signature version, which determines the signed fields.
     pub const fn version(&self) -> SignatureVersion {
         self.version
     }
 
-    /// How strong it is.
+    /// Returns the hash algorithm.
     pub const fn hash(&self) -> HashAlgorithm {
         self.hash
     }
 
-    /// Which reading of the specification it follows.
+    /// Returns the interpretation of the specification under which the signature verified.
     pub const fn reading(&self) -> Reading {
         self.reading
     }
 
-    /// The same in words, with the place of the signature where something else stands beside it.
+    /// Describes that interpretation for the log, with the signature's position if its field holds other data too.
     pub fn described(&self) -> String {
         format!("{}{}", self.reading, self.place)
     }

@@ -24,28 +24,28 @@ use x509_cert::time::{Time, Validity};
 use super::{HashAlgorithm, KeyError, PrivateKey, PublicKey};
 use crate::mqqb::wire::Guid;
 
-/// A certificate with an RSA key. Who made it and until when it is valid is not looked at here: as in MSMQ, a certificate
-/// belongs to a user because the directory says so. [`Trust`](super::Trust) looks at both.
+/// An X.509 certificate with an RSA key. Issuer and validity period are not checked here: as in MSMQ, the directory
+/// decides whose certificate it is. [`Trust`](super::Trust) checks both.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Certificate {
     der: Bytes,
     key: PublicKey,
 }
 
-/// Why a certificate is of no use.
+/// An error in parsing or creating a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// Not DER, or not X.509.
-    #[error("the certificate is not X.509")]
+    #[error("the certificate is not valid X.509")]
     NotX509,
-    /// Another kind of key.
+    /// The key is not an RSA key.
     #[error("the certificate's key is not an RSA key")]
     NotRsa,
-    /// An RSA key out of bounds.
-    #[error("the certificate's RSA key is of no use: {0}")]
+    /// The RSA key is malformed or out of range.
+    #[error("the certificate's RSA key is unusable: {0}")]
     Key(KeyError),
-    /// The certificate could not be made.
-    #[error("no certificate could be made: {0}")]
+    /// The certificate could not be created.
+    #[error("cannot create a certificate: {0}")]
     NotMade(&'static str),
 }
 
@@ -62,36 +62,37 @@ impl Certificate {
         Ok(Self { der, key })
     }
 
-    /// The certificate as it came.
+    /// Returns the original DER encoding.
     pub const fn der(&self) -> &Bytes {
         &self.der
     }
 
-    /// The key that verifies its owner's signatures.
+    /// Returns the public key.
     pub const fn key(&self) -> &PublicKey {
         &self.key
     }
 
-    /// The MD5 hash under which directories list it (MS-MQMQ 2.2.22). It proves nothing.
+    /// Returns the MD5 digest under which directories list the certificate (MS-MQMQ 2.2.22). It is a lookup key, not a
+    /// proof.
     pub fn digest(&self) -> [u8; 16] {
         md5::Md5::digest(&self.der).into()
     }
 
-    /// Whom it names and who issued it, for people: whatever its maker wrote there, made harmless for a terminal and short.
+    /// Describes subject and issuer for display. The names are untrusted, so they are escaped and truncated.
     pub fn names(&self) -> String {
         let Ok(certificate) = x509_cert::Certificate::from_der(&self.der) else { return "without names".to_owned() };
         let tbs = certificate.tbs_certificate();
         let subject = Readable(tbs.subject().to_string());
         if tbs.issuer() == tbs.subject() {
-            return format!("\"{subject}\", its own issuer");
+            return format!("\"{subject}\", self-signed");
         }
         format!("\"{subject}\", issued by \"{}\"", Readable(tbs.issuer().to_string()))
     }
 
-    /// A self-signed certificate as MSMQ makes them for users, "internal" ones: v3, `O=MSMQ`, the machine as
+    /// Creates a self-signed certificate like MSMQ's "internal" user certificates: v3, `O=MSMQ`, the machine as
     /// `OU`, the user as `CN`, signed with SHA-256.
     ///
-    /// It begins at `not_before`, in seconds since 1970 (UTC), and is valid for `days`.
+    /// It is valid from `not_before` (Unix seconds) for `days`.
     pub fn internal<R: TryCryptoRng + ?Sized>(
         key: &PrivateKey,
         user: &str,
@@ -107,8 +108,8 @@ impl Certificate {
             return Err(NOT_MADE("its dates must be between 1970 and 2049"));
         };
         let mut serial = [0; 16];
-        random.try_fill_bytes(&mut serial).map_err(|_| NOT_MADE("the source of randomness failed"))?;
-        // A serial number is positive and not zero.
+        random.try_fill_bytes(&mut serial).map_err(|_| NOT_MADE("the random number generator failed"))?;
+        // The serial number must be positive.
         let [first, ..] = &mut serial;
         *first = *first & 0x7F | 0x40;
         let encoding = |_| NOT_MADE("a name in it can't be encoded");
@@ -122,19 +123,19 @@ impl Certificate {
             CertificateBuilder::new(profile, serial, Validity::new(begin, end), info).map_err(unsigned)?;
         let hash = sha2::Sha256::digest(builder.finalize(&signer).map_err(unsigned)?);
         let value = key.sign(HashAlgorithm::Sha256.digest_info(), &hash, random);
-        let value = value.ok_or(NOT_MADE("its key is too short, or the source of randomness failed"))?;
+        let value = value.ok_or(NOT_MADE("its key is too short, or the random number generator failed"))?;
         let value = BitString::from_bytes(&value).map_err(encoding)?;
         let made = builder.assemble(value, &signer).map_err(unsigned)?;
         Self::from_der(made.to_der().map_err(encoding)?.into())
     }
 }
 
-/// A name without control characters, those that turn the direction of writing among them.
+/// Displays a name truncated, with control and bidirectional formatting characters escaped.
 struct Readable(String);
 
 impl fmt::Display for Readable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Characters; escapes count as what they are written with.
+        /// Maximum length in characters, after escaping.
         const LONGEST: usize = 120;
         let mut room = LONGEST;
         for character in self.0.chars() {
@@ -155,7 +156,7 @@ impl fmt::Display for Readable {
     }
 }
 
-/// What stands in an internal certificate beside its key: one name for subject and issuer, and what the key is for.
+/// The builder profile of an internal certificate: one name as subject and issuer, and the key usage.
 struct Internal(Name);
 
 impl BuilderProfile for Internal {
@@ -177,7 +178,7 @@ impl BuilderProfile for Internal {
     }
 }
 
-/// `O=MSMQ`, the machine, the user, each as UTF-8.
+/// Builds the name `O=MSMQ, OU=machine, CN=user` with UTF-8 strings.
 fn distinguished_name(user: &str, machine: &str) -> rsa::pkcs8::der::Result<Name> {
     const ORGANIZATION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.10");
     const ORGANIZATIONAL_UNIT: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.11");
@@ -195,15 +196,15 @@ fn distinguished_name(user: &str, machine: &str) -> rsa::pkcs8::der::Result<Name
 /// One certificate of a user's list in the directory (MS-MQMQ 2.2.22).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserCertificate {
-    /// Made by whoever registered it.
+    /// The GUID assigned when the certificate was registered.
     pub identifier: Guid,
     /// The certificate, X.509 in DER.
     pub certificate: Bytes,
 }
 
 impl UserCertificate {
-    /// Reads MQUSERSIGNCERTS (MS-MQMQ 2.2.21), which must take all of `bytes`. `None` when the sizes do not fit, or a
-    /// digest is not that of its certificate.
+    /// Decodes MQUSERSIGNCERTS (MS-MQMQ 2.2.21), which must fill `bytes` exactly. Returns `None` if a size is wrong or
+    /// a digest does not match its certificate.
     pub fn decode_all(bytes: &Bytes) -> Option<Vec<Self>> {
         let (count, mut rest) = bytes.split_first_chunk()?;
         let mut all = Vec::new();
@@ -234,7 +235,7 @@ impl UserCertificate {
     }
 }
 
-/// Bits of the key and the digest: a certificate's names are whatever its maker wrote.
+/// Shows only the key size and digest, because a certificate's names are untrusted.
 impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Certificate({} bits, md5 ", self.key.bits())?;

@@ -12,25 +12,25 @@ use rc2::Rc2;
 use rc4::Rc4;
 use subtle::{Choice, ConstantTimeEq, ConstantTimeLess};
 
-/// What `EncryptionAlgorithm` names.
+/// A body cipher, as identified by the `EncryptionAlgorithm` field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Cipher {
-    /// FIPS 197 with 128 bits.
+    /// AES with a 128-bit key (FIPS 197).
     Aes128,
-    /// FIPS 197 with 192 bits.
+    /// AES with a 192-bit key (FIPS 197).
     Aes192,
-    /// FIPS 197 with 256 bits.
+    /// AES with a 256-bit key (FIPS 197).
     Aes256,
-    /// RFC 2268, with 40 or 128 bits.
+    /// RC2 with a 40-bit or 128-bit key (RFC 2268).
     Rc2,
-    /// The stream cipher, with 40 or 128 bits.
+    /// The RC4 stream cipher with a 40-bit or 128-bit key.
     Rc4,
 }
 
-/// Which way a key was used where the specification leaves it open.
+/// How an RC2 or RC4 key is applied, where the specification is ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyForm {
-    /// As it was transported, all of its bits effective: the default.
+    /// The key as transported, with all bits effective. This is the default.
     AsTransported,
     /// A 40-bit key with eleven zero bytes of salt.
     ZeroSalt,
@@ -65,7 +65,7 @@ impl Cipher {
         }
     }
 
-    /// The word of the configuration.
+    /// Returns the name used in the configuration.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Aes128 => "aes128",
@@ -76,7 +76,7 @@ impl Cipher {
         }
     }
 
-    /// Octets of a block; a stream cipher has blocks of one.
+    /// Returns the block size in bytes; 1 for a stream cipher.
     pub(super) const fn block_size(self) -> usize {
         match self {
             Self::Aes128 | Self::Aes192 | Self::Aes256 => 16,
@@ -85,7 +85,7 @@ impl Cipher {
         }
     }
 
-    /// Whether so many octets can be a ciphertext at all.
+    /// Returns whether `length` is a valid ciphertext length.
     pub(super) const fn may_have_length(self, length: usize) -> bool {
         match self {
             Self::Rc4 => true,
@@ -93,7 +93,7 @@ impl Cipher {
         }
     }
 
-    /// The ways in which a key of so many octets may have been used, the default first.
+    /// Returns the ways in which a key of `key_size` bytes may have been applied, the default first.
     pub(super) const fn key_forms(self, key_size: usize) -> &'static [KeyForm] {
         match (self, key_size) {
             (Self::Rc2, 16) => &[KeyForm::AsTransported, KeyForm::Effective40],
@@ -102,7 +102,7 @@ impl Cipher {
         }
     }
 
-    /// Encrypts `plaintext`. `None` when the key has no length of this cipher's.
+    /// Encrypts `plaintext`. Returns `None` if the key length is invalid for this cipher.
     pub(super) fn encrypt(self, key: &[u8], plaintext: &[u8]) -> Option<Vec<u8>> {
         let block = self.block_size();
         let mut text = Vec::with_capacity(plaintext.len() + block);
@@ -121,8 +121,9 @@ impl Cipher {
         Some(text)
     }
 
-    /// Decrypts `ciphertext`, whose length [may be](Self::may_have_length) one. `None` when the key has no length of
-    /// this cipher's. The padding is left on and judged afterwards, so that a wrong key takes as long as a right one.
+    /// Decrypts `ciphertext`, which must have a [valid length](Self::may_have_length). Returns `None` if the key length
+    /// is invalid for this cipher. The padding is checked but not removed, so that a wrong key takes as long as the
+    /// right one.
     pub(super) fn decrypt(self, key: &[u8], form: KeyForm, ciphertext: &[u8]) -> Option<Decrypted> {
         let mut text = ciphertext.to_vec();
         match self {
@@ -143,23 +144,23 @@ impl Cipher {
     }
 }
 
-/// The words of the configuration.
+/// Formats as the name used in the configuration.
 impl fmt::Display for Cipher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// What came out of a decryption: right, or anything.
+/// The raw output of a decryption, which is garbage if the key was wrong.
 pub(super) struct Decrypted {
     text: Vec<u8>,
-    /// Octets of the padding; means nothing when it is no padding.
+    /// Padding length in bytes; meaningless unless `well_padded`.
     padding: u8,
     pub(super) well_padded: Choice,
 }
 
 impl Decrypted {
-    /// The longer a padding, the less likely it is one by chance.
+    /// Returns the padding length. A longer padding is less likely to be valid by chance.
     pub(super) const fn padding(&self) -> u8 {
         self.padding
     }
@@ -171,8 +172,8 @@ impl Decrypted {
     }
 }
 
-/// The padding at the end of `text` and whether it is one (RFC 2898 6.1.1): n octets of value n, from 1 to a block.
-/// Takes the same time whatever the last block is.
+/// Returns the padding length of `text` and whether the padding is valid (RFC 2898 6.1.1): n bytes of value n, from 1
+/// to the block size. Runs in constant time.
 fn padding(text: &[u8], block: usize) -> (u8, Choice) {
     let last = text.get(text.len().saturating_sub(block)..).unwrap_or_default();
     let count = last.last().copied().unwrap_or_default();
@@ -194,7 +195,7 @@ fn decrypt_cbc<C: BlockCipherDecrypt>(cipher: C, text: &mut [u8]) {
     cbc::Decryptor::inner_iv_init(cipher, &Array::default()).decrypt_blocks(blocks);
 }
 
-/// RC2 with as many effective bits as the key has, or as the form says.
+/// Creates an RC2 cipher with the effective key length that `form` selects.
 fn rc2(key: &[u8], form: KeyForm) -> Option<Rc2> {
     match (form, key.len()) {
         (KeyForm::AsTransported, 5 | 16) => Some(Rc2::new_with_eff_key_len(key, key.len() * 8)),
@@ -204,7 +205,7 @@ fn rc2(key: &[u8], form: KeyForm) -> Option<Rc2> {
     }
 }
 
-/// A 40-bit key and its salt of zeros.
+/// Extends a 40-bit key with a salt of zeros.
 fn salted(key: &[u8]) -> Option<[u8; 16]> {
     let mut salted = [0; 16];
     salted.first_chunk_mut::<5>()?.copy_from_slice(key.first_chunk::<5>()?);

@@ -1,4 +1,4 @@
-//! One does the work, the others await it.
+//! Single-flight key unwrapping: one caller performs the RSA operation, and others with the same key await its result.
 
 use std::fmt;
 use std::pin::Pin;
@@ -12,10 +12,10 @@ use super::UnwrappedKeys;
 use super::key_cache::{KeyId, lock};
 use crate::mqqb::wire::Guid;
 
-/// Whose key, and which.
+/// Identifies an encrypted key by its source machine and ID.
 type Route = (Guid, KeyId);
 
-/// The flights that are under way: no more than there are callers.
+/// The RSA operations in progress. Bounded by the number of callers.
 #[derive(Default)]
 pub(super) struct Flights {
     flying: DashMap<Route, Arc<State>>,
@@ -27,7 +27,7 @@ impl Flights {
         self.flying.entry((source, id))
     }
 
-    /// Nobody joins the flights that are under way any more. They land for those who wait already.
+    /// Prevents new callers from joining the operations in progress. Existing waiters still get their results.
     pub(super) fn forget(&self) {
         self.flying.clear();
     }
@@ -43,9 +43,9 @@ impl fmt::Debug for Flights {
     }
 }
 
-/// The right and duty to do an RSA operation that others wait for. Dropped, it lets the next one begin; dropped without
-/// having landed, it says so to those who wait.
-#[must_use = "others wait for it"]
+/// The obligation to perform an RSA operation that other callers may await. Dropping it allows a new operation for the
+/// key; if it has no result yet, the waiters get `None`.
+#[must_use = "other callers wait for its result"]
 pub struct Flight {
     route: Route,
     state: Arc<State>,
@@ -60,7 +60,7 @@ impl Flight {
         Self { route, state, flights: Arc::clone(flights) }
     }
 
-    /// Hands what came out of the RSA operation to those who wait. Each has to open its own body with it.
+    /// Passes the unwrapped keys to the waiters, each of which decrypts its own body.
     pub fn land(&self, keys: &UnwrappedKeys) {
         self.flights.rsa_operations.fetch_add(keys.operations(), Ordering::Relaxed);
         self.state.end(Progress::Landed(keys.clone()));
@@ -69,7 +69,7 @@ impl Flight {
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        // Another one may have begun since this one was forgotten.
+        // The entry may belong to a newer operation if the table was cleared meanwhile.
         self.flights.flying.remove_if(&self.route, |_, state| Arc::ptr_eq(state, &self.state));
         self.state.end(Progress::Lost);
     }
@@ -81,7 +81,7 @@ impl fmt::Debug for Flight {
     }
 }
 
-/// How far a flight is.
+/// The state of an RSA operation, shared with its waiters.
 pub(super) struct State(Mutex<Progress>);
 
 enum Progress {
@@ -95,7 +95,7 @@ impl State {
         Landing(Arc::clone(self))
     }
 
-    /// Only the first end counts.
+    /// Sets the result and wakes the waiters. Later calls have no effect.
     fn end(&self, end: Progress) {
         let mut progress = lock(&self.0);
         if let Progress::Flying(waiting) = &mut *progress {
@@ -107,7 +107,7 @@ impl State {
     }
 }
 
-/// Another one's RSA operation: a future of what comes out of it, for whatever runs futures. `None` when it gave up.
+/// A future for the result of another caller's RSA operation; `None` if that was cancelled. Works with any executor.
 #[must_use = "it does nothing unless awaited"]
 pub struct Landing(Arc<State>);
 

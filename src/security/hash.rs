@@ -2,20 +2,20 @@ use std::fmt;
 
 use sha2::Digest;
 
-/// What `HashAlgorithm` names (MS-MQMQ 2.2.19.3), from the weakest to the strongest.
+/// A signature hash, as identified by the `HashAlgorithm` field (MS-MQMQ 2.2.19.3). Ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HashAlgorithm {
-    /// RFC 1319; not computed here.
+    /// MD2 (RFC 1319); not supported.
     Md2,
-    /// RFC 1320; not computed here.
+    /// MD4 (RFC 1320); not supported.
     Md4,
-    /// RFC 1321.
+    /// MD5 (RFC 1321).
     Md5,
-    /// FIPS 180.
+    /// SHA-1 (FIPS 180).
     Sha1,
-    /// FIPS 180.
+    /// SHA-256 (FIPS 180).
     Sha256,
-    /// FIPS 180; what a sender should use.
+    /// SHA-512 (FIPS 180), the recommended algorithm for senders.
     Sha512,
 }
 
@@ -56,7 +56,7 @@ impl HashAlgorithm {
         })
     }
 
-    /// What stands before the hash in a `DigestInfo` (RFC 8017 9.2, note 1); empty for MD2 and MD4.
+    /// Returns the `DigestInfo` prefix that precedes the hash (RFC 8017 9.2, note 1); empty for MD2 and MD4.
     pub(super) const fn digest_info(self) -> &'static [u8] {
         match self {
             Self::Md2 | Self::Md4 => &[],
@@ -76,7 +76,7 @@ impl HashAlgorithm {
         }
     }
 
-    /// Octets of the hash.
+    /// Returns the hash length in bytes.
     pub(super) const fn size(self) -> usize {
         match self {
             Self::Md2 | Self::Md4 | Self::Md5 => 16,
@@ -100,7 +100,7 @@ impl fmt::Display for HashAlgorithm {
     }
 }
 
-/// A hash in the making. A clone goes on from where the original is, so that a long body is hashed once for many endings.
+/// An incremental hash. Cloning keeps its state, so that a long body is hashed once for many candidate suffixes.
 #[derive(Clone)]
 pub(super) enum Hasher {
     Md5(md5::Md5),
@@ -109,7 +109,7 @@ pub(super) enum Hasher {
     Sha512(sha2::Sha512),
 }
 
-/// Nothing of what was hashed.
+/// Omits the hash state.
 impl fmt::Debug for Hasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Hasher")

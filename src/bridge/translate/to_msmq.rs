@@ -11,68 +11,71 @@ use crate::mqqb::wire::{
 };
 use crate::security::SignatureVersion;
 
-/// What a translation needs to know besides the message and its route.
+/// The inputs to a translation to MSMQ other than the message and its route.
 #[derive(Clone, Copy, Debug)]
 pub struct Circumstances<'a> {
-    /// The identifier for a message that brings none of its own.
+    /// The ID to use if the message has no MSMQ ID of its own.
     pub fresh: MessageId,
     /// Seconds since 1970 (UTC).
     pub now: u64,
-    /// Where acknowledgment messages are to go when the route asks for any.
+    /// The administration queue, used if the route requests acknowledgments.
     pub acks: &'a FormatName,
-    /// The queue of ours that leads to an address of the foreign system, for replies to a message that we send.
+    /// Finds the local queue to use as the response queue for a broker reply-to address.
     pub leads_to: &'a dyn LeadsTo,
 }
 
-/// Which of our queues leads to which foreign address.
+/// Maps a broker address to the local MSMQ queue that is forwarded to it.
 pub trait LeadsTo: std::fmt::Debug + Sync {
-    /// The queue, when there is one.
+    /// Returns the local queue that is forwarded to `address`, if any.
     fn queue(&self, address: &Address) -> Option<FormatName>;
 }
 
-/// A message ready to be sent.
+/// A message translated to MSMQ, with its destination.
 #[derive(Clone, Debug)]
 pub struct Translated {
-    /// Where it goes.
+    /// The destination queue.
     pub destination: FormatName,
-    /// What it is.
+    /// The MSMQ message.
     pub message: UserMessage,
 }
 
-/// A message that has no form in MSMQ, however often it is tried.
+/// A permanent error in translating a message to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsendable {
-    /// `{reply_to}` and nothing that says where.
-    #[error("it names no destination: a format name is expected in reply-to or in the header msmq-response-queue{0}")]
+    /// The route sends to `{reply_to}`, but the message has no usable reply address.
+    #[error(
+        "the message has no destination: a format name is expected in reply-to or in the header \
+         msmq-response-queue{0}"
+    )]
     NoDestination(String),
-    /// The destination is not one that messages can be sent to.
+    /// Messages cannot be sent to the destination.
     #[error("{0}")]
     Destination(String),
     /// The label is too long.
     #[error("its label has {0} characters; MSMQ allows {most}", most = MessageProperties::MAX_LABEL_UNITS)]
     Label(usize),
-    /// A header that has a place in MSMQ does not fit there.
+    /// A header's value is invalid for its MSMQ field.
     #[error("its header {name} is {what}")]
     Header {
-        /// The header.
+        /// The header's name.
         name: &'static str,
-        /// What is wrong and what is expected.
+        /// What is wrong with the value.
         what: &'static str,
     },
     /// The packet would be too large.
     #[error("the packet would have {size} bytes; MSMQ allows {limit}")]
     TooLarge {
-        /// Its size.
+        /// The packet size in bytes.
         size: usize,
-        /// The limit.
+        /// The maximum in bytes.
         limit: u32,
     },
-    /// The packet can't be built.
-    #[error("it has no form on the wire: {0}")]
+    /// The packet cannot be encoded.
+    #[error("cannot encode the message as an MSMQ packet: {0}")]
     Wire(String),
 }
 
-/// The MSMQ form of a message from the queue of this route.
+/// Translates a delivery from this route's broker queue to an MSMQ message.
 pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'_>) -> Result<Translated, Unsendable> {
     let signed = match route.protection {
         Protection::Transparent => Signed::read(&incoming.headers)
@@ -85,13 +88,13 @@ pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'
     Ok(translated)
 }
 
-/// The route without the settings that would change what a signature is known to cover.
+/// Returns the route without the settings that would change fields known to be signed.
 fn yielding_to(signed: &Signed, route: &ReturnRoute) -> ReturnRoute {
     let mut route = route.clone();
     let to = &mut route.to;
-    // Every version covers the administration queue.
+    // Every signature version covers the administration queue.
     to.acknowledgments = AckWanted::default();
-    // A transactional message has the bridge as its source, which voids these versions anyway.
+    // A transactional message has the bridge as its source, which invalidates these signature versions anyway.
     if to.delivery != Some(Delivery::Transactional) {
         if signed.covers(SignatureVersion::V2) {
             (to.delivery, to.body_type, to.journal, to.dead_letter) = (None, None, false, false);
@@ -113,14 +116,14 @@ fn translate(
     let destination = destination(incoming, route)?;
     let (machine, field) = address(&destination)?;
     let is_transactional = route.to.delivery == Some(Delivery::Transactional);
-    // A sequence is of the queue manager that counts, and an acknowledgment finds its message by a number that nobody
-    // else gives: a transactional message has none but our own.
+    // A transactional message always gets an ID of the bridge: sequences belong to the sending queue manager, and
+    // acknowledgments are matched by an ordinal that must be unique.
     let own = incoming.message_id.as_deref().and_then(message_id).filter(|_| !is_transactional);
     let id = own.unwrap_or(world.fresh);
     // Seconds fit until 2106.
     let mut message = UserMessage::new(id, u32::try_from(world.now).unwrap_or(u32::MAX), machine, field);
     let priority = incoming.priority.map_or(BaseHeader::DEFAULT_PRIORITY, |priority| priority.min(7));
-    // Nothing overtakes in a sequence.
+    // Transactional messages have priority 0, so that none overtakes another.
     message.base.flags = if is_transactional { 0 } else { u16::from(priority) };
     message.base.time_to_reach_queue = route.to.time_to_reach_queue.map_or(BaseHeader::INFINITE, seconds);
     message.user.time_to_be_received = time_to_be_received(incoming, route);
@@ -136,7 +139,8 @@ fn translate(
     if route.to.journal {
         message.user.flags |= UserHeader::POSITIVE_SOURCE_JOURNAL;
     }
-    // Usually it only says where the message itself goes. A signer may mean it.
+    // A reply address equal to the destination usually just selects the destination, but in a signed message it may be
+    // intended.
     let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
     if let Some(queue) =
         response_queue(incoming, world.leads_to).filter(|queue| may_be_destination || *queue != destination)
@@ -176,7 +180,7 @@ fn translate(
     Ok(Translated { destination, message })
 }
 
-/// Each message is a transaction of its own. Its place in a sequence it gets when it is sent.
+/// Builds the header for a single-message transaction. Its sequence position is assigned later.
 fn transaction(route: &ReturnRoute) -> TransactionHeader {
     let final_ack = if route.to.dead_letter || route.to.journal { TransactionHeader::FINAL_ACK } else { 0 };
     TransactionHeader {
@@ -188,8 +192,8 @@ fn transaction(route: &ReturnRoute) -> TransactionHeader {
     }
 }
 
-/// What a transparent route gives its messages in headers, back in its place, nothing looked at: the claim, the signature
-/// and the key of an encrypted body.
+/// Restores the security header from the AMQP headers of a transparent route, without verifying anything: sender ID,
+/// certificate, signature and encrypted key.
 fn evidence(headers: &Headers, message: &mut UserMessage) -> Result<(), Unsendable> {
     let mut security = SecurityHeader::default();
     if let Some(sender) = text(headers, "msmq-sender-id") {
@@ -216,7 +220,7 @@ fn evidence(headers: &Headers, message: &mut UserMessage) -> Result<(), Unsendab
     let encrypted = match headers.get("msmq-encrypted") {
         Some(Value::Bool(encrypted)) => *encrypted,
         Some(Value::Null) | None => !key.data.is_empty(),
-        Some(_) => return Err(Unsendable::Header { name: "msmq-encrypted", what: "no truth value" }),
+        Some(_) => return Err(Unsendable::Header { name: "msmq-encrypted", what: "not a boolean" }),
     };
     if encrypted {
         if key.data.is_empty() {
@@ -234,11 +238,11 @@ fn evidence(headers: &Headers, message: &mut UserMessage) -> Result<(), Unsendab
     Ok(())
 }
 
-/// `SecurityHeader.Flags.ST`: whose identifier a sender's is.
+/// Values of `SecurityHeader.Flags.ST`, the type of the sender ID.
 const USER: u16 = 1;
 const QUEUE_MANAGER: u16 = 2;
 
-const MISSING: &str = "missing, and the others say that it is there";
+const MISSING: &str = "missing, but the other security headers require it";
 
 fn item(headers: &Headers, name: &'static str) -> Result<SecurityItem, Unsendable> {
     match headers.get(name) {
@@ -252,7 +256,7 @@ fn needed(headers: &Headers, name: &'static str) -> Result<u32, Unsendable> {
     integer(headers, name)?.ok_or(Unsendable::Header { name, what: MISSING })
 }
 
-/// `ProviderInfo` (MS-MQMQ 2.2.20.6): type, name, NUL.
+/// Builds `ProviderInfo` (MS-MQMQ 2.2.20.6): type, name, NUL.
 fn provider_info(headers: &Headers) -> Result<SecurityItem, Unsendable> {
     let Some(name) = text(headers, "msmq-provider-name") else { return Ok(SecurityItem::default()) };
     let mut info = BytesMut::new();
@@ -262,7 +266,7 @@ fn provider_info(headers: &Headers) -> Result<SecurityItem, Unsendable> {
     Ok(SecurityItem::new(info.freeze()))
 }
 
-/// The packet of a translated message.
+/// Encodes a translated message as a packet.
 pub fn encode(message: &UserMessage) -> Result<Bytes, Unsendable> {
     let size = message.properties.body.len() + message.properties.extension.len();
     if size > MAX_PACKET_SIZE as usize {
@@ -290,7 +294,7 @@ fn destination(incoming: &Incoming, route: &ReturnRoute) -> Result<FormatName, U
                 check_sendable(&name).map_err(Unsendable::Destination)?;
                 return Ok(name);
             }
-            // Said by whoever wrote it: shown short, for it may be anything.
+            // The error quotes the publisher's text, which may be of any length.
             Err(error) => why = format!("; {}", shortened(&error.to_string())),
         }
     }
@@ -305,7 +309,7 @@ fn shortened(text: &str) -> String {
     text.chars().take(LONGEST).chain(['…']).collect()
 }
 
-/// The queue manager that the packet is for, null for a direct name (A-33), and the destination's field.
+/// Returns the packet's queue manager address, which is null for a direct name (A-33), and its destination field.
 fn address(destination: &FormatName) -> Result<(Guid, QueueField), Unsendable> {
     let machine = match destination {
         FormatName::Private { machine, .. } => *machine,
@@ -313,29 +317,32 @@ fn address(destination: &FormatName) -> Result<(Guid, QueueField), Unsendable> {
     };
     match QueueField::naming(destination, machine) {
         Some(field) => Ok((machine, field)),
-        None => Err(Unsendable::Destination(format!("{destination} can't stand in a packet"))),
+        None => Err(Unsendable::Destination(format!(
+            "{destination} cannot be encoded as the destination of an MSMQ packet"
+        ))),
     }
 }
 
-/// An identifier of MSMQ, which is kept, so that the receiver knows a repeat.
+/// Parses an MSMQ message ID. It is reused, so that the receiver can detect duplicates.
 fn message_id(text: &str) -> Option<MessageId> {
     text.parse().ok().filter(|id: &MessageId| !id.source.is_null())
 }
 
-/// An identifier of MSMQ, or a bare GUID as other systems use them. What is neither has no place in 20 bytes.
+/// Returns the correlation ID from the property or the header; all zeros unless it is an MSMQ ID or a bare GUID.
 fn correlation_id(incoming: &Incoming) -> [u8; MessageId::SIZE] {
     let given = incoming.correlation_id.as_deref().or_else(|| text(&incoming.headers, "msmq-correlation-id"));
     given.map_or([0; MessageId::SIZE], correlation)
 }
 
-/// The 20 bytes that a correlation id is in MSMQ; all zero for what has no place in them.
+/// Converts an MSMQ ID or a bare GUID to the 20 bytes of a correlation ID; all zeros for any other text.
 pub(super) fn correlation(text: &str) -> [u8; MessageId::SIZE] {
     let bare = |text: &str| text.trim().parse().ok().map(|source| MessageId { source, ordinal: 0 });
     // Applications may use any 20 bytes, also with a null GUID.
     text.parse().ok().or_else(|| bare(text)).map_or([0; MessageId::SIZE], MessageId::to_wire)
 }
 
-/// The queue for replies: what the header says, else the queue of ours that leads to the AMQP address for replies.
+/// Returns the response queue: from the header, else from reply-to as a format name or as an address that a local queue
+/// is forwarded to.
 fn response_queue(incoming: &Incoming, leads_to: &dyn LeadsTo) -> Option<FormatName> {
     let named = |text: &str| text.parse::<FormatName>().ok();
     let from_header = text(&incoming.headers, "msmq-response-queue").and_then(named);
@@ -347,7 +354,7 @@ fn response_queue(incoming: &Incoming, leads_to: &dyn LeadsTo) -> Option<FormatN
 }
 
 fn time_to_be_received(incoming: &Incoming, route: &ReturnRoute) -> u32 {
-    // A part of a second counts as one: a message must not expire before its sender said.
+    // Round up, so that a message does not expire earlier than its publisher specified.
     let own = incoming.expiration.map(|milliseconds| milliseconds.div_ceil(1000));
     let configured = route.to.time_to_be_received.map(|time| time.as_secs());
     match (own, configured) {
@@ -361,7 +368,7 @@ fn seconds(time: std::time::Duration) -> u32 {
     clamp(time.as_secs())
 }
 
-/// The longest finite time, when it is longer.
+/// Limits a number of seconds to the longest finite MSMQ time.
 fn clamp(seconds: u64) -> u32 {
     u32::try_from(seconds).unwrap_or(BaseHeader::INFINITE).min(BaseHeader::INFINITE - 1)
 }
@@ -381,18 +388,18 @@ fn label(headers: &Headers) -> Result<Option<WideText>, Unsendable> {
     let label = match headers.get("msmq-label") {
         None | Some(Value::Null) => return Ok(None),
         Some(_) if let Some(label) = text(headers, "msmq-label") => WideText::from_text(label),
-        Some(_) => return Err(Unsendable::Header { name: "msmq-label", what: "no text" }),
+        Some(_) => return Err(Unsendable::Header { name: "msmq-label", what: "not text" }),
     };
     if label.units() > MessageProperties::MAX_LABEL_UNITS {
         return Err(Unsendable::Label(label.units()));
     }
     if label.as_wire().chunks_exact(2).any(|unit| unit == [0, 0]) {
-        return Err(Unsendable::Header { name: "msmq-label", what: "not whole: MSMQ ends a label at a NUL" });
+        return Err(Unsendable::Header { name: "msmq-label", what: "invalid: an MSMQ label cannot contain a NUL" });
     }
     Ok(Some(label))
 }
 
-/// The table of content types, backwards: only what is certain about the bytes.
+/// Maps a content type back to a body type, only where the match is certain.
 fn body_type(content_type: Option<&str>) -> u32 {
     const BSTR: u32 = 8;
     const LPSTR: u32 = 30;
@@ -402,12 +409,12 @@ fn body_type(content_type: Option<&str>) -> u32 {
         "text/plain;charset=utf-16le" => BSTR,
         "text/plain" => LPSTR,
         "application/octet-stream" => BYTES,
-        // Unspecified: formatters of XML and JSON look at the body alone.
+        // Unspecified; XML and JSON formatters ignore the body type.
         _ => 0,
     }
 }
 
-/// What the message brings, byte for byte; else what the route makes of its headers.
+/// Returns `msmq-extension` byte for byte, or else builds the extension from the headers as the route specifies.
 fn extension(
     incoming: &Incoming,
     route: &ReturnRoute,
@@ -434,6 +441,6 @@ fn integer(headers: &Headers, name: &'static str) -> Result<Option<u32>, Unsenda
             Ok(value) => Ok(Some(value)),
             Err(_) => Err(Unsendable::Header { name, what: "not between 0 and 4294967295" }),
         },
-        Some(_) => Err(Unsendable::Header { name, what: "no integer" }),
+        Some(_) => Err(Unsendable::Header { name, what: "not an integer" }),
     }
 }

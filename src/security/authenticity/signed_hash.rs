@@ -5,7 +5,7 @@ use std::fmt;
 use super::BadSignature;
 use crate::security::{HashAlgorithm, PublicKey};
 
-/// What the key of a certificate makes of a signature.
+/// The hash recovered from a signature with a certificate's key.
 #[derive(Clone, Debug)]
 pub(super) struct SignedHash {
     pub(super) hash: Vec<u8>,
@@ -14,19 +14,20 @@ pub(super) struct SignedHash {
     pub(super) big_endian: bool,
 }
 
-/// Where in its field a signature stands. The field is for one; but the runtime of Windows hands two to its queue manager in
-/// one buffer (MS-MQMP 3.1.5.2), a 1.0 signature or four zero octets, and behind that a 2.0 signature.
+/// The position of a signature within its field. The field is meant for one signature, but the Windows runtime
+/// passes two to its queue manager in one buffer (MS-MQMP 3.1.5.2): a 1.0 signature or four zero bytes, followed by a
+/// 2.0 signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
-    /// It is all there is.
+    /// The signature fills the field.
     Alone,
-    /// Behind something else.
+    /// The signature follows other data.
     End,
-    /// Before something else.
+    /// The signature precedes other data.
     Beginning,
 }
 
-/// What the log has behind the reading.
+/// Formats the suffix for the `reading` log field.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -38,7 +39,7 @@ impl fmt::Display for Place {
 }
 
 impl SignedHash {
-    /// Opens the signatures in `value`: at most two, with at most two RSA operations each.
+    /// Recovers the hashes from the signatures in `value`: at most two, with at most two RSA operations each.
     pub(super) fn open_all(value: &[u8], key: &PublicKey, hash: HashAlgorithm) -> Result<Vec<Self>, BadSignature> {
         let size = key.size();
         if value.len() == size {
@@ -55,7 +56,7 @@ impl SignedHash {
         Ok(found)
     }
 
-    /// Little-endian, else big-endian, with a `DigestInfo` or without.
+    /// Tries little-endian, then big-endian, each with or without a `DigestInfo`.
     fn open(value: &[u8], place: Place, key: &PublicKey, hash: HashAlgorithm) -> Option<Self> {
         let mut reversed = value.to_vec();
         reversed.reverse();
@@ -74,7 +75,7 @@ impl SignedHash {
     }
 }
 
-/// What is as long as a signature in a field that is longer, before and behind the other part.
+/// Splits an oversized field into its signature-sized first and last parts, where they exist.
 fn parts(value: &[u8], size: usize) -> (Option<&[u8]>, Option<&[u8]>) {
     match value.strip_prefix(&[0; 4]) {
         Some(rest) if rest.len() == size => (None, Some(rest)),
@@ -85,7 +86,7 @@ fn parts(value: &[u8], size: usize) -> (Option<&[u8]>, Option<&[u8]>) {
     }
 }
 
-/// Takes off the padding of a signature: `00 01 FF … FF 00`, at least eight FF.
+/// Removes the signature padding `00 01 FF … FF 00`, which must have at least eight `FF` bytes.
 fn unpad(encoded: &[u8]) -> Option<&[u8]> {
     let padded = encoded.strip_prefix(&[0, 1])?;
     let padding = padded.iter().take_while(|byte| **byte == 0xFF).count();
