@@ -1,22 +1,23 @@
-//! The timers of MS-MQQB 3.1.2 that concern a session.
+//! The session timers of MS-MQQB 3.1.2.
 //!
-//! A timer here is a pair of moments in a small table. Nothing ticks: whoever drives the session asks for the
-//! [earliest deadline](Timers::next) and comes back then.
+//! Timers are passive entries in a small table: the session's driver asks for the [earliest deadline](Timers::next) and
+//! calls back at that time.
 
 use std::time::Duration;
 
 use super::Moment;
 
-/// The timers of one session.
+/// The kinds of session timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
     /// Session Initialization Timer (3.1.2.1, 3.1.6.6): bounds the whole handshake.
     Initialization,
-    /// Session Cleanup Timer (3.1.2.2, 3.1.6.2): closes a session on which no message went either way.
+    /// Session Cleanup Timer (3.1.2.2, 3.1.6.2): closes an idle session.
     Cleanup,
-    /// Session Ack Wait Timer (3.1.2.4, 3.1.6.3): closes a session whose messages stay unacknowledged in silence.
+    /// Session Ack Wait Timer (3.1.2.4, 3.1.6.3): closes a session when messages are unacknowledged and the peer is
+    /// silent.
     AckWait,
-    /// Session Ack Send Timer (3.1.2.5, 3.1.6.4): bounds how long an acknowledgment is held back to gather more.
+    /// Session Ack Send Timer (3.1.2.5, 3.1.6.4): bounds how long acknowledgments are delayed for batching.
     AckSend,
 }
 
@@ -30,7 +31,7 @@ pub struct Timers {
     running: [Option<Span>; Timer::ALL.len()],
 }
 
-/// From when to when a timer runs.
+/// The start and expiry of a running timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Span {
     since: Moment,
@@ -38,12 +39,12 @@ struct Span {
 }
 
 impl Timers {
-    /// Starts a timer, or starts it anew.
+    /// Starts or restarts a timer.
     pub fn start(&mut self, timer: Timer, now: Moment, duration: Duration) {
         *self.slot(timer) = Some(Span { since: now, until: now + duration });
     }
 
-    /// Starts a timer unless it runs already and ends sooner.
+    /// Starts a timer, unless it is running and expires sooner.
     pub fn start_or_shorten(&mut self, timer: Timer, now: Moment, duration: Duration) {
         let slot = self.slot(timer);
         let until = now + duration;
@@ -52,7 +53,7 @@ impl Timers {
         }
     }
 
-    /// Starts a timer unless it runs already.
+    /// Starts a timer, unless it is running.
     pub fn start_if_stopped(&mut self, timer: Timer, now: Moment, duration: Duration) {
         if self.slot(timer).is_none() {
             self.start(timer, now, duration);
@@ -64,22 +65,22 @@ impl Timers {
         *self.slot(timer) = None;
     }
 
-    /// Stops all of them.
+    /// Stops all timers.
     pub fn stop_all(&mut self) {
         self.running = Default::default();
     }
 
-    /// Whether a running timer has more than three quarters of its time behind it (3.1.7.11).
+    /// Returns whether more than three quarters of a running timer have elapsed (3.1.7.11).
     pub fn is_mostly_over(&self, timer: Timer, now: Moment) -> bool {
         self.running[timer as usize].is_some_and(|span| (now - span.since) * 4 > (span.until - span.since) * 3)
     }
 
-    /// The deadline of the timer that ends first.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Moment> {
         self.running.iter().flatten().map(|span| span.until).min()
     }
 
-    /// Takes one timer that has ended, in the order of [`Timer`]'s lines, and stops it.
+    /// Stops and returns one expired timer, in the order of [`Timer`]'s variants.
     pub fn take_ended(&mut self, now: Moment) -> Option<Timer> {
         let ended = Timer::ALL.into_iter().find(|timer| self.slot(*timer).is_some_and(|span| span.until <= now))?;
         self.stop(ended);

@@ -6,7 +6,7 @@ use super::{CloseCause, Event, Session, State};
 use crate::timers::Timer;
 use crate::wire::{ConnectionParameters, EstablishConnection};
 
-/// The four packets that open a session (MS-MQQB 3.1.5.2.3, 3.1.5.3, 3.1.5.4).
+/// The handshake: the four packets that open a session (MS-MQQB 3.1.5.2.3, 3.1.5.3, 3.1.5.4).
 impl Session {
     pub(super) fn handle_establish(&mut self, packet: &EstablishConnection) -> Result<(), CloseCause> {
         match &mut self.state {
@@ -27,7 +27,7 @@ impl Session {
         }
     }
 
-    /// 3.1.5.3.1. Our own GUID is in the answer even when it refuses.
+    /// Answers `EstablishConnection` (3.1.5.3.1). The answer carries the local GUID even if it is a refusal.
     fn answer_request(&mut self, request: &EstablishConnection, refusal: Option<String>) -> Result<(), CloseCause> {
         if request.internal.refused {
             return Err(CloseCause::Refused);
@@ -46,9 +46,10 @@ impl Session {
         cause.map_or(Ok(()), Err)
     }
 
-    /// 3.1.5.3.2. A direct format name leaves open which queue manager answers.
+    /// Processes the answer to `EstablishConnection` (3.1.5.3.2). For a direct format name any queue manager may answer
+    ///
     ///
-    /// The round trip is measured with the moment we remember, not with the time stamp that the answer repeats.
+    /// The round trip is measured from the locally recorded send time, not from the timestamp echoed in the answer.
     fn handle_answer(&mut self, answer: &EstablishConnection) -> Result<(), CloseCause> {
         let State::WaitingForAnswer { server, asked } = self.state else { return Ok(()) };
         let own = self.settings.local;
@@ -74,7 +75,8 @@ impl Session {
         Ok(())
     }
 
-    /// 3.1.5.4.1: the initiator's time-outs hold for both sides, and are repeated to it as they came.
+    /// Answers `ConnectionParameters` (3.1.5.4.1). The initiator's timeouts apply to both sides and are echoed
+    /// unchanged.
     fn answer_parameters(&mut self, request: &ConnectionParameters, direct: bool) -> Result<(), CloseCause> {
         if request.internal.refused {
             return Err(CloseCause::Refused);
@@ -88,7 +90,7 @@ impl Session {
         Ok(())
     }
 
-    /// 3.1.5.4.2: of the answer only the window counts.
+    /// Processes the answer to `ConnectionParameters` (3.1.5.4.2). Only its window size is used.
     fn handle_answered_parameters(
         &mut self,
         answer: &ConnectionParameters,

@@ -2,27 +2,26 @@ use std::collections::VecDeque;
 
 use super::open::on_the_wire;
 
-/// How many recoverable messages one acknowledgment reaches: the bits of `RecoverableMsgAckFlags`.
+/// The number of recoverable messages that one acknowledgment can cover: the bits of `RecoverableMsgAckFlags`.
 pub(super) const BIT_FIELD: u64 = 32;
 
-/// How many recoverable messages express ones may pass. Each frees a place in its sender's window, and comes again if the
-/// session breaks.
+/// The maximum number of unsettled recoverable messages that express ones may overtake. Each frees a slot in the
+/// sender's window, and is resent if the session breaks.
 const MOST_PASSED: usize = 64;
 
-/// What came in on a session and what of it is acknowledged (MS-MQQB 3.1.1.4, 3.1.5.8.2, 3.1.5.8.7).
+/// Tracks which received messages of a session are settled and acknowledged (MS-MQQB 3.1.1.4, 3.1.5.8.2, 3.1.5.8.7).
 ///
-/// Messages are numbered from 1, the recoverable ones a second time among themselves. Both numbers are 16 bits
-/// on the wire; here they never wrap.
+/// All messages are numbered from 1, and recoverable ones are also numbered separately. Both numbers are 16 bits on the
+/// wire; here they never wrap.
 ///
-/// INVARIANT: `acknowledged <= settled <= received`, for either numbering, and a recoverable message counts as
-/// settled only when all before it are. So an acknowledgment is true in each of the ways the specification can be read: whether
-/// a sender takes `RecoverableMsgAckSeqNumber` as "everything up to here" (3.1.5.5.3) or the bits for the truth
-/// it drops nothing that is not safe; and no recoverable message is acknowledged by its bit before
-/// `AckSequenceNumber` covers it, which would leak a place in the window of a sender that counts that number only
-/// (3.1.5.5.1).
+/// INVARIANT: `acknowledged <= settled <= received` in both numberings, and a recoverable message counts as settled
+/// only when all earlier ones are. This makes acknowledgments correct under every reading of the specification. A
+/// sender deletes nothing unsafe, whether it treats `RecoverableMsgAckSeqNumber` as cumulative (3.1.5.5.3) or trusts
+/// only the bits. And no recoverable message is acknowledged by its bit before `AckSequenceNumber` covers it,
+/// which would leak a window slot in a sender that counts only that number (3.1.5.5.1).
 ///
-/// `AckSequenceNumber` deletes express messages only (3.1.5.5.2). So it may pass unsettled recoverable messages to reach
-/// a settled express one.
+/// `AckSequenceNumber` deletes only express messages (3.1.5.5.2), so it may pass unsettled recoverable messages to
+/// reach a settled express one.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     received: Count,
@@ -34,7 +33,7 @@ pub(super) struct Inbound {
     passed: VecDeque<Place>,
 }
 
-/// A number of messages, and how many of them were recoverable.
+/// A count of messages, and of the recoverable ones among them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Count {
     pub(super) all: u64,
@@ -48,17 +47,17 @@ impl Count {
     }
 }
 
-/// A message whose receipt is out, or waits for one before it.
+/// A received message that is unsettled, or waits for an earlier one to be settled.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     number: u64,
     recoverable: bool,
-    /// Its sender keeps it when `AckSequenceNumber` covers it.
+    /// Whether the sender keeps the message even when `AckSequenceNumber` covers it.
     passable: bool,
     settled: bool,
 }
 
-/// The half of a `SessionHeader` that acknowledges.
+/// The acknowledging fields of a `SessionHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Acknowledgment {
     pub(super) sequence_number: u16,
@@ -67,16 +66,16 @@ pub(super) struct Acknowledgment {
 }
 
 impl Inbound {
-    /// Counts a message that came, and gives it its number.
+    /// Counts a received message and returns its number.
     pub(super) fn receive(&mut self, recoverable: bool) -> u64 {
         self.received.add(recoverable);
-        // A sender may take the recoverable number 0 for "express".
+        // A sender may interpret the recoverable number 0 as "express".
         let passable = recoverable && on_the_wire(self.received.recoverable) != 0;
         self.open.push_back(Place { number: self.received.all, recoverable, passable, settled: false });
         self.received.all
     }
 
-    /// Marks a message as settled. Numbers that are not open are ignored.
+    /// Marks a message as settled. Ignores numbers that are not pending.
     pub(super) fn settle(&mut self, number: u64) {
         let was_passed = number <= self.settled.all;
         let places = if was_passed { &mut self.passed } else { &mut self.open };
@@ -95,7 +94,7 @@ impl Inbound {
         }
     }
 
-    /// Covers the settled express messages that have only recoverable ones in their way.
+    /// Advances over settled express messages that are preceded only by recoverable ones.
     fn pass_to_express(&mut self) {
         loop {
             let room = MOST_PASSED.saturating_sub(self.passed.len());
@@ -106,17 +105,17 @@ impl Inbound {
         }
     }
 
-    /// What came.
+    /// Returns the count of received messages.
     pub(super) const fn received(&self) -> Count {
         self.received
     }
 
-    /// How many messages have come and are not settled, or wait for one before them that is not.
+    /// Returns the number of received messages that are unsettled or wait for an earlier unsettled one.
     pub(super) fn unsettled(&self) -> usize {
         self.passed.len() + self.open.len()
     }
 
-    /// Settled, and not acknowledged yet.
+    /// Returns the count of messages that are settled but not yet acknowledged.
     pub(super) const fn owed(&self) -> Count {
         Count {
             all: self.settled.all - self.acknowledged.all,
@@ -124,7 +123,7 @@ impl Inbound {
         }
     }
 
-    /// Received, and not acknowledged yet.
+    /// Returns the count of messages that are received but not yet acknowledged.
     pub(super) const fn unacknowledged(&self) -> Count {
         Count {
             all: self.received.all - self.acknowledged.all,
@@ -132,10 +131,10 @@ impl Inbound {
         }
     }
 
-    /// Acknowledges what is owed, as far as the bits reach.
+    /// Acknowledges the settled messages, up to the 32 recoverable ones that the bit field can cover.
     pub(super) fn acknowledge(&mut self) -> Acknowledgment {
         let recoverable = self.owed().recoverable.min(BIT_FIELD);
-        // 0 says "none since the last header", with no bit set.
+        // 0 with no bit set means "none since the last header".
         let first = if recoverable == 0 { 0 } else { self.acknowledged.recoverable + 1 };
         self.acknowledged.all = self.settled.all;
         self.acknowledged.recoverable += recoverable;

@@ -11,45 +11,47 @@ use crate::Moment;
 use crate::timers::{Timer, Timers};
 use crate::wire::{Frame, SessionAck, SessionHeader, UserMessage};
 
-/// How often a sender hears from us while its messages are unsettled: half of the shortest legal `AckTimeout`. Any
-/// `SessionAck` restarts its Session Ack Wait Timer (3.1.5.5.5).
+/// The keep-alive interval while received messages are unsettled: half of the shortest legal `AckTimeout`. Any
+/// `SessionAck` restarts the sender's Session Ack Wait Timer (3.1.5.5.5).
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// A session that is open: what it has received and sent, and when it acknowledges.
+/// The state of an open session: received and sent messages, and acknowledgment timing.
 #[derive(Debug)]
 pub(super) struct Open {
     pub(super) inbound: Inbound,
     pub(super) outbound: Outbound,
     own_window: u16,
     timeouts: Timeouts,
-    /// `SessionActive`: a message went one way or the other since the Session Cleanup Timer last ended.
+    /// `SessionActive`: a message was sent or received since the Session Cleanup Timer last expired.
     active: bool,
-    /// `ReceivedAck`: a packet came since the Session Ack Wait Timer last ended.
+    /// `ReceivedAck`: a packet was received since the Session Ack Wait Timer last expired.
     heard: bool,
-    /// The Session Ack Send Timer has ended: what is owed, or will be, is acknowledged at once.
+    /// Set when the Session Ack Send Timer has expired: settled messages are then acknowledged immediately.
     overdue: bool,
     keep_alive: KeepAlive,
 }
 
-/// The `SessionAck` that goes out although it may acknowledge nothing.
+/// The schedule of keep-alive `SessionAck` packets, which are sent even if they acknowledge nothing.
 #[derive(Debug, Default)]
 struct KeepAlive {
     next: Option<Moment>,
     is_due: bool,
 }
 
-/// What happens on an open session (MS-MQQB 3.1.5.5, 3.1.5.8, 3.1.6.2 to 3.1.6.4).
+/// Packet and timer handling of an open session (MS-MQQB 3.1.5.5, 3.1.5.8, 3.1.6.2 to 3.1.6.4).
 impl Session {
-    /// 3.1.5.8. Every packet that is not internal counts, whatever it says and whatever becomes of it.
+    /// Processes a user message (3.1.5.8). Every non-internal packet is counted, regardless of its content and outcome
+    ///
     pub(super) fn handle_message(&mut self, message: Box<UserMessage>, frame: Frame) -> Result<(), CloseCause> {
         let receipt = self.receive(message.is_recoverable())?;
         let piggy_backed = message.session;
         self.events.push_back(Event::Received { message, frame, receipt });
-        // After the message is counted, and delivered even if the counts do not agree (MS-MQMQ note 14).
+        // Process the header after counting the message. The message is delivered even if the counts differ
+        // (MS-MQMQ note 14).
         piggy_backed.map_or(Ok(()), |session| self.handle_session_header(&session.header))
     }
 
-    /// Counts a message.
+    /// Counts a received message and returns its receipt.
     pub(super) fn receive(&mut self, recoverable: bool) -> Result<Receipt, CloseCause> {
         let State::Open(open) = &mut self.state else { return Err(self.unexpected("UserMessage")) };
         if open.inbound.unsettled() >= usize::from(HALF_RANGE) {
@@ -64,7 +66,7 @@ impl Session {
         Ok(Receipt { session: self.identity, number })
     }
 
-    /// 3.1.5.5.
+    /// Processes a `SessionAck` (3.1.5.5).
     pub(super) fn handle_session_ack(&mut self, ack: &SessionAck) -> Result<(), CloseCause> {
         self.handle_session_header(&ack.header)
     }
@@ -86,8 +88,9 @@ impl Session {
         Ok(())
     }
 
-    /// The driver does not read at present, so the other side's silence does not count against it. To be called before
-    /// [`Session::handle_timeout`]. It holds only while messages are unsettled: then keep-alives find a peer that is gone.
+    /// Prevents an acknowledgment timeout while the driver has paused reading. Call it before
+    /// [`Session::handle_timeout`]. It applies only while messages are unsettled, when keep-alives would detect a dead
+    /// peer.
     pub fn excuse_silence(&mut self) {
         if let State::Open(open) = &mut self.state {
             open.heard |= open.inbound.unsettled() > 0;
@@ -106,7 +109,8 @@ impl Session {
         }
     }
 
-    /// 3.1.6.2. A session on which either side waits is not idle, and has a full round after that for the answers.
+    /// Handles the Session Cleanup Timer (3.1.6.2). A session is not idle while either side awaits an acknowledgment,
+    /// nor for one more period after that.
     pub(super) fn end_cleanup_timer(&mut self) -> Result<(), CloseCause> {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         let is_waiting = open.inbound.unsettled() > 0 || open.outbound.is_waiting();
@@ -117,7 +121,7 @@ impl Session {
         Ok(())
     }
 
-    /// 3.1.6.3.
+    /// Handles the Session Ack Wait Timer (3.1.6.3).
     pub(super) fn end_ack_wait_timer(&mut self) -> Result<(), CloseCause> {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         let heard = std::mem::take(&mut open.heard);
@@ -132,7 +136,7 @@ impl Session {
         Ok(())
     }
 
-    /// 3.1.6.4.
+    /// Handles the Session Ack Send Timer (3.1.6.4).
     pub(super) fn end_ack_send_timer(&mut self) {
         if let State::Open(open) = &mut self.state {
             open.overdue = true;
@@ -154,9 +158,9 @@ impl Open {
         }
     }
 
-    /// Takes a message that goes out, and puts it into `transmit`. An acknowledgment that is due or soon will be goes before
-    /// it (3.1.7.1.3, 3.1.7.11), in a packet of its own: whether `PacketSize` counts a header on the message is read in two
-    /// ways.
+    /// Appends an outgoing message to `transmit`, preceded by an acknowledgment if one is due or nearly due (3.1.7.1.3,
+    /// 3.1.7.11). The acknowledgment is a separate packet, because it is ambiguous whether `PacketSize` includes a
+    /// piggybacked header.
     pub(super) fn send(
         &mut self,
         message: Outgoing,
@@ -175,7 +179,7 @@ impl Open {
                 transmit.push_back(encode(self.acknowledge(timers, now)));
             }
         } else if soon || self.is_acknowledgment_due() {
-            // It says how many messages went out before it: this one is not counted yet (3.1.5.5.5).
+            // The header reports the number of messages sent before it, so count this one afterwards (3.1.5.5.5).
             transmit.push_back(encode(self.acknowledge(timers, now)));
         }
         self.outbound.send(token, recoverable);
@@ -185,12 +189,12 @@ impl Open {
         Ok(())
     }
 
-    /// A `SessionAck` packet, when one is due.
+    /// Returns a `SessionAck` packet if one is due.
     pub(super) fn due_acknowledgment(&mut self, timers: &mut Timers, now: Moment) -> Option<Bytes> {
         self.is_acknowledgment_due().then(|| encode(self.acknowledge(timers, now)))
     }
 
-    /// `SessionAck` packets for all that is settled, before the session ends.
+    /// Returns the `SessionAck` packets for all settled messages, to send before the session ends.
     pub(super) fn last_acknowledgments(&mut self) -> VecDeque<Bytes> {
         let mut packets = VecDeque::new();
         while self.owes() {
@@ -199,14 +203,14 @@ impl Open {
         packets
     }
 
-    /// Whether anything that is settled is not acknowledged.
+    /// Returns whether any settled message is unacknowledged.
     fn owes(&self) -> bool {
         let owed = self.inbound.owed();
         owed.all > 0 || owed.recoverable > 0
     }
 
-    /// Whether to acknowledge now: half the smaller window is owed, or as many recoverable messages as one
-    /// acknowledgment reaches, or the time is over. Half a window is one message at least.
+    /// Returns whether to acknowledge now: half the smaller window (at least one message) or 32 recoverable
+    /// messages are pending, or a timer has expired.
     fn is_acknowledgment_due(&self) -> bool {
         let owed = self.inbound.owed();
         let half = u64::from(self.outbound.window() / 2).max(1);
@@ -217,11 +221,12 @@ impl Open {
         self.keep_alive = KeepAlive { next: (self.inbound.unsettled() > 0).then(|| now + KEEP_ALIVE), is_due: false };
     }
 
-    /// The header of an acknowledgment that leaves now. The timer begins anew for what it does not acknowledge.
+    /// Returns the header for an acknowledgment sent now, and restarts the timer for the messages that it does not
+    /// cover.
     fn acknowledge(&mut self, timers: &mut Timers, now: Moment) -> SessionHeader {
         self.restart_keep_alive(now);
         if !self.owes() {
-            // An empty one puts off nothing.
+            // A keep-alive must not postpone the timer.
             return self.header();
         }
         let header = self.header();
@@ -253,7 +258,7 @@ impl Open {
         if recoverable { self.timeouts.recoverable_ack_delay() } else { self.timeouts.express_ack_delay() }
     }
 
-    /// 3.1.5.5.5.
+    /// Checks the peer's counts of sent messages against the counts received (3.1.5.5.5).
     fn validate_counts(&self, header: &SessionHeader) -> Result<(), CloseCause> {
         let received = self.inbound.received();
         for (what, theirs, ours) in [
@@ -268,7 +273,7 @@ impl Open {
     }
 }
 
-/// A number as a `SessionHeader` has it: modulo 2^16.
+/// Truncates a number to the 16 bits of a `SessionHeader` field.
 pub(super) const fn on_the_wire(number: u64) -> u16 {
     number as u16
 }

@@ -7,10 +7,10 @@ use crate::wire::SessionHeader;
 /// Numbers are compared modulo 2^16, so no more than half of them may be unacknowledged at a time.
 pub(super) const HALF_RANGE: u16 = 0x7FFF;
 
-/// What went out on a session and what of it is acknowledged (MS-MQQB 3.1.1.4, 3.1.5.5, 3.1.7.1).
+/// Tracks which sent messages of a session are acknowledged (MS-MQQB 3.1.1.4, 3.1.5.5, 3.1.7.1).
 #[derive(Debug)]
 pub(super) struct Outbound {
-    /// The smaller of our own window and the other side's.
+    /// The smaller of the local window and the peer's.
     window: u16,
     own_window: u16,
     sent: Count,
@@ -18,10 +18,10 @@ pub(super) struct Outbound {
     covered: u64,
     /// The express messages after `covered`, with their numbers.
     express: VecDeque<(u64, SendToken)>,
-    /// The recoverable messages from the first one without an acknowledgment on, up to `sent.recoverable`; those
-    /// after it that have one are empty.
+    /// The recoverable messages from the first unacknowledged one up to `sent.recoverable`; `None` for those already
+    /// acknowledged.
     recoverable: VecDeque<Option<SendToken>>,
-    /// A message was turned away since there was last room.
+    /// Whether a send was refused since the window last had space.
     turned_away: bool,
 }
 
@@ -40,57 +40,57 @@ impl Outbound {
         outbound
     }
 
-    /// The other side has named its window: in its parameters, or in any `SessionHeader`. A window of 0
-    /// would be the end of the session; the legal range of a `SessionHeader` begins at 1.
+    /// Applies the window from the peer's parameters or from a `SessionHeader`. A window of 0 would stall the
+    /// session and is raised to 1, the legal minimum.
     pub(super) fn set_peer_window(&mut self, window: u16) {
         self.window = window.clamp(1, HALF_RANGE).min(self.own_window.max(1));
     }
 
-    /// The window that both sides keep to.
+    /// Returns the effective window size.
     pub(super) const fn window(&self) -> u16 {
         self.window
     }
 
-    /// What went out.
+    /// Returns the count of sent messages.
     pub(super) const fn sent(&self) -> Count {
         self.sent
     }
 
-    /// How many messages are without the acknowledgment that ends our duty for them.
+    /// Returns the number of sent messages that are not yet acknowledged.
     pub(super) fn waiting(&self) -> usize {
         self.express.len() + self.recoverable.iter().flatten().count()
     }
 
-    /// Whether there is any such message.
+    /// Returns whether any sent message is unacknowledged.
     pub(super) fn is_waiting(&self) -> bool {
         !self.express.is_empty() || !self.recoverable.is_empty()
     }
 
-    /// How many more messages may go out now.
+    /// Returns how many more messages may be sent now.
     ///
-    /// A message holds its place until every acknowledgment that concerns it has come, and the recoverable ones
-    /// before it have theirs. So neither a side that never covers, nor one that never confirms storage, nor one
-    /// that leaves out a message, makes us hold more than a window of them.
+    /// A message keeps its window slot until all its acknowledgments, and those of earlier recoverable messages, have
+    /// arrived. So at most one window is held, even if the peer never advances `AckSequenceNumber`, never confirms
+    /// storage, or skips a message.
     pub(super) fn window_left(&self) -> usize {
         let uncovered = usize::try_from(self.sent.all - self.covered).unwrap_or(usize::MAX);
         usize::from(self.window).saturating_sub(uncovered.max(self.express.len() + self.recoverable.len()))
     }
 
-    /// Whether one more message may go out now. If not, [`Self::take_writable`] will tell when.
+    /// Returns whether one more message may be sent now. If not, [`Self::take_writable`] reports when it may.
     pub(super) fn take_place(&mut self) -> bool {
         let room = self.window_left() > 0;
         self.turned_away |= !room;
         room
     }
 
-    /// Whether there is room again after a message was turned away; true once.
+    /// Returns `true` once when the window has space again after a refused send.
     pub(super) fn take_writable(&mut self) -> bool {
         let writable = self.turned_away && self.window_left() > 0;
         self.turned_away &= !writable;
         writable
     }
 
-    /// Counts a message that goes out.
+    /// Records a sent message.
     pub(super) fn send(&mut self, token: SendToken, recoverable: bool) {
         self.sent.add(recoverable);
         if recoverable {
@@ -100,10 +100,10 @@ impl Outbound {
         }
     }
 
-    /// Takes the acknowledgments of a `SessionHeader` (3.1.5.5.1 to 3.1.5.5.3).
+    /// Applies the acknowledgments of a `SessionHeader` (3.1.5.5.1 to 3.1.5.5.3).
     ///
-    /// `AckSequenceNumber` ends our duty for express messages. For recoverable ones only their own bit does:
-    /// `RecoverableMsgAckSeqNumber` by itself acknowledges nothing.
+    /// `AckSequenceNumber` acknowledges express messages. A recoverable message is acknowledged only by its own bit:
+    /// `RecoverableMsgAckSeqNumber` alone acknowledges nothing.
     pub(super) fn acknowledged(
         &mut self,
         header: &SessionHeader,
@@ -113,7 +113,7 @@ impl Outbound {
         let Some(covered) = sent_number(self.sent.all, number) else {
             return Err(CloseCause::FalseAck { what: "message", number });
         };
-        // A header with one lie in it is not believed at all.
+        // Validate first, so that nothing of an invalid header is applied.
         let is_lie = |number: &u16| !matches!(sent_number(self.sent.recoverable, *number), Some(1..));
         if let Some(number) = header.recoverable_acknowledged().find(is_lie) {
             return Err(CloseCause::FalseAck { what: "recoverable message", number });
@@ -126,7 +126,7 @@ impl Outbound {
             let acknowledged = sent_number(self.sent.recoverable, number).unwrap_or_default();
             let from_the_end = usize::try_from(self.sent.recoverable - acknowledged + 1).unwrap_or(usize::MAX);
             let place = self.recoverable.len().checked_sub(from_the_end).and_then(|at| self.recoverable.get_mut(at));
-            // Empty when it was acknowledged before.
+            // `None` if it was already acknowledged.
             events.extend(place.and_then(Option::take).map(Event::Acknowledged));
         }
         while self.recoverable.pop_front_if(|place| place.is_none()).is_some() {}
@@ -134,8 +134,8 @@ impl Outbound {
     }
 }
 
-/// The latest number up to `sent` that looks like `wire`; `None` when that lies half of all numbers back or more,
-/// which is to say that it comes after `sent`.
+/// Returns the latest number up to `sent` whose low 16 bits are `wire`. Returns `None` if that is half the range or
+/// more behind, which means that it is ahead of `sent`.
 fn sent_number(sent: u64, wire: u16) -> Option<u64> {
     let back = (sent as u16).wrapping_sub(wire);
     (back <= HALF_RANGE).then(|| sent.checked_sub(u64::from(back))).flatten()

@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use crate::wire::Guid;
 
-/// What both roles of a session are configured with.
+/// The protocol settings of a session, for both roles.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionSettings {
-    /// Our own queue manager.
+    /// The local queue manager's GUID.
     pub local: Guid,
     /// `WindowSize`: how many messages either side may leave unacknowledged; 64 by default.
     pub window: u16,
@@ -19,7 +19,7 @@ pub struct SessionSettings {
 }
 
 impl SessionSettings {
-    /// The defaults of the specification (3.1.3.2, notes 43, 44, 50, 51).
+    /// Creates settings with the specification's defaults (3.1.3.2, notes 43, 44, 50, 51).
     pub const fn new(local: Guid) -> Self {
         Self {
             local,
@@ -30,7 +30,7 @@ impl SessionSettings {
         }
     }
 
-    /// The window as we announce it: the legal range begins at 1 (MS-MQMQ 2.2.20.4).
+    /// Returns the window to announce, which must be at least 1 (MS-MQMQ 2.2.20.4).
     pub(super) fn own_window(&self) -> u16 {
         self.window.max(1)
     }
@@ -41,8 +41,7 @@ pub(super) const ACK_TIMEOUT: RangeInclusive<u32> = 0x4E20..=0x1_D4C0;
 /// The legal `ConnectionParameters.RecoverableAckTimeout`, in milliseconds (2.2.2.1).
 pub(super) const RECOVERABLE_ACK_TIMEOUT: RangeInclusive<u32> = 0x1F4..=0x1_D4C0;
 
-/// The time-outs that both sides of a session keep to, in milliseconds, within their legal ranges whatever the
-/// other side wrote.
+/// The negotiated timeouts of a session in milliseconds, clamped to their legal ranges.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
     ack: u32,
@@ -60,18 +59,18 @@ impl Timeouts {
         }
     }
 
-    /// How long the Session Ack Wait Timer runs: twice the time-out for direct format names (note 46).
+    /// Returns the duration of the Session Ack Wait Timer, which is doubled for direct format names (note 46).
     pub(super) const fn ack_wait(&self) -> Duration {
         milliseconds(if self.direct { self.ack.saturating_mul(2) } else { self.ack })
     }
 
-    /// How long the Session Ack Send Timer runs for an express message (3.1.5.8.2).
+    /// Returns the duration of the Session Ack Send Timer for an express message (3.1.5.8.2).
     pub(super) const fn express_ack_delay(&self) -> Duration {
         milliseconds(self.ack / 2)
     }
 
-    /// How long it runs for a recoverable message (3.1.5.8.7): never longer than for an express one, since a round
-    /// trip measured on a bad day must not outlast the sender's patience.
+    /// Returns the duration of the Session Ack Send Timer for a recoverable message (3.1.5.8.7). It is capped at the
+    /// express delay, so that one slow measured round trip cannot make the sender time out.
     pub(super) fn recoverable_ack_delay(&self) -> Duration {
         milliseconds(self.recoverable_ack.min(self.ack / 2))
     }
@@ -85,7 +84,7 @@ impl Timeouts {
     }
 }
 
-/// A duration as the field of a packet has it; what does not fit is as long as can be.
+/// Converts a duration to a packet field in milliseconds, saturating at `u32::MAX`.
 pub(super) fn as_milliseconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

@@ -1,18 +1,17 @@
 use std::fmt;
 
-/// A packet that does not conform to the published layout: the session that brought it is closed
-/// (MS-MQQB 3.1.5.1.3).
+/// A violation of the published packet layout. It closes the session that delivered the packet (MS-MQQB 3.1.5.1.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed packet: {field}: {reason}")]
 pub struct Malformed {
     /// The field, in the specification's spelling, such as `UserHeader.Flags.DQ`.
     pub field: &'static str,
-    /// What is wrong with it.
+    /// The problem with the field.
     pub reason: Reason,
 }
 
 impl Malformed {
-    /// The parts of packets that [`Malformed::part`] tells apart.
+    /// All values of [`Malformed::part`].
     pub const PARTS: [&str; 14] = [
         "BaseHeader",
         "InternalHeader",
@@ -30,10 +29,10 @@ impl Malformed {
         "other",
     ];
 
-    /// The part of the packet that the field is in.
+    /// Returns the header or packet type that contains the field.
     pub fn part(&self) -> &'static str {
         let is_of = |part: &&&str| self.field.starts_with(**part);
-        // The lists of the multi-queue format header have headers of their own.
+        // The `MQF…` structures are sub-headers of the multi-queue format header.
         let of_list = || if self.field.starts_with("MQF") { "MultiQueueFormatHeader" } else { "other" };
         Self::PARTS.iter().find(is_of).copied().unwrap_or_else(of_list)
     }
@@ -55,32 +54,32 @@ impl Malformed {
     }
 }
 
-/// What is wrong with a field.
+/// The problem with a malformed field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The packet ends before the field does.
     Ends {
-        /// Bytes the field needs.
+        /// The number of bytes that the field needs.
         needed: u64,
-        /// Bytes that are left.
+        /// The number of bytes left in the packet.
         left: usize,
     },
     /// The value is outside what the specification allows.
     Value(u64),
-    /// A size outside its limits.
+    /// A size is outside its limits.
     Size {
         /// The size found.
         found: u64,
-        /// The smallest legal one.
+        /// The smallest legal size.
         least: u64,
-        /// The largest legal one.
+        /// The largest legal size.
         most: u64,
     },
-    /// A text without the NUL at its end.
+    /// A string lacks its terminating NUL.
     NoNul,
-    /// A wide text of an odd number of bytes.
+    /// A UTF-16 string has an odd number of bytes.
     OddLength(usize),
-    /// In words, for what fits nowhere else.
+    /// Any other problem, as text.
     Because(&'static str),
 }
 

@@ -6,12 +6,12 @@ use super::{BaseHeader, Malformed, MessageProperties, SessionAck, SessionHeader,
 /// The largest packet, 4 MiB (`BaseHeader.PacketSize`).
 pub const MAX_PACKET_SIZE: u32 = 0x0040_0000;
 
-/// The smallest packet of the session's own.
+/// The minimum size of an internal packet.
 const LEAST_INTERNAL_SIZE: usize = BaseHeader::SIZE + InternalHeader::SIZE;
-/// The smallest user message.
+/// The minimum size of a user message.
 const LEAST_USER_SIZE: usize = BaseHeader::SIZE + UserHeader::FIXED_SIZE + MessageProperties::FIXED_SIZE;
 
-/// The bytes of exactly one packet, base header checked. Cheap to clone.
+/// The bytes of exactly one packet, with a validated base header. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     bytes: Bytes,
@@ -20,56 +20,56 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Takes the bytes of one packet.
+    /// Wraps the bytes of one packet.
     ///
     /// # Errors
-    /// When they are not exactly one packet.
+    /// Fails if they are not exactly one packet.
     pub fn new(bytes: Bytes) -> Result<Self, Malformed> {
         let Some(extent) = Extent::of(&bytes, MAX_PACKET_SIZE)? else {
-            return Err(Malformed::because("BaseHeader.PacketSize", "more than there is"));
+            return Err(Malformed::because("BaseHeader.PacketSize", "larger than the data"));
         };
         if extent.length != bytes.len() {
-            return Err(Malformed::because("BaseHeader.PacketSize", "less than there is"));
+            return Err(Malformed::because("BaseHeader.PacketSize", "smaller than the data"));
         }
         Ok(Self { bytes, base: extent.base, packet_size: extent.packet_size })
     }
 
-    /// The bytes, a `SessionHeader` outside the packet size included.
+    /// Returns the bytes, including a trailing `SessionHeader` that the packet size does not count.
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The base header.
+    /// Returns the base header.
     pub const fn base(&self) -> BaseHeader {
         self.base
     }
 
-    /// `BaseHeader.PacketSize`, which may leave out 16 bytes of `SessionHeader` at the end.
+    /// Returns `BaseHeader.PacketSize`, which may exclude a trailing 16-byte `SessionHeader`.
     pub const fn packet_size(&self) -> usize {
         self.packet_size
     }
 }
 
-/// Cuts a stream of bytes into frames.
+/// Splits a byte stream into frames.
 ///
-/// Nothing is allocated for what a packet merely claims: the caller's buffer grows with the bytes that come.
+/// It allocates nothing for the size that a packet claims: the caller's buffer grows only with the bytes received.
 #[derive(Clone, Debug)]
 pub struct FrameCutter {
     limit: u32,
 }
 
 impl FrameCutter {
-    /// A cutter that refuses packets above `limit` bytes; the protocol's own limit holds besides.
+    /// Creates a splitter that refuses packets above `limit` bytes or the protocol's own limit.
     pub fn new(limit: u32) -> Self {
         Self { limit: limit.min(MAX_PACKET_SIZE) }
     }
 
-    /// Takes the next frame off the front of `buffer`; `None` when more bytes must come.
+    /// Removes and returns the next frame from the front of `buffer`; `None` if it is incomplete.
     ///
-    /// A user message that carries a `SessionHeader` is walked through to find its end.
+    /// For a user message with a `SessionHeader`, the headers are scanned to find its end.
     ///
     /// # Errors
-    /// When what is there can't be the beginning of a packet. The stream is of no use any more.
+    /// Fails if the bytes cannot be the start of a packet. The stream is then unusable.
     pub fn cut(&self, buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
         let Some(Extent { base, packet_size, length }) = Extent::of(buffer, self.limit)? else {
             return Ok(None);
@@ -78,17 +78,17 @@ impl FrameCutter {
     }
 }
 
-/// How far a packet reaches.
+/// The declared and actual length of a packet.
 struct Extent {
     base: BaseHeader,
-    /// As the packet says.
+    /// The size in `BaseHeader.PacketSize`.
     packet_size: usize,
-    /// What is on the wire.
+    /// The number of bytes on the wire.
     length: usize,
 }
 
 impl Extent {
-    /// Measures the packet that `bytes` begin with; `None` when more bytes must come.
+    /// Measures the packet at the start of `bytes`; `None` if it is incomplete.
     fn of(bytes: &[u8], limit: u32) -> Result<Option<Self>, Malformed> {
         let Some(header) = bytes.first_chunk() else {
             return Ok(None);
@@ -109,7 +109,7 @@ impl Extent {
             true => {
                 let end = walk::end_of_headers(packet).map_err(|error| exact(base, packet).unwrap_or(error))?;
                 let left = size - end;
-                // When 16 bytes are left they are the SessionHeader, else it follows.
+                // If 16 bytes remain, they are the `SessionHeader`; otherwise it follows the packet.
                 if left < SessionHeader::SIZE { size + SessionHeader::SIZE } else { size }
             }
         };
@@ -117,8 +117,8 @@ impl Extent {
     }
 }
 
-/// What the decoder says about a message that could not be walked through: it names the field, the walk only the
-/// header. The session is lost, so the copy matters to nobody.
+/// Returns the full decoder's error for a message whose headers could not be scanned. It names the field, whereas the
+/// scan names only the header. The copy is acceptable because the session closes anyway.
 fn exact(base: BaseHeader, packet: &[u8]) -> Option<Malformed> {
     let frame = Frame { bytes: Bytes::copy_from_slice(packet), base, packet_size: packet.len() };
     UserMessage::decode(&frame).err()

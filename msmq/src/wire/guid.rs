@@ -3,7 +3,7 @@ use std::str::FromStr;
 
 use uuid::Uuid;
 
-/// A globally unique identifier (MS-DTYP 2.3.4), as the queue managers, public queues and connector types have one.
+/// A globally unique identifier (MS-DTYP 2.3.4), as used for queue managers, public queues and connector types.
 ///
 /// The first three parts are little-endian on the wire.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,27 +13,27 @@ impl Guid {
     /// The null GUID: "this machine" in a `QueueManagerAddress`, "not known" in a `ServerGuid`.
     pub const NULL: Self = Self(Uuid::nil());
 
-    /// From the 16 bytes of the wire.
+    /// Decodes the 16-byte wire form.
     pub const fn from_wire(bytes: [u8; 16]) -> Self {
         Self(Uuid::from_bytes_le(bytes))
     }
 
-    /// The 16 bytes of the wire.
+    /// Returns the 16-byte wire form.
     pub const fn to_wire(self) -> [u8; 16] {
         self.0.to_bytes_le()
     }
 
-    /// A version 4 GUID from 16 random bytes.
+    /// Creates a version 4 GUID from 16 random bytes.
     pub fn from_random(bytes: [u8; 16]) -> Self {
         Self(uuid::Builder::from_random_bytes(bytes).into_uuid())
     }
 
-    /// A version 5 GUID: always the same for the same name below the same GUID.
+    /// Creates a version 5 GUID, which is determined by `parent` and `name`.
     pub fn derived(parent: Self, name: &str) -> Self {
         Self(Uuid::new_v5(&parent.0, name.as_bytes()))
     }
 
-    /// Whether this is the null GUID.
+    /// Returns whether this is the null GUID.
     pub const fn is_null(self) -> bool {
         self.0.is_nil()
     }
@@ -58,7 +58,7 @@ impl fmt::Debug for Guid {
     }
 }
 
-/// Text that is not a GUID.
+/// The error for text that is not a GUID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" is not a GUID: 8-4-4-4-12 hexadecimal digits are expected")]
 pub struct NotAGuid(String);
@@ -77,10 +77,10 @@ impl FromStr for Guid {
     }
 }
 
-/// The identifier of a message: who sent it, and the sender's running number (MS-MQMQ 2.2.18.1.3).
+/// A message identifier: the source queue manager and its message counter (MS-MQMQ 2.2.18.1.3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId {
-    /// The queue manager that sent the message first.
+    /// The queue manager that originated the message.
     pub source: Guid,
     /// Unique among that queue manager's messages until it wraps.
     pub ordinal: u32,
@@ -90,7 +90,7 @@ impl MessageId {
     /// Size on the wire.
     pub const SIZE: usize = 16 /* QueueManagerGuid */ + 4 /* Ordinal */;
 
-    /// From the 20 bytes of the wire, such as a correlation id.
+    /// Decodes the 20-byte wire form, as found in a correlation id.
     pub fn from_wire(bytes: [u8; Self::SIZE]) -> Self {
         let (guid, ordinal) = bytes.split_at(16);
         let mut source = [0; 16];
@@ -100,7 +100,7 @@ impl MessageId {
         Self { source: Guid::from_wire(source), ordinal: u32::from_le_bytes(number) }
     }
 
-    /// The 20 bytes of the wire.
+    /// Returns the 20-byte wire form.
     pub fn to_wire(self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];
         bytes[..16].copy_from_slice(&self.source.to_wire());
@@ -109,13 +109,13 @@ impl MessageId {
     }
 }
 
-/// Text that is not the identifier of a message.
+/// The error for text that is not a message identifier.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("GUID\\NUMBER is expected, such as c778ca24-7c5a-4060-80c0-aeee428d53ae\\17")]
 pub struct NotAMessageId(());
 
-/// Accepts what Windows prints: .NET has the ordinal as a signed number, so that its upper half is negative there, and COM
-/// has the GUID in braces and in upper case.
+/// Accepts the forms that Windows prints: .NET shows the ordinal as a signed number, and COM shows the GUID in braces
+/// and upper case.
 impl FromStr for MessageId {
     type Err = NotAMessageId;
 
@@ -129,7 +129,7 @@ impl FromStr for MessageId {
     }
 }
 
-/// `guid\ordinal`, lower case and unsigned, as in our AMQP `message-id`.
+/// Prints `guid\ordinal`, in lower case and unsigned, as used for the AMQP `message-id`.
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\\{}", self.source, self.ordinal)

@@ -2,17 +2,17 @@ use bytes::{BufMut, BytesMut};
 
 use crate::wire::Malformed;
 
-/// What every packet begins with (MS-MQMQ 2.2.19.1).
+/// The header at the start of every packet (MS-MQMQ 2.2.19.1).
 ///
 /// The version, the packet signature and the packet size are not fields: they are checked on input and computed on
 /// output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BaseHeader {
-    /// Arbitrary on the wire (0xC0 and 0xCD in the published captures); kept, never tested.
+    /// Arbitrary on the wire (0xC0 and 0xCD in the published captures); preserved but ignored.
     pub reserved: u8,
-    /// The 16 flag bits as they came, reserved ones included.
+    /// The 16 flag bits as received, including reserved ones.
     pub flags: u16,
-    /// Seconds the message has, from its sent time, to reach its queue; 0xFFFFFFFF is no limit.
+    /// The time to reach the queue, in seconds from the sent time; 0xFFFFFFFF means no limit.
     pub time_to_reach_queue: u32,
 }
 
@@ -20,33 +20,33 @@ impl BaseHeader {
     /// Size on the wire.
     pub const SIZE: usize = 1 /* VersionNumber */ + 1 /* Reserved */ + 2 /* Flags */ + 4 /* Signature */
         + 4 /* PacketSize */ + 4 /* TimeToReachQueue */;
-    /// No limit, in `time_to_reach_queue` and `time_to_be_received`.
+    /// The "no limit" value of `time_to_reach_queue` and `time_to_be_received`.
     pub const INFINITE: u32 = 0xFFFF_FFFF;
 
-    /// Flags.PR when a sender does not say otherwise.
+    /// The default priority (Flags.PR).
     pub const DEFAULT_PRIORITY: u8 = 3;
 
-    /// Flags.IN: the packet belongs to the session itself.
+    /// Flags.IN: an internal packet of the session protocol, not a user message.
     pub const INTERNAL: u16 = 1 << 3;
     /// Flags.SH: a `SessionHeader` is in the packet.
     pub const SESSION_HEADER: u16 = 1 << 4;
     /// Flags.DH: a `DebugHeader` is in the packet.
     pub const DEBUG_HEADER: u16 = 1 << 5;
-    /// Flags.TR: tracing is asked for.
+    /// Flags.TR: tracing is requested.
     pub const TRACE: u16 = 1 << 8;
 
-    /// Flags.PR, 0 to 7.
+    /// Returns the priority (Flags.PR), 0 to 7.
     pub const fn priority(&self) -> u8 {
         (self.flags & 0x7) as u8
     }
 
-    /// Sets Flags.PR; above 7 it is 7.
+    /// Sets the priority (Flags.PR), capped at 7.
     pub const fn set_priority(&mut self, priority: u8) {
         let priority = if priority > 7 { 7 } else { priority };
         self.flags = self.flags & !0x7 | priority as u16;
     }
 
-    /// Whether every bit of `mask` is set.
+    /// Returns whether every bit of `mask` is set.
     pub const fn has(&self, mask: u16) -> bool {
         self.flags & mask == mask
     }
@@ -55,7 +55,7 @@ impl BaseHeader {
 impl BaseHeader {
     /// `VersionNumber`.
     pub const VERSION: u8 = 0x10;
-    /// The packet signature as it stands on the wire, `LIOR`.
+    /// The packet signature in wire order, `LIOR`.
     pub const SIGNATURE: [u8; 4] = *b"LIOR";
 
     /// The offset of `Flags`.

@@ -4,12 +4,12 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::Write;
 use crate::wire::{Guid, Malformed};
 
-/// Where report messages go (MS-MQMQ 2.2.20.8).
+/// The header that names the queue for report messages (MS-MQMQ 2.2.20.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DebugHeader {
-    /// The 16 flag bits as they came. QT is overwritten on output by `queue`.
+    /// The 16 flag bits as received. On output, QT is derived from `queue`.
     pub flags: u16,
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
     /// The public queue for report messages (QT 1); `None` for QT 0.
     pub queue: Option<Guid>,

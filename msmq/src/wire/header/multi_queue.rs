@@ -5,7 +5,8 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::{Write, size_field};
 use crate::wire::{Guid, Malformed, Padding, Reason, WideText};
 
-/// All queues that a message was sent to (MS-MQMQ 2.2.20.1), each sub-header always present.
+/// The header that lists all queues a message was sent to (MS-MQMQ 2.2.20.1). Every sub-header is always present
+///
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MultiQueueHeader {
     /// Every destination that got a copy.
@@ -14,27 +15,27 @@ pub struct MultiQueueHeader {
     pub administration: AddressList,
     /// The response queues.
     pub response: AddressList,
-    /// The signature over all of them.
+    /// The signature over the lists.
     pub signature: MultiQueueSignature,
 }
 
 /// A list of format names (MS-MQMQ 2.2.20.2).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressList {
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
-    /// The names.
+    /// The format names.
     pub elements: Vec<ListElement>,
-    /// The bytes of all elements with their inner alignment, as they came: what a 3.0 signature hashes.
-    /// Output is made from `elements`; [`AddressList::new`] makes both agree.
+    /// The raw bytes of all elements, including inner alignment; a version 3.0 signature hashes them. Encoding
+    /// uses `elements`; [`AddressList::new`] keeps both consistent.
     pub format_name_list: Bytes,
-    /// The bytes that pad the list to 4.
+    /// The padding to a multiple of 4 bytes.
     pub padding: Padding,
-    /// Whether `HeaderSize` leaves out the padding. By default it counts it.
+    /// Whether `HeaderSize` excludes the padding. By default it includes it.
     pub padding_left_out: bool,
 }
 
-/// One name of a list (MS-MQMQ 2.2.18.1.4).
+/// One format name in a multi-queue address list (MS-MQMQ 2.2.18.1.4).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListElement {
     /// The bytes between `FormatType` and the name.
@@ -43,16 +44,16 @@ pub struct ListElement {
     pub name: ListName,
 }
 
-/// What a list can name.
+/// A format name in a multi-queue address list, by `FormatType`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListName {
     /// 1: a public queue.
     Public(Guid),
     /// 2: a private queue.
     Private {
-        /// The machine.
+        /// The queue manager that hosts the queue.
         machine: Guid,
-        /// The queue's number there.
+        /// The queue's number on that machine.
         id: u32,
     },
     /// 3: a direct name, without `DIRECT=`.
@@ -64,11 +65,11 @@ pub enum ListName {
 /// The signature over the lists (MS-MQMQ 2.2.20.3).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MultiQueueSignature {
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
     /// The signature; empty when there is none.
     pub value: Bytes,
-    /// The bytes that pad it to 4.
+    /// The padding to a multiple of 4 bytes.
     pub padding: Padding,
 }
 
@@ -100,7 +101,7 @@ impl AddressList {
     /// `HeaderID` of the response queues.
     pub const RESPONSE_ID: u16 = 0x012C;
 
-    /// A list of these names, aligned as the specification has it.
+    /// Creates a list of these names, aligned as specified.
     pub fn new(names: impl IntoIterator<Item = ListName>) -> Self {
         let mut at = Self::FIXED_SIZE;
         let mut elements = Vec::new();
@@ -124,7 +125,7 @@ impl AddressList {
         }
     }
 
-    /// `HeaderSize` on the wire.
+    /// Returns the value of `HeaderSize`.
     pub fn header_size(&self) -> usize {
         let size = Self::FIXED_SIZE + self.elements.iter().map(ListElement::size).sum::<usize>();
         if self.padding_left_out { size } else { size.next_multiple_of(4) }
@@ -145,14 +146,14 @@ impl AddressList {
             return Err(Malformed::value("MQFAddressHeader.HeaderID", found_id.into()));
         }
         let list = reader.split(list_size, SIZE)?;
-        // names of public queues are aligned like all others, but some senders may leave that out.
+        // public queue names are aligned like the others, but some senders may omit the alignment.
         let elements = match Elements::decode(count, true, start, list.clone()) {
             Err(aligned) => Elements::decode(count, false, start, list.clone()).map_err(|_| aligned)?,
             Ok(elements) => elements,
         };
         let mut list = list;
         let format_name_list = list.bytes(elements.size as u64, SIZE)?;
-        // `HeaderSize` counts the alignment, or not.
+        // `HeaderSize` may or may not include the padding.
         let padding = match list.left() {
             0 => reader.padding(start, SIZE)?,
             _ => list.padding(start, SIZE)?,
@@ -182,7 +183,7 @@ struct Elements {
 }
 
 impl Elements {
-    /// Reads `count` elements, which must fill `list` but for its padding.
+    /// Reads `count` elements, which must fill `list` except for its padding.
     fn decode(count: u32, public_aligned: bool, start: usize, mut list: Reader<'_>) -> Result<Self, Malformed> {
         const COUNT: &str = "MQFAddressHeader.ElementCount";
         let begin = list.at();
@@ -207,7 +208,7 @@ impl ListElement {
         let padding_before_name = match kind {
             1 if public_aligned => list.padding(start, NAME)?,
             2 | 6 => list.padding(start, NAME)?,
-            // A direct name begins on an even offset, and there are no others here.
+            // A direct name needs only 2-byte alignment, which always holds here.
             _ => Padding::NONE,
         };
         let name = match kind {
@@ -244,7 +245,7 @@ impl ListElement {
 }
 
 impl ListName {
-    /// `FormatType`.
+    /// Returns the value of `FormatType`.
     pub const fn type_code(&self) -> u16 {
         match self {
             Self::Public(_) => 1,
@@ -254,7 +255,7 @@ impl ListName {
         }
     }
 
-    /// Bytes on the wire.
+    /// Returns the encoded size in bytes.
     const fn size(&self) -> usize {
         const GUID: usize = 16;
         const NUL: usize = 2;
@@ -269,7 +270,7 @@ impl ListName {
 impl MultiQueueSignature {
     /// Size of the fixed part.
     pub const FIXED_SIZE: usize = 2 /* ID */ + 2 /* Reserved */ + 4 /* Size */;
-    /// `ID`.
+    /// The value of the `ID` field.
     const ID: u16 = 0x015E;
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -281,7 +282,7 @@ impl MultiQueueSignature {
         let reserved = reader.u16("MQFSignatureHeader.Reserved")?;
         let size = reader.u32("MQFSignatureHeader.Size")?;
         let value = reader.bytes(size.into(), "MQFSignatureHeader.Size")?;
-        // Nothing in the specification says that a signature is padded, unlike the lists before it.
+        // Unlike the lists, the signature is not specified to be padded, so padding is optional.
         Ok(Self { reserved, value, padding: reader.padding_if_any(start) })
     }
 

@@ -7,55 +7,55 @@ use crate::wire::{Malformed, MessageClass, MessageId, Padding, WideText};
 /// The message's properties, label, extension and body (MS-MQMQ 2.2.19.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageProperties {
-    /// Which acknowledgment messages the sender asks for.
+    /// The acknowledgment messages that the sender requests.
     pub ack_request: AckRequest,
     /// `MessageClass`.
     pub class: MessageClass,
-    /// `CorrelationID`: the application's own 20 bytes, or in an acknowledgment the message it answers.
+    /// `CorrelationID`: 20 application-defined bytes; in an acknowledgment, the id of the acknowledged message.
     pub correlation_id: [u8; MessageId::SIZE],
-    /// `BodyType`: any value is let through.
+    /// `BodyType`: any value is accepted.
     pub body_type: u32,
     /// `ApplicationTag`.
     pub app_specific: u32,
     /// `AllocationBodySize`: at least the body's size, often more.
     pub allocation_body_size: u32,
-    /// `PrivacyLevel`: looked at only when the body is encrypted.
+    /// `PrivacyLevel`: used only if the body is encrypted.
     pub privacy_level: u32,
-    /// `HashAlgorithm`: looked at only when there is a signature.
+    /// `HashAlgorithm`: used only if the message is signed.
     pub hash_algorithm: u32,
-    /// `EncryptionAlgorithm`: looked at only when the body is encrypted.
+    /// `EncryptionAlgorithm`: used only if the body is encrypted.
     pub encryption_algorithm: u32,
-    /// `Label`, up to 249 characters. `None` is a `LabelLength` of 0, `Some` of the empty text a `LabelLength` of 1. A
-    /// NUL within it is kept, although the grammar has none: it breaks nothing, and a session that is closed for it gets
-    /// the same message again for ever.
+    /// `Label`, up to 249 characters. `None` is a `LabelLength` of 0; an empty string is a `LabelLength` of 1. An
+    /// embedded NUL is accepted although the grammar forbids it: it is harmless, and closing the session would make the
+    /// sender resend the message forever.
     pub label: Option<WideText>,
     /// `ExtensionData`.
     pub extension: Bytes,
     /// `MessageBody`, as on the wire.
     pub body: Bytes,
-    /// The bytes that pad the header to 4.
+    /// The padding to a multiple of 4 bytes.
     pub padding: Padding,
 }
 
-/// The `Flags` of the properties header, unused bits included.
+/// The acknowledgments that a sender requests: the `Flags` of the properties header, including unused bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AckRequest(pub u8);
 
 impl AckRequest {
-    /// PA: say when it reached its queue.
+    /// PA: acknowledge when the message reaches its queue.
     pub const POSITIVE_ARRIVAL: u8 = 1;
-    /// PR: say when it was read.
+    /// PR: acknowledge when the message is read.
     pub const POSITIVE_READ: u8 = 1 << 1;
-    /// NA: say when it can't reach its queue.
+    /// NA: report when the message cannot reach its queue.
     pub const NEGATIVE_ARRIVAL: u8 = 1 << 2;
-    /// NR: say when it will not be read.
+    /// NR: report when the message will not be read.
     pub const NEGATIVE_READ: u8 = 1 << 3;
 
-    /// Whatever there is to say.
+    /// All four acknowledgments.
     pub const EVERYTHING: Self =
         Self(Self::POSITIVE_ARRIVAL | Self::POSITIVE_READ | Self::NEGATIVE_ARRIVAL | Self::NEGATIVE_READ);
 
-    /// Whether every bit of `mask` is set.
+    /// Returns whether every bit of `mask` is set.
     pub const fn asks(self, mask: u8) -> bool {
         self.0 & mask == mask
     }
@@ -66,14 +66,13 @@ impl MessageProperties {
     pub const FIXED_SIZE: usize = 1 /* Flags */ + 1 /* LabelLength */ + 2 /* MessageClass */ + 20 /* CorrelationID */
         + 4 /* BodyType */ + 4 /* ApplicationTag */ + 4 /* MessageSize */ + 4 /* AllocationBodySize */
         + 4 /* PrivacyLevel */ + 4 /* HashAlgorithm */ + 4 /* EncryptionAlgorithm */ + 4 /* ExtensionSize */;
-    /// The longest label, without its NUL.
+    /// The maximum label length in UTF-16 code units, without the NUL.
     pub const MAX_LABEL_UNITS: usize = 249;
 }
 
 impl MessageProperties {
-    /// Properties of a message without label, extension and body that asks for no acknowledgment. The algorithms,
-    /// which mean nothing as long as nothing is signed or encrypted, are those of the specification's present
-    /// default: SHA-512 and RC4.
+    /// Creates properties with no label, extension, body or acknowledgment request. The algorithms are the
+    /// specification's current defaults, SHA-512 and RC4; they are unused unless the message is signed or encrypted.
     pub const fn new(class: MessageClass) -> Self {
         Self {
             ack_request: AckRequest(0),
@@ -92,7 +91,7 @@ impl MessageProperties {
         }
     }
 
-    /// Puts in a body, and its size as the size allocated.
+    /// Sets the body and its type, and sets the allocation size to the body's size.
     pub fn set_body(&mut self, body: Bytes, body_type: u32) {
         self.allocation_body_size = u32::try_from(body.len()).unwrap_or(u32::MAX);
         self.body = body;

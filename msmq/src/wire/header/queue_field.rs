@@ -4,10 +4,10 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::{Write, size_field};
 use crate::wire::{DirectName, FormatName, Guid, Malformed, Padding, WideText};
 
-/// A queue as a `UserHeader` names it (MS-MQMQ 2.2.18.1.5, 2.2.18.1.7 and the tables of 2.2.19.2).
+/// A queue reference in a `UserHeader` (MS-MQMQ 2.2.18.1.5, 2.2.18.1.7 and the tables of 2.2.19.2).
 ///
-/// Which kinds are legal depends on the place: `{0,3,5,7}` for the destination, `{0,2,3,5,6,7}` for the
-/// administration queue, `{0..7}` for the response queue.
+/// The legal type codes depend on the field: `{0,3,5,7}` for the destination, `{0,2,3,5,6,7}` for the administration
+/// queue, `{0..7}` for the response queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum QueueField {
     /// 0: no queue.
@@ -23,11 +23,11 @@ pub enum QueueField {
     PrivateOnAdminHost(u32),
     /// 5: a public queue.
     Public(Guid),
-    /// 6: a private queue of a machine that is named here.
+    /// 6: a private queue of an explicitly named machine.
     Private {
-        /// The machine.
+        /// The queue manager that hosts the queue.
         machine: Guid,
-        /// The queue's number there.
+        /// The queue's number on that machine.
         id: u32,
     },
     /// 7: a direct name.
@@ -39,21 +39,22 @@ pub enum QueueField {
 pub struct DirectField {
     /// The name.
     pub name: WideText,
-    /// The bytes that pad the field to 4, relative to the start of the header; arbitrary on the wire.
+    /// The padding to a multiple of 4 bytes from the start of the header; its content is arbitrary.
     pub padding: Padding,
 }
 
 impl QueueField {
-    /// A direct name.
+    /// Creates the field for a direct format name.
     pub fn direct(name: &DirectName) -> Self {
         let name = WideText::from_text(&name.to_string());
         Self::Direct(DirectField { name, padding: Padding::NONE })
     }
 
-    /// The field for `name` in a message to the machine `destination`, legal in the places of the
-    /// administration and response queue, and in that of the destination when it is one on that machine.
+    /// Returns the field for `name` in a message to the machine `destination`. It is legal as administration or
+    /// response queue, and as destination if the queue is on that machine.
     ///
-    /// `None` for names that have no such field: lists, machines, connectors, multicast, and suffixes after GUIDs.
+    /// Returns `None` for names that have no such field: lists, machines, connectors, multicast, and GUID names with a
+    /// suffix.
     pub fn naming(name: &FormatName, destination: Guid) -> Option<Self> {
         match name {
             FormatName::Direct(name) => Some(Self::direct(name)),
@@ -66,7 +67,7 @@ impl QueueField {
         }
     }
 
-    /// The 3-bit type code of the flags.
+    /// Returns the 3-bit type code for the header's flags.
     pub const fn type_code(&self) -> u8 {
         match self {
             Self::None => 0,
@@ -81,18 +82,19 @@ impl QueueField {
     }
 }
 
-/// A place for a queue in the `UserHeader`: the names of its fields, and the kinds that may stand there.
+/// Describes one of the three queue fields of the `UserHeader`: its names for errors, its flag position and its legal
+/// type codes.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::wire) struct QueuePlace {
-    /// The field, such as `UserHeader.AdminQueue`.
+    /// The field's name, such as `UserHeader.AdminQueue`.
     field: &'static str,
-    /// The size of a direct name, such as `UserHeader.AdminQueue.Count`.
+    /// The name of its length field, such as `UserHeader.AdminQueue.Count`.
     count: &'static str,
-    /// The type code, such as `UserHeader.Flags.AQ`.
+    /// The name of its type code, such as `UserHeader.Flags.AQ`.
     code: &'static str,
-    /// Where the type code is in the flags.
+    /// The bit offset of the type code in the flags.
     pub(super) shift: u32,
-    /// Bit n says that code n may stand here.
+    /// Bit n is set if type code n is legal.
     codes: u8,
 }
 
@@ -119,7 +121,7 @@ impl QueuePlace {
         codes: 0b1111_1111,
     };
 
-    /// The type code in the flags, when it may stand here.
+    /// Extracts the type code from the flags, and fails if it is not legal for this field.
     fn code(self, flags: u32) -> Result<u32, Malformed> {
         let code = flags >> self.shift & 0x7;
         match self.codes >> code & 1 {
@@ -130,7 +132,7 @@ impl QueuePlace {
 }
 
 impl QueueField {
-    /// The field on the wire without its padding, as the default reading of A-02 signs it.
+    /// Returns the encoded field without padding, which is what the default reading of A-02 signs.
     pub fn to_wire(&self) -> Bytes {
         let mut out = BytesMut::new();
         self.write(&mut out);
@@ -193,7 +195,7 @@ impl QueueField {
 }
 
 impl DirectField {
-    /// `Count`: bytes of the name with its NUL.
+    /// Returns `Count`: the name's size in bytes, including its NUL.
     pub const fn count(&self) -> usize {
         self.name.units() * 2 + 2 /* NUL */
     }
