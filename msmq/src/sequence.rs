@@ -190,7 +190,7 @@ impl ResendSchedule {
 pub struct Lives(Arc<[(u64, u32)]>);
 
 impl Lives {
-    /// Those with messages that may still be there, by their first running numbers.
+    /// Creates the list from the epochs that may still have messages, as pairs of first arrival number and start time.
     pub fn new(lives: impl IntoIterator<Item = (u64, u32)>) -> Self {
         let mut lives: Vec<_> = lives.into_iter().collect();
         lives.sort_unstable();

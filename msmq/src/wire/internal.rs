@@ -4,37 +4,38 @@ use super::reader::Reader;
 use super::writer::Write;
 use super::{BaseHeader, Guid, Malformed, SessionHeader};
 
-/// What the session's own packets begin with, after the base header (MS-MQQB 2.2.1). The packet type is the Rust type.
+/// The header that follows the base header in the session protocol's internal packets (MS-MQQB 2.2.1). The packet type
+/// is expressed by the enclosing Rust type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InternalHeader {
-    /// `BaseHeader.Reserved`: arbitrary, kept.
+    /// `BaseHeader.Reserved`: arbitrary; preserved.
     pub base_reserved: u8,
-    /// The bits of `BaseHeader.Flags` as they came, IN and SH included.
+    /// `BaseHeader.Flags` as received, including IN and SH.
     pub base_flags: u16,
     /// `BaseHeader.TimeToReachQueue`.
     pub time_to_reach_queue: u32,
-    /// `InternalHeader.Reserved`: kept, never tested.
+    /// `InternalHeader.Reserved`: preserved but ignored.
     pub reserved: u16,
-    /// The bits of `InternalHeader.Flags` but PT and CS.
+    /// `InternalHeader.Flags` without PT and CS.
     pub unused_flags: u16,
     /// Flags.CS: the connection is refused.
     pub refused: bool,
 }
 
-/// Opens a session, or answers (MS-MQQB 2.2.3).
+/// The first handshake packet, as request or response (MS-MQQB 2.2.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EstablishConnection {
-    /// What precedes it.
+    /// The internal header.
     pub internal: InternalHeader,
     /// `ClientGuid`: the initiator.
     pub client: Guid,
     /// `ServerGuid`: the acceptor; null in a request for a direct name.
     pub server: Guid,
-    /// Milliseconds by the initiator's own count; the answer repeats it.
+    /// The initiator's clock in milliseconds; echoed in the response.
     pub timestamp: u32,
     /// `OperatingSystem`.
     pub operating_system: OperatingSystem,
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
     /// 512 bytes: 0x5A in an answer, arbitrary in a request.
     pub padding: Bytes,
@@ -45,48 +46,49 @@ pub struct EstablishConnection {
 pub struct OperatingSystem(pub u16);
 
 impl OperatingSystem {
-    /// The low byte that must be set.
+    /// The required value of the low byte.
     pub const RESERVED_LOW_BYTE: u16 = 0x10;
-    /// SE: no ping was sent before.
+    /// SE: no ping preceded the connection.
     pub const NO_PING_SENT: u16 = 1 << 8;
-    /// OS: a server system.
+    /// OS: the sender runs a server operating system.
     pub const SERVER: u16 = 1 << 9;
     /// QS: the transport guarantees a quality of service.
     pub const QUALITY_OF_SERVICE: u16 = 1 << 10;
 }
 
-/// The session's time-outs and window, or the answer (MS-MQQB 2.2.2).
+/// The handshake packet with the session's timeouts and window, as request or response (MS-MQQB 2.2.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionParameters {
-    /// What precedes it.
+    /// The internal header.
     pub internal: InternalHeader,
     /// Milliseconds before a recoverable message is acknowledged, 500 to 120 000.
     pub recoverable_ack_timeout: u32,
     /// Milliseconds to wait for an acknowledgment before closing, 20 000 to 120 000.
     pub ack_timeout: u32,
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
-    /// How many messages may be unacknowledged.
+    /// The maximum number of unacknowledged messages.
     pub window_size: u16,
 }
 
 /// A stand-alone session acknowledgment (MS-MQQB 2.2.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionAck {
-    /// What precedes it.
+    /// The internal header.
     pub internal: InternalHeader,
     /// The acknowledgment.
     pub header: SessionHeader,
-    /// Whether `PacketSize` counts the `SessionHeader`: yes in the capture and in what we send.
+    /// Whether `PacketSize` includes the `SessionHeader`. It does in the published capture and in packets that this
+    /// crate sends.
     pub counted_in_packet_size: bool,
 }
 
 impl InternalHeader {
     /// Size on the wire.
     pub const SIZE: usize = 2 /* Reserved */ + 2 /* Flags */;
-    /// Flags.PT.
+    /// Flags.PT: the packet type.
     const PACKET_TYPE: u16 = 0xF;
-    /// Flags.CS.
+    /// Flags.CS: the connection is refused.
     const REFUSED: u16 = 1 << 4;
     /// Flags.PT of a `SessionAck`.
     pub const SESSION_ACK: u16 = 0x1;
@@ -95,7 +97,7 @@ impl InternalHeader {
     /// Flags.PT of a `ConnectionParameters`.
     pub const CONNECTION_PARAMETERS: u16 = 0x3;
 
-    /// The header of a packet that we make.
+    /// Creates the header for an outgoing packet.
     const fn new(base_flags: u16, refused: bool) -> Self {
         Self {
             base_reserved: 0,
@@ -107,7 +109,7 @@ impl InternalHeader {
         }
     }
 
-    /// Reads the header, and the packet type with it.
+    /// Reads the header, and returns it with the packet type.
     pub(super) fn decode(base: BaseHeader, reader: &mut Reader<'_>) -> Result<(Self, u16), Malformed> {
         let reserved = reader.u16("InternalHeader.Reserved")?;
         let flags = reader.u16("InternalHeader.Flags")?;
@@ -134,14 +136,14 @@ impl InternalHeader {
         out.put_u16_le(self.flags(packet_type));
     }
 
-    /// `InternalHeader.Flags` as a whole.
+    /// Returns the complete `InternalHeader.Flags`.
     pub const fn flags(&self, packet_type: u16) -> u16 {
         let refused = if self.refused { Self::REFUSED } else { 0 };
         self.unused_flags & !Self::PACKET_TYPE & !Self::REFUSED | packet_type | refused
     }
 }
 
-/// The size of a packet that has only one.
+/// Checks the size of a fixed-size packet.
 fn check_size(found: usize, size: usize) -> Result<(), Malformed> {
     if found == size {
         return Ok(());
@@ -153,10 +155,10 @@ impl EstablishConnection {
     /// Size on the wire.
     pub const PACKET_SIZE: usize = BaseHeader::SIZE + InternalHeader::SIZE + 16 /* ClientGuid */ + 16 /* ServerGuid */
         + 4 /* TimeStamp */ + 2 /* OperatingSystem */ + 2 /* Reserved */ + Self::PADDING.len();
-    /// `Padding` as we send it, which an answer must have.
+    /// The `Padding` to send. A response must have exactly this content.
     const PADDING: &[u8; 512] = &[0x5A; 512];
 
-    /// A request, as an initiator sends it. `timestamp` counts milliseconds from any start.
+    /// Creates the initiator's request. `timestamp` is in milliseconds from any origin.
     pub fn request(client: Guid, server: Guid, timestamp: u32, ping_sent: bool) -> Self {
         let no_ping_sent = if ping_sent { 0 } else { OperatingSystem::NO_PING_SENT };
         Self {
@@ -172,9 +174,9 @@ impl EstablishConnection {
         }
     }
 
-    /// The answer to this request, from the queue manager `own` (MS-MQQB 3.1.5.3.1).
+    /// Creates the response of the queue manager `own` to this request (MS-MQQB 3.1.5.3.1).
     ///
-    /// `own` is named also when a request was meant for another queue manager.
+    /// It names `own` even if the request was meant for another queue manager.
     #[must_use]
     pub fn response(&self, own: Guid, refused: bool) -> Self {
         let echoed = self.operating_system.0 & OperatingSystem::NO_PING_SENT;
@@ -218,7 +220,7 @@ impl EstablishConnection {
 }
 
 impl OperatingSystem {
-    /// Whether every bit of `mask` is set.
+    /// Returns whether every bit of `mask` is set.
     pub const fn has(self, mask: u16) -> bool {
         self.0 & mask == mask
     }
@@ -229,7 +231,7 @@ impl ConnectionParameters {
     pub const PACKET_SIZE: usize = BaseHeader::SIZE + InternalHeader::SIZE + 4 /* RecoverableAckTimeout */
         + 4 /* AckTimeout */ + 2 /* Reserved */ + 2 /* WindowSize */;
 
-    /// A packet as we send it. The time-outs are milliseconds.
+    /// Creates a packet to send. The timeouts are in milliseconds.
     pub fn new(recoverable_ack_timeout: u32, ack_timeout: u32, window_size: u16) -> Self {
         let internal = InternalHeader::new(BaseHeader::INTERNAL, false);
         Self { internal, recoverable_ack_timeout, ack_timeout, reserved: 0, window_size }
@@ -258,23 +260,23 @@ impl ConnectionParameters {
 }
 
 impl SessionAck {
-    /// Size of what precedes the `SessionHeader`.
+    /// The size of the headers before the `SessionHeader`.
     const FIXED_SIZE: usize = BaseHeader::SIZE + InternalHeader::SIZE;
     /// Size on the wire.
     pub const PACKET_SIZE: usize = Self::FIXED_SIZE + SessionHeader::SIZE;
 
-    /// A packet as we send it.
+    /// Creates a packet to send.
     pub fn new(header: SessionHeader) -> Self {
         let internal = InternalHeader::new(BaseHeader::INTERNAL | BaseHeader::SESSION_HEADER, false);
         Self { internal, header, counted_in_packet_size: true }
     }
 
-    /// How many bytes the packet has, by its `PacketSize`.
+    /// Returns the packet's length on the wire for a given `PacketSize`.
     pub(super) const fn length(packet_size: usize) -> usize {
         if packet_size == Self::FIXED_SIZE { Self::PACKET_SIZE } else { packet_size }
     }
 
-    /// Reads what follows the internal header of a packet that says to have `packet_size` bytes.
+    /// Reads what follows the internal header. `packet_size` is the declared `PacketSize`.
     pub(super) fn decode(
         internal: InternalHeader,
         packet_size: usize,

@@ -1,8 +1,8 @@
-//! Bytes to packets and back (MS-MQQB 2.2, MS-MQMQ 2.2.18 to 2.2.20).
+//! Encodes and decodes packets (MS-MQQB 2.2, MS-MQMQ 2.2.18 to 2.2.20).
 //!
-//! A [`FrameCutter`] finds the boundary of a packet and nothing else; [`Packet::decode`] gives it a meaning.
-//! Everything that varies in length is a slice of the frame: decoding copies no body. Padding and reserved
-//! bytes are kept, so that encoding a decoded packet gives the same bytes again.
+//! A [`FrameCutter`] only finds packet boundaries; [`Packet::decode`] parses the content. Variable-length fields are
+//! slices of the frame, so decoding copies no body. Padding and reserved bytes are preserved, so encoding a decoded
+//! packet reproduces its bytes.
 
 mod class;
 mod error;

@@ -6,26 +6,26 @@ use super::{Malformed, MessageId, TxSequenceId};
 /// The body of an `OrderAck` (MS-MQQB 2.2.4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderAckBody {
-    /// The sequence of the message acknowledged.
+    /// The sequence of the acknowledged message.
     pub sequence_id: TxSequenceId,
-    /// Its number.
+    /// The acknowledged message's sequence number.
     pub sequence_number: u32,
-    /// Its number less one.
+    /// The sequence number minus one.
     pub previous_sequence_number: u32,
-    /// Arbitrary; kept.
+    /// Reserved; preserved but ignored.
     pub reserved: [u8; 20],
 }
 
 /// The body of a `FinalAck` (MS-MQQB 2.2.5.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FinalAckBody {
-    /// The sequence of the message acknowledged.
+    /// The sequence of the acknowledged message.
     pub sequence_id: TxSequenceId,
-    /// Its number.
+    /// The acknowledged message's sequence number.
     pub sequence_number: u32,
-    /// The number that it names as the one before it.
+    /// The previous sequence number given in the acknowledged message.
     pub previous_sequence_number: u32,
-    /// The message.
+    /// The id of the acknowledged message.
     pub message: MessageId,
 }
 
@@ -33,17 +33,17 @@ impl OrderAckBody {
     /// Size on the wire, the same for both bodies.
     pub const SIZE: usize = 8 /* TxSequenceID */ + 4 /* TxSequenceNumber */ + 4 /* TxPreviousSequenceNumber */ + 20 /* Reserved */;
 
-    /// Reads the body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// When it has another size.
+    /// Fails if it has the wrong size.
     pub fn decode(body: &Bytes) -> Result<Self, Malformed> {
         let (sequence_id, sequence_number, previous_sequence_number, mut reader) = decode_position(body)?;
         let reserved = reader.array("OrderAckBody.Reserved")?;
         Ok(Self { sequence_id, sequence_number, previous_sequence_number, reserved })
     }
 
-    /// The body on the wire.
+    /// Encodes the body.
     pub fn encode(&self) -> Bytes {
         encode_body(self.sequence_id, self.sequence_number, self.previous_sequence_number, self.reserved)
     }
@@ -53,23 +53,23 @@ impl FinalAckBody {
     /// Size on the wire.
     pub const SIZE: usize = OrderAckBody::SIZE;
 
-    /// Reads the body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// When it has another size.
+    /// Fails if it has the wrong size.
     pub fn decode(body: &Bytes) -> Result<Self, Malformed> {
         let (sequence_id, sequence_number, previous_sequence_number, mut reader) = decode_position(body)?;
         let message = MessageId::from_wire(reader.array("FinalAckBody.SourceGUID")?);
         Ok(Self { sequence_id, sequence_number, previous_sequence_number, message })
     }
 
-    /// The body on the wire.
+    /// Encodes the body.
     pub fn encode(&self) -> Bytes {
         encode_body(self.sequence_id, self.sequence_number, self.previous_sequence_number, self.message.to_wire())
     }
 }
 
-/// What both bodies begin with.
+/// Decodes the sequence position with which both bodies start.
 fn decode_position(body: &Bytes) -> Result<(TxSequenceId, u32, u32, Reader<'_>), Malformed> {
     const SIZE: u64 = OrderAckBody::SIZE as u64;
     if body.len() as u64 != SIZE {

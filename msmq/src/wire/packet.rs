@@ -5,23 +5,23 @@ use super::{
     BaseHeader, ConnectionParameters, EstablishConnection, Frame, InternalHeader, Malformed, SessionAck, UserMessage,
 };
 
-/// What a frame means (MS-MQQB 3.1.5.1.1).
+/// A decoded packet (MS-MQQB 3.1.5.1.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
-    /// Opens a session, or answers.
+    /// The request or response that opens a session.
     Establish(EstablishConnection),
-    /// The session's time-outs and window, or the answer.
+    /// The request or response with the session's timeouts and window.
     Parameters(ConnectionParameters),
     /// A stand-alone session acknowledgment.
     SessionAck(SessionAck),
-    /// A message of any kind.
+    /// A user message of any kind.
     User(Box<UserMessage>),
 }
 
-/// The kinds of user message that the protocol itself tells apart.
+/// The kinds of user message that the protocol distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserKind {
-    /// For a queue: an application's message or an acknowledgment message.
+    /// A message for a queue: an application message or an acknowledgment message.
     Message,
     /// In-order acknowledgment of transactional messages.
     OrderAck,
@@ -30,10 +30,10 @@ pub enum UserKind {
 }
 
 impl Packet {
-    /// Reads a packet from its frame.
+    /// Decodes a packet from its frame.
     ///
     /// # Errors
-    /// Names the field that does not conform: the session is to be closed.
+    /// The error names the malformed field. The session must then be closed.
     pub fn decode(frame: &Frame) -> Result<Self, Malformed> {
         let base = frame.base();
         if !base.has(BaseHeader::INTERNAL) {
@@ -55,7 +55,7 @@ impl Packet {
         }
     }
 
-    /// Appends the packet to `out`: exactly the bytes it was decoded from, when it was.
+    /// Appends the packet to `out`. A decoded packet yields exactly its original bytes.
     ///
     /// # Errors
     /// As [`UserMessage::encode`]; other packets always encode.
@@ -69,7 +69,7 @@ impl Packet {
         Ok(())
     }
 
-    /// The packet's name in the specification, such as `EstablishConnection`.
+    /// Returns the packet's name in the specification, such as `EstablishConnection`.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Establish(_) => "EstablishConnection",

@@ -1,8 +1,8 @@
 use std::fmt;
 use std::ops::Deref;
 
-/// The bytes, at most 3, that bring something to a multiple of 4. Arbitrary on the wire (they are uninitialised
-/// memory of the sender) and kept as they came.
+/// Up to 3 bytes that align a field to a multiple of 4. Their content is arbitrary (the sender's uninitialized memory)
+/// and is preserved.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Padding {
     bytes: [u8; 3],
@@ -13,7 +13,7 @@ impl Padding {
     /// No padding.
     pub const NONE: Self = Self { bytes: [0; 3], length: 0 };
 
-    /// These bytes; beyond the third they are cut off.
+    /// Creates padding from the first 3 of these bytes.
     pub fn new(padding: &[u8]) -> Self {
         let mut kept = Self::NONE;
         for (byte, new) in kept.bytes.iter_mut().zip(padding) {
@@ -23,7 +23,7 @@ impl Padding {
         kept
     }
 
-    /// The zeros that bring `length` to a multiple of 4.
+    /// Returns the zero bytes that align `length` to a multiple of 4.
     pub const fn zeros(length: usize) -> Self {
         Self { bytes: [0; 3], length: padding_to_4(length) as u8 }
     }
@@ -43,7 +43,7 @@ impl fmt::Debug for Padding {
     }
 }
 
-/// How many bytes bring `length` to a multiple of 4.
+/// Returns the number of bytes that align `length` to a multiple of 4.
 pub(super) const fn padding_to_4(length: usize) -> usize {
     length.wrapping_neg() & 3
 }

@@ -2,14 +2,14 @@ use bytes::BufMut;
 
 use super::Guid;
 
-/// "Would you accept a session?", and the answer (MS-MQQB 2.2.7). Travels by UDP, port 3527.
+/// A ping request or response, which asks whether a session would be accepted (MS-MQQB 2.2.7). Sent over UDP port 3527.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ping {
-    /// The 16 flag bits as they came; unused ones are arbitrary.
+    /// The 16 flag bits as received; unused ones are arbitrary.
     pub flags: u16,
-    /// Ties the answer to the question.
+    /// Matches a response to its request.
     pub cookie: u32,
-    /// The queue manager that made the packet.
+    /// The queue manager that sent the packet.
     pub queue_manager: Guid,
 }
 
@@ -23,26 +23,25 @@ impl Ping {
     /// Flags.RF: a session would be refused.
     pub const REFUSED: u16 = 1 << 1;
 
-    /// `Signature`.
+    /// The value of the `Signature` field.
     pub const SIGNATURE: u16 = 0x5548;
 
-    /// The question of the queue manager `own`, which is a server. `cookie` tells its answer from others (3.1.7.6).
+    /// Creates a request from the queue manager `own`, as a server system. `cookie` identifies the response (3.1.7.6).
     pub const fn request(own: Guid, cookie: u32) -> Self {
         Self { flags: 0, cookie, queue_manager: own }
     }
 
-    /// Whether this answers `request`; anything else that comes is ignored (3.1.7.8).
+    /// Returns whether this is the response to `request`. Other responses must be ignored (3.1.7.8).
     pub const fn answers(&self, request: &Self) -> bool {
         self.cookie == request.cookie
     }
 
-    /// Whether a session would be refused, in an answer.
+    /// Returns whether this response indicates that a session would be refused.
     pub const fn is_refusal(&self) -> bool {
         self.flags & Self::REFUSED != 0
     }
 
-    /// Reads a datagram; `None` for what is no ping, which is dropped without an answer. Bytes after the ping are
-    /// ignored.
+    /// Decodes a datagram, ignoring trailing bytes. Returns `None` if it is not a ping; such datagrams get no response.
     pub fn decode(datagram: &[u8]) -> Option<Self> {
         let [f0, f1, s0, s1, c0, c1, c2, c3, guid @ ..] = datagram.first_chunk::<{ Self::SIZE }>()?;
         (u16::from_le_bytes([*s0, *s1]) == Self::SIGNATURE).then(|| Self {
@@ -52,7 +51,7 @@ impl Ping {
         })
     }
 
-    /// The datagram.
+    /// Encodes the datagram.
     pub fn encode(&self) -> [u8; Self::SIZE] {
         let mut datagram = [0; Self::SIZE];
         let mut out = &mut datagram[..];
@@ -63,7 +62,7 @@ impl Ping {
         datagram
     }
 
-    /// The answer of the queue manager `own`: RC and the cookie as they came.
+    /// Creates the response of the queue manager `own`, echoing RC and the cookie.
     #[must_use]
     pub const fn response(&self, own: Guid, refused: bool) -> Self {
         let refused = if refused { Self::REFUSED } else { 0 };

@@ -3,9 +3,9 @@ use bytes::Bytes;
 use super::padding::padding_to_4;
 use super::{Guid, Malformed, Padding, Reason, WideText};
 
-/// The cursor that all decoders share: it walks over the bytes of one packet and never leaves them.
+/// A bounds-checked cursor over the bytes of one packet, shared by all decoders.
 ///
-/// Fixed fields come out as numbers, everything that varies in length as a slice of the frame.
+/// Fixed fields are returned as numbers, variable-length fields as slices of the frame.
 #[derive(Clone, Debug)]
 pub(super) struct Reader<'a> {
     packet: &'a Bytes,
@@ -14,28 +14,28 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A cursor over `packet` from `at` up to `end`, both clamped to the packet.
+    /// Creates a cursor over `packet` from `at` up to `end`, both clamped to the packet.
     pub(super) fn new(packet: &'a Bytes, at: usize, end: usize) -> Self {
         let end = end.min(packet.len());
         Self { packet, at: at.min(end), end }
     }
 
-    /// Where the cursor is, counted from the start of the packet.
+    /// Returns the offset from the start of the packet.
     pub(super) const fn at(&self) -> usize {
         self.at
     }
 
-    /// Bytes that are left.
+    /// Returns the number of remaining bytes.
     pub(super) const fn left(&self) -> usize {
         self.end - self.at
     }
 
-    /// The bytes that are left, without moving.
+    /// Returns the remaining bytes without advancing.
     pub(super) fn rest(&self) -> &'a [u8] {
         self.packet.get(self.at..self.end).unwrap_or_default()
     }
 
-    /// A cursor over the next `size` bytes, and this one behind them.
+    /// Returns a cursor over the next `size` bytes, and advances past them.
     pub(super) fn split(&mut self, size: u64, field: &'static str) -> Result<Self, Malformed> {
         let size = self.check(size, field)?;
         let part = Self { packet: self.packet, at: self.at, end: self.at + size };
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
         Ok(*bytes)
     }
 
-    /// The next `size` bytes, not copied. `field` is where the size is from.
+    /// Reads `size` bytes without copying. `field` names the size field for errors.
     pub(super) fn bytes(&mut self, size: u64, field: &'static str) -> Result<Bytes, Malformed> {
         let size = self.check(size, field)?;
         let bytes = self.packet.slice(self.at..self.at + size);
@@ -75,13 +75,13 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    /// The bytes up to the next multiple of 4, counted from `start`.
+    /// Reads the padding up to the next multiple of 4, counted from `start`.
     pub(super) fn padding(&mut self, start: usize, field: &'static str) -> Result<Padding, Malformed> {
         let size = self.check(padding_to_4(self.at - start) as u64, field)?;
         Ok(self.padding_of(size))
     }
 
-    /// As [`Reader::padding`], where the packet may end before.
+    /// Like [`Reader::padding`], but the packet may end earlier.
     pub(super) fn padding_if_any(&mut self, start: usize) -> Padding {
         self.padding_of(padding_to_4(self.at - start).min(self.left()))
     }
@@ -92,7 +92,8 @@ impl<'a> Reader<'a> {
         padding
     }
 
-    /// A wide text of `size` bytes with the NUL that ends it, and no NUL before. `size_field` is where the size is from.
+    /// Reads a NUL-terminated UTF-16 string of `size` bytes and rejects embedded NULs. `size_field` names the size
+    /// field for errors.
     pub(super) fn text(
         &mut self,
         size: u64,
@@ -106,7 +107,7 @@ impl<'a> Reader<'a> {
         Ok(text)
     }
 
-    /// A wide text of `size` bytes with the NUL that ends it, and any number of NULs before.
+    /// Reads a NUL-terminated UTF-16 string of `size` bytes, allowing embedded NULs.
     pub(super) fn loose_text(
         &mut self,
         size: u64,

@@ -3,29 +3,29 @@ use std::str::FromStr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// A security identifier: a user or a group of Windows (MS-DTYP 2.4.2).
+/// A Windows security identifier for a user or group (MS-DTYP 2.4.2).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sid(Bytes);
 
 impl Sid {
     /// Size of the fixed part.
     const FIXED_SIZE: usize = 1 /* Revision */ + 1 /* SubAuthorityCount */ + 6 /* IdentifierAuthority */;
-    /// The most sub-authorities there can be.
+    /// The maximum number of sub-authorities.
     const MAX_SUB_AUTHORITIES: usize = 15;
 
-    /// From the bytes of the wire (MS-DTYP 2.4.2.2). `None` when their number is not what they say.
+    /// Decodes the wire form (MS-DTYP 2.4.2.2). Returns `None` if the length does not match the sub-authority count.
     pub fn from_wire(bytes: Bytes) -> Option<Self> {
         let count = usize::from(*bytes.get(1)?);
         (count <= Self::MAX_SUB_AUTHORITIES && bytes.len() == Self::FIXED_SIZE + 4 * count).then_some(Self(bytes))
     }
 
-    /// The bytes of the wire.
+    /// Returns the wire form.
     pub const fn as_wire(&self) -> &Bytes {
         &self.0
     }
 }
 
-/// `S-1-…` (MS-DTYP 2.4.2.1). An identifier authority beyond 32 bits is hexadecimal.
+/// Prints `S-1-…` (MS-DTYP 2.4.2.1). An identifier authority above 32 bits is hexadecimal.
 impl fmt::Display for Sid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(([revision, _, a0, a1, a2, a3, a4, a5], sub_authorities)) = self.0.split_first_chunk() else {
@@ -49,7 +49,7 @@ impl fmt::Debug for Sid {
     }
 }
 
-/// Text that is not a SID.
+/// The error for text that is not a SID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" is not a SID: S-1-, an authority and up to 15 numbers are expected, such as S-1-5-21-1-2-3-1104")]
 pub struct NotASid(String);
@@ -90,7 +90,7 @@ fn parse(text: &str) -> Option<Bytes> {
     Some(bytes.freeze())
 }
 
-/// A decimal number; the standard library also reads a plus sign.
+/// Parses a decimal number, without the plus sign that the standard library would accept.
 fn number<N: FromStr>(text: &str) -> Option<N> {
     if text.bytes().all(|digit| digit.is_ascii_digit()) { text.parse().ok() } else { None }
 }

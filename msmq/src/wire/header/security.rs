@@ -4,12 +4,13 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::{Write, size_field};
 use crate::wire::{Guid, Malformed, Padding, Sid, WideText};
 
-/// Who sent the message, the evidence, and the key of an encrypted body (MS-MQMQ 2.2.20.6).
+/// The header with the sender's identity, signature and certificate, and the key of an encrypted body (MS-MQMQ
+/// 2.2.20.6).
 ///
-/// The sizes decide what is there, not `Flags.AI`.
+/// The size fields determine which items are present, not `Flags.AI`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityHeader {
-    /// The 16 flag bits as they came.
+    /// The 16 flag bits as received.
     pub flags: u16,
     /// `SecurityID`: a SID or a queue manager's GUID.
     pub sender_id: SecurityItem,
@@ -26,16 +27,16 @@ pub struct SecurityHeader {
 /// One item of `SecurityData`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityItem {
-    /// The item; empty when it is absent.
+    /// The item's bytes; empty if it is absent.
     pub data: Bytes,
-    /// The bytes that pad it to 4.
+    /// The padding to a multiple of 4 bytes.
     pub padding: Padding,
 }
 
-/// Who the sender claims to be.
+/// The identity that the sender of a message claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SenderId {
-    /// ST 0: nobody.
+    /// ST 0: no sender id.
     None,
     /// ST 1: a user.
     Sid(Sid),
@@ -47,46 +48,46 @@ impl SecurityHeader {
     /// Size of the fixed part.
     pub const FIXED_SIZE: usize = 2 /* Flags */ + 2 /* SenderIdSize */ + 2 /* EncryptionKeySize */
         + 2 /* SignatureSize */ + 4 /* SenderCertSize */ + 4 /* ProviderInfoSize */;
-    /// Flags.AU.
+    /// Flags.AU: the message is authenticated.
     pub const AUTHENTICATED: u16 = 1 << 4;
     /// Flags.EB: the body is encrypted.
     pub const ENCRYPTED: u16 = 1 << 5;
     /// Flags.DE: the default provider was used.
     pub const DEFAULT_PROVIDER: u16 = 1 << 6;
-    /// Flags.AI.
+    /// Flags.AI: `SecurityData` is present.
     pub const DATA_PRESENT: u16 = 1 << 7;
 
-    /// Flags.ST, 0 to 15.
+    /// Returns the sender id type (Flags.ST), 0 to 15.
     pub const fn sender_type(&self) -> u8 {
         (self.flags & 0xF) as u8
     }
 
-    /// Flags.AS, 0 to 15.
+    /// Returns the signature type (Flags.AS), 0 to 15.
     pub const fn signature_type(&self) -> u8 {
         (self.flags >> 8 & 0xF) as u8
     }
 
-    /// Whether the body is encrypted.
+    /// Returns whether the body is encrypted.
     pub const fn is_encrypted(&self) -> bool {
         self.flags & Self::ENCRYPTED != 0
     }
 }
 
 impl SecurityHeader {
-    /// `SenderCertSize` has 4 bytes, of which the lower two may be used.
+    /// `SenderCertSize` has 4 bytes, but its value must fit into 2.
     const MAX_CERTIFICATE_SIZE: u32 = 0xFFFF;
 
-    /// Says that a user sends the message, whatever it said before.
+    /// Sets the sender id to this user, replacing any previous one.
     pub fn set_user(&mut self, user: &Sid) {
         self.flags = self.flags & !0xF | 1 | Self::DATA_PRESENT;
         self.sender_id = SecurityItem::new(user.as_wire().clone());
     }
 
-    /// Who the sender claims to be. A message whose claim makes no sense is refused, its session is not closed:
-    /// hence this is no matter of decoding.
+    /// Returns the identity that the sender claims. This is separate from decoding, because an invalid claim refuses
+    /// only the message and does not close the session.
     ///
     /// # Errors
-    /// For an unknown kind of sender, and a size that does not go with the kind.
+    /// Fails on an unknown sender type, or a size that does not match the type.
     pub fn sender(&self) -> Result<SenderId, Malformed> {
         let id = &self.sender_id.data;
         match self.sender_type() {
@@ -104,7 +105,7 @@ impl SecurityHeader {
         }
     }
 
-    /// `ProviderInfo`: the type and the name of the cryptographic provider, when the sender names one.
+    /// Returns the type and name of the cryptographic provider from `ProviderInfo`, if present.
     pub fn provider(&self) -> Option<(u32, WideText)> {
         let (kind, name) = self.provider_info.data.split_first_chunk()?;
         let name = name.strip_suffix(&[0, 0]).unwrap_or(name);
@@ -161,7 +162,7 @@ impl SecurityHeader {
 }
 
 impl SecurityItem {
-    /// An item with the padding that it needs.
+    /// Creates an item. Padding is added when it is encoded.
     pub const fn new(data: Bytes) -> Self {
         Self { data, padding: Padding::NONE }
     }

@@ -10,7 +10,7 @@ pub struct SessionHeader {
     pub ack_sequence_number: u16,
     /// `RecoverableMsgAckSeqNumber`: the number of bit 0 of the bit field.
     pub recoverable_ack_sequence_number: u16,
-    /// `RecoverableMsgAckFlags`: bit k says that recoverable message "number of bit 0 + k" is on disk.
+    /// `RecoverableMsgAckFlags`: bit k is set if recoverable message `RecoverableMsgAckSeqNumber` + k is stored.
     pub recoverable_ack_bits: u32,
     /// `UserMsgSequenceNumber`: how many messages the sender of this header has sent on the session.
     pub user_sequence_number: u16,
@@ -18,7 +18,7 @@ pub struct SessionHeader {
     pub recoverable_sequence_number: u16,
     /// `WindowSize` of the sender of this header.
     pub window_size: u16,
-    /// Arbitrary; kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
 }
 
@@ -27,7 +27,7 @@ impl SessionHeader {
     pub const SIZE: usize = 2 /* AckSequenceNumber */ + 2 /* RecoverableMsgAckSeqNumber */ + 4 /* RecoverableMsgAckFlags */
         + 2 /* UserMsgSequenceNumber */ + 2 /* RecoverableMsgSeqNumber */ + 2 /* WindowSize */ + 2 /* Reserved */;
 
-    /// The recoverable numbers whose bits are set, in order, modulo 2^16.
+    /// Returns the recoverable sequence numbers whose bits are set, in order, modulo 2^16.
     pub fn recoverable_acknowledged(&self) -> impl Iterator<Item = u16> + '_ {
         (0..32_u16)
             .filter(|bit| self.recoverable_ack_bits & (1 << bit) != 0)
@@ -38,15 +38,15 @@ impl SessionHeader {
 impl SessionHeader {
     pub(in crate::wire) const FIELD: &'static str = "SessionHeader";
 
-    /// Reads the header.
+    /// Reads the header from a packet.
     ///
     /// # Errors
-    /// When fewer than 16 bytes are left.
+    /// Fails if fewer than 16 bytes are left.
     pub(in crate::wire) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         reader.array(Self::FIELD).map(|bytes| Self::decode(&bytes))
     }
 
-    /// Reads the header.
+    /// Decodes the header from its 16 bytes.
     pub fn decode(bytes: &[u8; Self::SIZE]) -> Self {
         let [a0, a1, r0, r1, b0, b1, b2, b3, u0, u1, n0, n1, w0, w1, x0, x1] = *bytes;
         Self {

@@ -5,7 +5,8 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::{Write, size_field};
 use crate::wire::{Malformed, Padding, WideText};
 
-/// Two application texts of messages that came by way of SOAP (MS-MQMQ 2.2.20.7). No normal sender puts them on 1801.
+/// The SOAP header and body of a message that was sent over HTTP (MS-MQMQ 2.2.20.7). Ordinary senders do not use it on
+/// port 1801.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SoapHeader {
     /// The `Header` section, 0x0320.
@@ -14,15 +15,15 @@ pub struct SoapHeader {
     pub body: SoapSection,
 }
 
-/// One section.
+/// The header or body section of a `SoapHeader`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SoapSection {
-    /// Kept, never tested.
+    /// Reserved; preserved but ignored.
     pub reserved: u16,
-    /// The text. `None` is a length of 0, `Some` of the empty text a length of 1.
+    /// The section's text. `None` is a length of 0; an empty string is a length of 1.
     pub text: Option<WideText>,
-    /// The bytes after it, up to the next multiple of 4; none when the sender does not align. Written as they
-    /// are: [`SoapSection::new`] makes the right ones.
+    /// The padding to a multiple of 4 bytes; empty if the sender does not align. It is encoded unchanged;
+    /// [`SoapSection::new`] computes the right length.
     pub padding: Padding,
 }
 
@@ -45,7 +46,7 @@ impl SoapHeader {
         Ok(Self { header, body })
     }
 
-    /// Whether `bytes` begin with the body section, which comes after the alignment or at once.
+    /// Returns whether `bytes` start with the body section, which may or may not be preceded by padding.
     pub(in crate::wire) fn body_begins(bytes: Option<&[u8]>) -> bool {
         bytes.is_some_and(|bytes| bytes.starts_with(&Self::BODY_ID.to_le_bytes()))
     }
@@ -62,7 +63,7 @@ impl SoapHeader {
     }
 }
 
-/// The names and the number of a section.
+/// The section id and field names of one SOAP section.
 struct SectionFields {
     number: u16,
     id: &'static str,
@@ -91,7 +92,7 @@ impl SoapSection {
     /// Size of the fixed part.
     pub const FIXED_SIZE: usize = 2 /* SectionID */ + 2 /* Reserved */ + 4 /* DataLength */;
 
-    /// A section with its padding.
+    /// Creates a section with the padding that it needs.
     pub fn new(text: &str) -> Self {
         let text = WideText::from_text(text);
         let padding = Padding::zeros(text.units() * 2 + 2 /* NUL */);

@@ -6,7 +6,7 @@ use crate::wire::{Guid, Malformed};
 
 /// The identifier of a sequence of transactional messages (MS-MQMQ 2.2.18.1.2).
 ///
-/// Ordered as the 64-bit number with the time stamp on top.
+/// Ordered as a 64-bit number whose high half is the timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxSequenceId {
     /// The high half.
@@ -16,60 +16,60 @@ pub struct TxSequenceId {
 }
 
 impl TxSequenceId {
-    /// As the number that is compared.
+    /// Returns the 64-bit number by which ids are ordered.
     pub const fn to_u64(self) -> u64 {
         (self.timestamp as u64) << 32 | self.ordinal as u64
     }
 
-    /// From the 8 bytes of the wire, which are that number in little-endian order.
+    /// Decodes the 8-byte wire form: the 64-bit number in little-endian order.
     pub const fn from_wire(bytes: [u8; 8]) -> Self {
         let number = u64::from_le_bytes(bytes);
         Self { timestamp: (number >> 32) as u32, ordinal: number as u32 }
     }
 
-    /// The 8 bytes of the wire.
+    /// Returns the 8-byte wire form.
     pub const fn to_wire(self) -> [u8; 8] {
         self.to_u64().to_le_bytes()
     }
 }
 
-/// A message's place in its transaction and in its sequence (MS-MQMQ 2.2.20.5).
+/// The header with a message's position in its transaction and its sequence (MS-MQMQ 2.2.20.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionHeader {
-    /// The 32 flag bits as they came; unused ones are ignored. CG is overwritten on output by
+    /// The 32 flag bits as received; unused ones are ignored. On output, CG is derived from
     /// `connector_queue_manager`.
     pub flags: u32,
-    /// The sequence.
+    /// The sequence id.
     pub sequence_id: TxSequenceId,
-    /// The message's number in it, from 1.
+    /// The message's sequence number, from 1.
     pub sequence_number: u32,
-    /// The number before it; 0 when there is none.
+    /// The previous message's sequence number; 0 if there is none.
     pub previous_sequence_number: u32,
     /// `ConnectorQMGuid` (Flags.CG).
     pub connector_queue_manager: Option<Guid>,
 }
 
 impl TransactionHeader {
-    /// Flags.CG.
+    /// Flags.CG: `ConnectorQMGuid` is present.
     pub const CONNECTOR: u32 = 1;
-    /// Flags.FA: a final acknowledgment is asked for.
+    /// Flags.FA: a final acknowledgment is requested.
     pub const FINAL_ACK: u32 = 1 << 1;
     /// Flags.FM: the first message of its transaction.
     pub const FIRST: u32 = 1 << 2;
     /// Flags.LM: the last message of its transaction.
     pub const LAST: u32 = 1 << 3;
 
-    /// Flags.ID: the number of the transaction, 20 bits.
+    /// Returns the 20-bit transaction number (Flags.ID).
     pub const fn transaction_index(&self) -> u32 {
         self.flags >> 4 & 0xF_FFFF
     }
 
-    /// Sets that number, of which 20 bits count.
+    /// Sets the transaction number (Flags.ID) to the low 20 bits of `index`.
     pub const fn set_transaction_index(&mut self, index: u32) {
         self.flags = self.flags & !(0xF_FFFF << 4) | (index & 0xF_FFFF) << 4;
     }
 
-    /// Whether every bit of `mask` is set.
+    /// Returns whether every bit of `mask` is set.
     pub const fn has(&self, mask: u32) -> bool {
         self.flags & mask == mask
     }

@@ -5,23 +5,23 @@ use crate::wire::reader::Reader;
 use crate::wire::writer::Write;
 use crate::wire::{Guid, Malformed, QueueField};
 
-/// Where a message comes from and where it goes (MS-MQMQ 2.2.19.2).
+/// The header with a message's source, destination and reply queues (MS-MQMQ 2.2.19.2).
 ///
-/// The bits that say which headers follow are not fields: they are what `UserMessage` has.
+/// The flags that announce further headers have no fields here; they are derived from the `UserMessage`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserHeader {
-    /// The queue manager that sent the message first.
+    /// The queue manager that originated the message.
     pub source_queue_manager: Guid,
-    /// The queue manager it is for; null for a direct name.
+    /// The destination queue manager; null for a direct format name.
     pub queue_manager_address: Guid,
-    /// Seconds from the sent time until it must have been read; 0xFFFFFFFF is no limit.
+    /// The time to be received, in seconds from the sent time; 0xFFFFFFFF means no limit.
     pub time_to_be_received: u32,
     /// Seconds since 1970 (UTC), by the sender's clock.
     pub sent_time: u32,
-    /// The sender's running number.
+    /// The ordinal of the message id, from the sender's counter.
     pub message_id: u32,
-    /// The 32 flag bits as they came. The type codes, the presence bits and the delivery mode in them are
-    /// overwritten on output by what the message really has.
+    /// The 32 flag bits as received. On output, the type codes, presence bits and delivery mode are derived from the
+    /// message.
     pub flags: u32,
     /// `DestinationQueue`.
     pub destination: QueueField,
@@ -38,27 +38,27 @@ impl UserHeader {
     pub const NEGATIVE_SOURCE_JOURNAL: u32 = 1 << 8;
     /// Flags.JP: the sender keeps a copy when delivery succeeds.
     pub const POSITIVE_SOURCE_JOURNAL: u32 = 1 << 9;
-    /// Flags.SH.
+    /// Flags.SH: a `SecurityHeader` is present.
     pub const SECURITY_HEADER: u32 = 1 << 19;
-    /// Flags.TH.
+    /// Flags.TH: a `TransactionHeader` is present.
     pub const TRANSACTION_HEADER: u32 = 1 << 20;
-    /// Flags.MP.
+    /// Flags.MP: a `MessagePropertiesHeader` is present.
     pub const PROPERTIES_HEADER: u32 = 1 << 21;
-    /// Flags.CQ.
+    /// Flags.CQ: `ConnectorType` is present.
     pub const CONNECTOR_TYPE: u32 = 1 << 22;
-    /// Flags.MQ.
+    /// Flags.MQ: a `MultiQueueFormatHeader` is present.
     pub const MULTI_QUEUE_HEADER: u32 = 1 << 23;
-    /// Flags.AH: the packet first came over HTTP.
+    /// Flags.AH: the message was originally sent over HTTP.
     pub const CAME_OVER_HTTP: u32 = 1 << 25;
-    /// Flags.HH.
+    /// Flags.HH: a `SoapHeader` is present.
     pub const SOAP_HEADER: u32 = 1 << 28;
 
-    /// Flags.RC: how many routing servers have passed the message on.
+    /// Returns the number of routing servers that have forwarded the message (Flags.RC).
     pub const fn hop_count(&self) -> u8 {
         (self.flags & 0x1F) as u8
     }
 
-    /// Whether every bit of `mask` is set.
+    /// Returns whether every bit of `mask` is set.
     pub const fn has(&self, mask: u32) -> bool {
         self.flags & mask == mask
     }
@@ -68,13 +68,13 @@ impl UserHeader {
     /// Size of the fixed part.
     pub const FIXED_SIZE: usize = 16 /* SourceQueueManager */ + 16 /* QueueManagerAddress */ + 4 /* TimeToBeReceived */
         + 4 /* SentTime */ + 4 /* MessageID */ + 4 /* Flags */;
-    /// Flags.DM.
+    /// Flags.DM: the delivery mode.
     pub(in crate::wire) const DELIVERY: u32 = 0x3 << 5;
     /// Flags.DM of a recoverable message.
     const RECOVERABLE: u32 = 0x1 << 5;
-    /// Flags.DQ, Flags.AQ, Flags.RQ.
+    /// The type codes of the three queue fields: Flags.DQ, Flags.AQ and Flags.RQ.
     const QUEUE_TYPES: u32 = 0x1FF << 10;
-    /// The bits that are overwritten on output by what the message really has.
+    /// The bits that are derived from the message on output.
     const DERIVED: u32 = Self::DELIVERY
         | Self::QUEUE_TYPES
         | Self::SECURITY_HEADER
@@ -84,10 +84,10 @@ impl UserHeader {
         | Self::MULTI_QUEUE_HEADER
         | Self::SOAP_HEADER;
 
-    /// Whether Flags.DM says recoverable.
+    /// Returns whether the delivery mode (Flags.DM) is recoverable.
     ///
     /// # Errors
-    /// For a reserved mode, and for a transactional message that is express.
+    /// Fails on a reserved mode, and on a transactional message that is express.
     pub(in crate::wire) fn is_recoverable(&self) -> Result<bool, Malformed> {
         match self.flags & Self::DELIVERY {
             0 if self.has(Self::TRANSACTION_HEADER) => {
@@ -99,7 +99,7 @@ impl UserHeader {
         }
     }
 
-    /// Reads a header when its flag is set.
+    /// Decodes an optional header if its presence flag is set.
     pub(in crate::wire) fn announces<T>(
         &self,
         flag: u32,
@@ -137,7 +137,7 @@ impl UserHeader {
         })
     }
 
-    /// Appends the header, with `headers` as the presence bits of what follows it.
+    /// Appends the header. `headers` holds the presence bits of the headers that follow.
     pub(in crate::wire) fn encode(&self, headers: u32, recoverable: bool, out: &mut BytesMut) -> Result<(), Malformed> {
         let start = out.len();
         let mut flags = self.flags & !Self::DERIVED | headers;

@@ -5,49 +5,49 @@ use std::str::FromStr;
 
 use super::Guid;
 
-/// The name of a queue as applications write it (MS-MQMQ 2.1.2 to 2.1.7), apart from any packet.
+/// A format name: a queue address as applications write it (MS-MQMQ 2.1.2 to 2.1.7).
 ///
-/// Compared exactly; what counts as the same queue is decided by whoever hosts it. `Display` prints the canonical
-/// text, GUIDs in upper case, and `FromStr` reads any case and spelling of it.
+/// Comparison is exact; the hosting machine decides which names mean the same queue. `Display` prints the canonical
+/// text with upper-case GUIDs, and `FromStr` accepts any case and spelling.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FormatName {
     /// `DIRECT=…`
     Direct(DirectName),
-    /// `PUBLIC=guid`, with `;JOURNAL` or not.
+    /// `PUBLIC=guid`, optionally with `;JOURNAL`.
     Public {
         /// The queue's identifier in the directory.
         queue: Guid,
-        /// A suffix, when there is one.
+        /// The journal or sub-queue suffix, if any.
         suffix: Option<QueueSuffix>,
     },
     /// `PRIVATE=guid\number`
     Private {
-        /// The machine that hosts it.
+        /// The queue manager that hosts the queue.
         machine: Guid,
-        /// The queue's number there, hexadecimal in the text.
+        /// The queue's number on that machine; hexadecimal in the text.
         id: u32,
-        /// A suffix, when there is one.
+        /// The journal or sub-queue suffix, if any.
         suffix: Option<QueueSuffix>,
     },
     /// `DL=guid[@domain]`
     DistributionList {
         /// The list's identifier in the directory.
         list: Guid,
-        /// Its domain.
+        /// The list's domain, if given.
         domain: Option<String>,
     },
     /// `MACHINE=guid;…`
     Machine {
-        /// The machine.
+        /// The machine's queue manager.
         machine: Guid,
-        /// Which of its queues.
+        /// The system queue on that machine.
         queue: SystemQueue,
     },
     /// `CONNECTOR=guid`
     Connector {
         /// The foreign site.
         site: Guid,
-        /// The transactional one (`;XACTONLY`) or not.
+        /// Whether this is the transactional connector queue (`;XACTONLY`).
         transactional: bool,
     },
     /// `MULTICAST=address:port`
@@ -59,32 +59,32 @@ pub enum FormatName {
     },
 }
 
-/// What follows `DIRECT=` (MS-MQMQ 2.1.2): protocol, machine, queue. The queue part is opaque after the first
-/// backslash, except for the known prefixes and suffixes.
+/// A direct format name without `DIRECT=` (MS-MQMQ 2.1.2): protocol, machine and queue. Everything after the first
+/// backslash is opaque, except for the known prefixes and suffixes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DirectName {
     /// `TCP`, `OS`, …
     pub protocol: Protocol,
     /// The machine: a name for OS, an address for TCP, a URL's host and path for HTTP.
     pub address: String,
-    /// The queue on it.
+    /// The queue on that machine.
     pub queue: QueuePath,
 }
 
 /// The protocol of a direct name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// By IP address.
+    /// Addressed by IP address.
     Tcp,
-    /// By computer name.
+    /// Addressed by computer name.
     Os,
-    /// By URL.
+    /// Addressed by an HTTP URL.
     Http,
-    /// By URL.
+    /// Addressed by an HTTPS URL.
     Https,
-    /// By IPX address; read, never used.
+    /// Addressed by IPX address; parsed but not supported.
     Ipx,
-    /// By SPX address; read, never used.
+    /// Addressed by SPX address; parsed but not supported.
     Spx,
 }
 
@@ -109,7 +109,7 @@ pub enum QueuePath {
     System(SystemQueue),
 }
 
-/// What follows a queue's name after a semicolon.
+/// The suffix after the semicolon of a queue name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum QueueSuffix {
     /// The queue's journal.
@@ -118,7 +118,7 @@ pub enum QueueSuffix {
     SubQueue(String),
 }
 
-/// A machine's own queues.
+/// The system queues that every queue manager has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SystemQueue {
     /// `JOURNAL`
@@ -129,34 +129,34 @@ pub enum SystemQueue {
     TransactionalDeadLetter,
 }
 
-/// Text that is not a format name.
+/// The error for text that is not a format name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("\"{text}\" is not a format name: {why}")]
 pub struct FormatNameError {
-    /// The text.
+    /// The rejected text.
     pub text: String,
-    /// What is wrong with it, and what is expected.
+    /// The problem, and what was expected.
     pub why: &'static str,
 }
 
 impl FormatName {
-    /// Reads a multiple-element format name: one or more, separated by commas (MS-MQMQ 2.1.7).
+    /// Parses a multiple-element format name: one or more names separated by commas (MS-MQMQ 2.1.7).
     ///
     /// # Errors
-    /// Names the element that is wrong.
+    /// The error names the invalid element.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, FormatNameError> {
         parse::list(text)
     }
 
-    /// Reads the text of a direct name as it stands in a packet, without `DIRECT=`.
+    /// Parses a direct name in its packet form, without `DIRECT=`.
     ///
     /// # Errors
-    /// Says what is wrong.
+    /// Fails if the text is not a valid direct name.
     pub fn parse_direct(text: &str) -> Result<DirectName, FormatNameError> {
         parse::direct(text).map_err(|why| FormatNameError { text: text.to_owned(), why })
     }
 
-    /// Whether nobody can send to it: a journal or a dead-letter queue.
+    /// Returns whether the queue cannot be sent to: a journal or a dead-letter queue.
     pub const fn is_read_only(&self) -> bool {
         match self {
             Self::Direct(name) => match &name.queue {
@@ -202,7 +202,7 @@ impl fmt::Display for FormatName {
     }
 }
 
-/// The text on the wire, without `DIRECT=`: `OS:host\private$\name`, `HTTP://host/msmq/private$/name`.
+/// Prints the packet form, without `DIRECT=`: `OS:host\private$\name`, `HTTP://host/msmq/private$/name`.
 impl fmt::Display for DirectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (slashes, separator) = if self.protocol.is_url() { ("//", '/') } else { ("", '\\') };
@@ -212,7 +212,7 @@ impl fmt::Display for DirectName {
 }
 
 impl Protocol {
-    /// Whether the machine is named by a URL.
+    /// Returns whether the machine is addressed by a URL.
     pub const fn is_url(self) -> bool {
         matches!(self, Self::Http | Self::Https)
     }
@@ -239,14 +239,14 @@ impl FromStr for QueuePath {
     }
 }
 
-/// `private$\name`, `name`, `system$;…`.
+/// Prints `private$\name`, `name` or `system$;…`.
 impl fmt::Display for QueuePath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write('\\', Case::Lower, f)
     }
 }
 
-/// How keywords are written: in upper case in format names, in lower case where operators read them.
+/// The letter case of keywords: upper in format names, lower in queue paths shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Case {
     Lower,

@@ -1,13 +1,13 @@
-//! Text to names. Keywords are read in any case; what operators and applications chose is kept as it was written.
+//! Parses format names. Keywords are case-insensitive; machine and queue names keep their case.
 
 use std::net::Ipv4Addr;
 
 use super::{Case, DirectName, FormatName, FormatNameError, Guid, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
-/// What is wrong, and what is expected.
+/// A parse error: the problem and what was expected.
 type Why = &'static str;
 
-/// The longest name of a sub-queue (MS-MQMQ 2.1.1).
+/// The maximum length of a sub-queue name (MS-MQMQ 2.1.1).
 const MAX_SUB_QUEUE_CHARACTERS: usize = 32;
 
 pub(super) fn list(text: &str) -> Result<Vec<FormatName>, FormatNameError> {
@@ -64,13 +64,13 @@ pub(super) fn direct(text: &str) -> Result<DirectName, Why> {
     Ok(DirectName { protocol, address: address.to_owned(), queue: queue_path(queue, protocol.is_url())? })
 }
 
-/// `host\queue`. Everything after the first backslash is the queue, further backslashes and slashes included.
+/// Splits `host\queue`. Everything after the first backslash is the queue, including further backslashes and slashes.
 fn machine_and_queue(text: &str) -> Result<(&str, &str), Why> {
     text.split_once('\\')
         .ok_or("a backslash and a queue are expected after the machine, such as host\\private$\\orders")
 }
 
-/// `//host:port/msmq/queue`, with a slash or, in the grammar of MS-MQMQ 2.1.2, a backslash before the queue. The
+/// Splits `//host:port/msmq/queue`. The queue follows a slash or, in the grammar of MS-MQMQ 2.1.2, a backslash. The
 /// virtual directory belongs to the address.
 fn url(text: &str) -> Result<(&str, &str), Why> {
     const WANTED: Why = "a URL is expected, such as //host/msmq/private$/orders";
@@ -85,7 +85,7 @@ fn url(text: &str) -> Result<(&str, &str), Why> {
     Ok((address, queue.get(1..).ok_or(WANTED)?))
 }
 
-/// `private$\name`, `name`, `system$;…`; in a URL also `private$/name`.
+/// Parses `private$\name`, `name` or `system$;…`; in a URL also `private$/name`.
 pub(super) fn queue_path(text: &str, in_url: bool) -> Result<QueuePath, Why> {
     if let Some(queue) = strip_prefix(text, "system$;") {
         return system_queue(queue).map(QueuePath::System);
@@ -136,12 +136,12 @@ fn multicast(text: &str) -> Result<FormatName, Why> {
     const WANTED: Why = "an address from 224.0.0.0 to 239.255.255.255, a colon and a port are expected";
     let (address, port) = text.split_once(':').ok_or(WANTED)?;
     let address = address.parse::<Ipv4Addr>().ok().filter(Ipv4Addr::is_multicast).ok_or(WANTED)?;
-    // `u16` also reads a plus sign.
+    // Parsing a `u16` would also accept a plus sign.
     let port = Some(port).filter(|port| port.bytes().all(|digit| digit.is_ascii_digit())).ok_or(WANTED)?;
     Ok(FormatName::Multicast { address, port: port.parse().map_err(|_| WANTED)? })
 }
 
-/// Takes `;JOURNAL` or a sub-queue off the end.
+/// Splits off a trailing `;JOURNAL` or sub-queue name.
 fn suffix(text: &str) -> Result<(&str, Option<QueueSuffix>), Why> {
     match text.split_once(';') {
         None => Ok((text, None)),
@@ -165,7 +165,7 @@ fn guid(text: &str) -> Result<Guid, Why> {
     text.parse().map_err(|_| "a GUID is expected: 8-4-4-4-12 hexadecimal digits")
 }
 
-/// As [`str::strip_prefix`], in any case.
+/// Like [`str::strip_prefix`], but ignores ASCII case.
 fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)

@@ -2,7 +2,7 @@
 
 use super::{DirectName, FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
-/// What people write, and what is printed for it.
+/// Pairs of an accepted spelling and its canonical form.
 const CANONICAL: &[(&str, &str)] = &[
     (r"DIRECT=OS:host\private$\orders", r"DIRECT=OS:host\private$\orders"),
     (r"direct=os:HOST\Private$\Orders", r"DIRECT=OS:HOST\private$\Orders"),
@@ -48,7 +48,7 @@ fn every_spelling_is_read_and_printed_in_one() {
     }
 }
 
-/// What is no format name, and a word of what it is told.
+/// Pairs of an invalid format name and a fragment of its error.
 const WRONG: &[(&str, &str)] = &[
     ("", "DIRECT="),
     (r"host\private$\orders", "DIRECT="),
