@@ -1,7 +1,7 @@
-//! A queue manager that prints what it is sent: `cargo run --example receiver -- --help`.
+//! A queue manager that prints the messages it receives: `cargo run --example receiver -- --help`.
 //!
-//! It takes every message for every queue and keeps nothing: for trying out what the bridge, or Windows, sends.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
+//! It accepts every message for every queue and stores nothing. Use it to see what the bridge or Windows sends.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -23,8 +23,8 @@ use tokio::sync::mpsc;
 const USAGE: &str = "\
 usage: receiver ADDRESS:PORT [--count N] [--timeout SECONDS] [--echo QUEUE]
 
-Listens for MSMQ sessions and prints the messages that come. Port 0 takes a free one. With --count it ends after N messages,
-and fails when they have not come after --timeout seconds (60).
+Listens for MSMQ sessions and prints the incoming messages. Port 0 selects a free port. With --count it exits after N
+messages, and fails if they have not arrived within --timeout seconds (default 60).
 
 With --echo it answers windows/pilot.ps1 as a bridge does: it acknowledges messages for QUEUE, such as private$\\pilot, and
 returns them to their response queue. Those for QUEUE-new-id come back with an id of the receiver, and those for
@@ -32,7 +32,7 @@ QUEUE-transactional as transactional messages. It refuses all others.
 
 example: receiver 127.0.0.1:1801";
 
-/// Suffixes of the queue of `--echo`.
+/// Suffixes of the `--echo` queue name.
 const NEW_ID: &str = "-new-id";
 const TRANSACTIONAL: &str = "-transactional";
 
@@ -57,7 +57,7 @@ async fn main() -> std::process::ExitCode {
             1.into()
         }
         Err(_) => {
-            eprintln!("receiver: the messages did not come in {timeout:?}");
+            eprintln!("receiver: the messages did not arrive within {timeout:?}");
             1.into()
         }
     }
@@ -85,18 +85,18 @@ pub(crate) async fn receive(arguments: &Arguments) -> Result<(), Box<dyn std::er
         print(&arrival.message);
         for answer in echo.as_mut().map(|echo| echo.answers(&arrival)).unwrap_or_default() {
             if let Err(why) = send_back(&answer, arrival.peer.queue_manager, &sessions).await {
-                eprintln!("receiver: an answer is lost: {why}");
+                eprintln!("receiver: cannot send an answer: {why}");
             }
         }
         seen += 1;
     }
-    // The last acknowledgments leave before the sessions end.
+    // Stop gracefully, so that the last acknowledgments are sent.
     switch.stop();
     listening.await?;
     Ok(())
 }
 
-/// Whoever prints a message has it: it is acknowledged.
+/// Acknowledges each message as soon as it is queued for printing.
 #[derive(Clone)]
 struct Desk(mpsc::UnboundedSender<Arrival>);
 
@@ -114,18 +114,18 @@ impl Intake for Desk {
     fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
         match self.0.send(arrival) {
             Ok(()) => verdict.stored(),
-            Err(_) => verdict.hold("the receiver ends".to_owned()),
+            Err(_) => verdict.hold("the receiver is shutting down".to_owned()),
         }
     }
 }
 
-/// The answers of `--echo`. They go to direct names only.
+/// The state for the answers of `--echo`, which are sent only to direct format names.
 struct Echo {
     queue: String,
     last: MessageId,
-    /// By sender and destination.
+    /// The incoming sequences, by sender and destination.
     sequences: HashMap<(Guid, String), IncomingSequence>,
-    /// The id and the last number of the transactional answers, by response queue.
+    /// The sequence id and last number of the transactional answers, by response queue.
     sent: HashMap<String, (TxSequenceId, u32)>,
 }
 
@@ -165,7 +165,7 @@ impl Echo {
         if is_known && let Some(FormatName::Direct(queue)) = message.response_queue() {
             let mut echo = self.next(message, QueueField::direct(&queue), MessageClass::NORMAL);
             if suffix == Some("") {
-                // With the same id, as from the bridge.
+                // Keep the message id, as the bridge does.
                 echo = UserMessage::new(message.id(), message.user.sent_time, Guid::NULL, QueueField::direct(&queue));
             }
             echo.base.set_priority(message.base.priority());
@@ -219,7 +219,7 @@ impl Echo {
         })
     }
 
-    /// MS-MQQB 2.2.4 and 2.2.5.
+    /// Builds an `OrderAck` or `FinalAck` for the sender's order queue (MS-MQQB 2.2.4 and 2.2.5).
     fn for_order_queue(&mut self, arrival: &Arrival, class: MessageClass, body: bytes::Bytes) -> Option<UserMessage> {
         let name = format!(r"TCP:{}\{}", arrival.peer.address.ip().to_canonical(), UserMessage::ORDER_QUEUE_NAME);
         let mut ack = self.next(&arrival.message, QueueField::direct(&FormatName::parse_direct(&name).ok()?), class);
@@ -237,7 +237,7 @@ impl Echo {
     }
 }
 
-/// Sends on the session that the other machine has opened, once.
+/// Sends an answer on the session that the peer opened, without retries.
 async fn send_back(answer: &UserMessage, to: Guid, sessions: &Sessions) -> Result<(), String> {
     let consignment = Consignment {
         token: 0,
@@ -246,7 +246,7 @@ async fn send_back(answer: &UserMessage, to: Guid, sessions: &Sessions) -> Resul
         alone: answer.kind() != UserKind::Message,
         acknowledged: mpsc::unbounded_channel().0,
     };
-    let lane = sessions.lanes_to(to).pop().ok_or("the session is over")?;
+    let lane = sessions.lanes_to(to).pop().ok_or("the session has ended")?;
     lane.send(consignment).await.map_err(|_| lane.reason())
 }
 

@@ -1,4 +1,4 @@
-//! A connection with its one session (AMQP 1.0, 2.4 and 2.5).
+//! An AMQP 1.0 connection with a single session (sections 2.4 and 2.5).
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -22,19 +22,19 @@ use crate::{Settings, sasl, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const GOODBYE: Duration = Duration::from_secs(3);
-/// Our session windows, renewed by each flow. A receiver announces a smaller incoming one.
+/// The local session windows, renewed by each flow frame. A receiver announces a smaller incoming window.
 const WINDOW: u32 = 1 << 30;
 const MOST_LINKS: u32 = 64;
 const LEAST_FRAME: u32 = 512;
-/// Room for the frame header and the performative.
+/// Bytes reserved for the frame header and the performative.
 const TRANSFER_OVERHEAD: u32 = 64;
 
 pub(crate) struct Connection {
     pub(crate) wire: Wire,
     pub(crate) dialect: Dialect,
-    /// How many links the session may have.
+    /// The maximum number of links in the session.
     pub(crate) most_links: u32,
-    /// How many more transfer frames the broker takes.
+    /// The number of transfer frames that the broker's session window still allows.
     pub(crate) window: u32,
     most_payload: usize,
     next_outgoing: u32,
@@ -42,7 +42,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// `purpose` becomes a part of the name that the broker shows.
+    /// Connects, logs in and begins the session. `purpose` becomes part of the connection name that the broker shows.
     pub(crate) async fn open(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, Fault> {
         let limit = uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT);
         let opened = within(limit, Box::pin(Self::handshake(uri, settings, purpose))).await;
@@ -62,11 +62,12 @@ impl Connection {
         let mut wire = Wire::new(stream, heartbeat);
         let name = format!("{} ({purpose})", settings.broker.connection_name);
         wire.send(FrameBody::Open(our_open(uri, name, heartbeat)))?;
-        // RabbitMQ hangs up without a word.
+        // If access is denied, RabbitMQ closes the socket without an error frame.
         let answer = wire.next().await.map_err(|fault| {
             let host = uri.virtual_host();
             Fault::new(format!(
-                "{fault} after the login; may the user use virtual host {host:?}, and open another connection?"
+                "{fault} after the login; check that the user may use virtual host {host:?} and has not reached \
+                 a connection limit"
             ))
         })?;
         let FrameBody::Open(open) = unless_ended(answer)? else { return Err(malformed("no open")) };
@@ -96,7 +97,7 @@ impl Connection {
         })
     }
 
-    /// The next frame. The end of the session or connection is an error. Cancel safe.
+    /// Returns the next frame. The end of the session or connection is an error. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<FrameBody, Fault> {
         let frame = unless_ended(self.wire.next().await?)?;
         match &frame {
@@ -110,7 +111,7 @@ impl Connection {
         Ok(frame)
     }
 
-    /// Attaches a link and waits for the answer. Only for a session in which nothing else happens.
+    /// Attaches a link and waits for the answer. Discards other frames, so the session must be otherwise idle.
     pub(crate) async fn attach(&mut self, link: Attach, what: &str) -> Result<Attach, Fault> {
         self.wire.send(FrameBody::Attach(link))?;
         loop {
@@ -126,7 +127,7 @@ impl Connection {
         self.wire.send(FrameBody::Detach(Detach { handle: Handle(handle), closed, error: None }))
     }
 
-    /// The state of the session and of one link.
+    /// Builds a flow frame with the state of the session and of one link.
     pub(crate) const fn flow(&self, handle: u32, delivery_count: u32, credit: u32) -> Flow {
         Flow {
             next_incoming_id: Some(self.next_incoming),
@@ -143,7 +144,7 @@ impl Connection {
         }
     }
 
-    /// Sends as much of a delivery as the window allows, and leaves the rest.
+    /// Sends as much of a delivery as the session window allows, and leaves the remainder in `rest`.
     pub(crate) fn transfer(&mut self, handle: u32, id: u32, settled: bool, rest: &mut Bytes) -> Result<(), Fault> {
         while self.window > 0 && !rest.is_empty() {
             let payload = rest.split_to(rest.len().min(self.most_payload));
@@ -179,7 +180,8 @@ impl Connection {
         }))
     }
 
-    /// Ends the session first: the answer shows that the broker has seen all settlements.
+    /// Closes the connection. Ends the session first, because the reply shows that the broker has received all
+    /// settlements.
     pub(crate) async fn close(&mut self) {
         let goodbye = async {
             self.wire.send(FrameBody::End(End { error: None }))?;
@@ -188,7 +190,7 @@ impl Connection {
             while !matches!(self.wire.next().await?, FrameBody::Close(_)) {}
             Ok(())
         };
-        // A broker that does not answer is left behind.
+        // The socket is dropped anyway if the broker does not answer.
         let _ = within(GOODBYE, goodbye).await;
     }
 }
@@ -197,12 +199,13 @@ pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result
     timeout(limit, work).await.unwrap_or_else(|_| {
         let seconds = limit.as_secs_f32();
         Err(Fault::new(format!(
-            "no answer within {seconds} s; is the broker overloaded, or something else listening there?"
+            "no answer within {seconds} s; the broker may be overloaded, or another service may be listening on \
+             this port"
         )))
     })
 }
 
-/// A link on which we have this role. A sender without an address names one in each message.
+/// Builds the attach frame for a link in which this side has `role`. A sender without a node must address each message.
 pub(crate) fn link(role: Role, handle: u32, node: Option<&str>) -> Attach {
     let (name, sends) = (unique("mqbridge"), matches!(role, Role::Sender));
     let (ours, theirs) = (Some(name.clone()), node.map(str::to_owned));
@@ -225,7 +228,8 @@ pub(crate) fn link(role: Role, handle: u32, node: Option<&str>) -> Attach {
     }
 }
 
-/// A broker refuses a link by an answer without its terminus. A detach with the reason follows.
+/// Returns whether the broker accepted the link. It refuses one by answering without its terminus, followed by a detach
+/// with the reason.
 pub(crate) const fn has_node(answer: &Attach) -> bool {
     match answer.role {
         Role::Sender => answer.source.is_some(),
@@ -254,7 +258,7 @@ fn our_open(uri: &BrokerUri, name: String, heartbeat: Duration) -> Open {
     }
 }
 
-/// A second container or link of one name may take the place of the first.
+/// Appends a random suffix: a container or link with a duplicate name may displace the existing one.
 fn unique(name: &str) -> String {
     format!("{name}-{:016x}", RandomState::new().hash_one(name))
 }

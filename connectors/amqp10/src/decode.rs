@@ -1,4 +1,5 @@
-//! From the sections of a message to the bridge's form. Strangers wrote them, so depth and number of values are bounded.
+//! Decodes the sections of an AMQP 1.0 message into the connector API's message type. The input is untrusted, so
+//! nesting depth and the number of values are bounded.
 
 use std::fmt::Write;
 
@@ -9,10 +10,10 @@ use crate::dialect::Dialect;
 use crate::encode::{COEFFICIENT_BITS, EXPONENT_BIAS, LABEL, NESTED, TRANSACTION, TRANSACTION_PARTS};
 use crate::item::{Item, Section, big_endian, code};
 
-/// The type of a message whose body stays encoded. RabbitMQ gives it the same one in 0-9-1.
+/// The message type for a body that is left AMQP-encoded. RabbitMQ uses the same value when it converts to 0-9-1.
 const ENCODED: &str = "amqp-1.0";
 
-/// `None` for what is not a message, or has more than [`MAX_VALUES`] headers.
+/// Decodes a message. Returns `None` if it is malformed or has more than [`MAX_VALUES`] headers.
 pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: fn() -> i64) -> Option<Incoming> {
     let address = Address { exchange: String::new(), routing_key: source.to_owned() };
     let mut message = Incoming { durable: false, ..Incoming::new(address, Bytes::new()) };
@@ -28,7 +29,8 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: f
             Section::Header => was_acquired = header(&mut message, &item.children()?) && dialect == Dialect::RabbitMq,
             Section::Annotations => {
                 let entries = item.entries()?;
-                // RabbitMQ says that of every former dead letter, and a new message must not pass for a repeat.
+                // RabbitMQ clears first-acquirer on every dead-lettered message, which must not be mistaken for a
+                // redelivery.
                 was_acquired &= entries.iter().all(|(name, _)| *name != "x-opt-deaths");
                 headers.extend(annotations(&mut message, entries)?);
             }
@@ -54,7 +56,7 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: f
     if !further.is_empty() {
         message.body = [&message.body[..], &further].concat().into();
     }
-    // The subject and the transaction's table are values, too.
+    // Reserve two values for the subject and the transaction table.
     let mut room = MAX_VALUES.checked_sub(headers.len() + 2)?;
     let mut transaction = Headers::new();
     for (name, item) in headers {
@@ -69,12 +71,12 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: f
     Some(message)
 }
 
-/// Missing fields are null.
+/// Returns the first `N` fields, with null for missing ones.
 fn padded<'a, const N: usize>(fields: &[Item<'a>]) -> [Item<'a>; N] {
     std::array::from_fn(|index| fields.get(index).copied().unwrap_or(Item { code: code::NULL, data: &[] }))
 }
 
-/// Says whether another link may have had the message.
+/// Applies the header section. Returns whether another link may have acquired the message before.
 fn header(message: &mut Incoming, fields: &[Item<'_>]) -> bool {
     let [durable, priority, ttl, first_acquirer, delivery_count] = padded(fields);
     message.durable = durable.is_true();
@@ -84,7 +86,8 @@ fn header(message: &mut Incoming, fields: &[Item<'_>]) -> bool {
     !first_acquirer.is_true()
 }
 
-/// Gives those that are headers. RabbitMQ makes annotations of 0-9-1 headers that begin with `x-`.
+/// Applies the message annotations and returns those that become headers. RabbitMQ converts 0-9-1 headers that begin
+/// with `x-` to annotations.
 fn annotations<'a>(message: &mut Incoming, entries: Vec<(&'a str, Item<'a>)>) -> Option<Vec<(&'a str, Item<'a>)>> {
     let mut headers = Vec::new();
     for (name, item) in entries {
@@ -112,7 +115,7 @@ fn properties(message: &mut Incoming, fields: &[Item<'_>], dialect: Dialect, clo
     message.content_encoding = text(encoding);
     message.timestamp = seconds(creation);
     message.app_id = text(group).filter(|_| dialect == Dialect::RabbitMq);
-    // Some clients write 0 for "never", others a date far away.
+    // For "never", some clients write 0 and others a date far in the future.
     let left = |expiry: i64| u32::try_from(expiry.saturating_sub(clock()).max(1)).ok().map(u64::from);
     message.expiration = message.expiration.or_else(|| expiry.signed().filter(|time| *time > 0).and_then(left));
     if let Some(subject) = text(subject) {
@@ -143,7 +146,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// What has no form here stays bytes. `room` is how many more values there may be.
+/// Converts a header value; types without an equivalent stay bytes. `room` is the remaining value budget.
 fn value(item: Item<'_>, depth: usize, room: &mut usize) -> Value {
     let known = if item.is_compound() { compound(item, depth, room) } else { simple(item) };
     known.unwrap_or_else(|| Value::Bytes(Bytes::copy_from_slice(item.data)))

@@ -1,4 +1,4 @@
-//! What AMQP 1.0 leaves to the broker: addresses, and the meaning of outcomes.
+//! Broker-specific behavior that AMQP 1.0 leaves open: address formats and the meaning of outcomes.
 
 use connector_api::{Address, DeliveryError};
 use fe2o3_amqp::types::definitions::Error;
@@ -26,15 +26,16 @@ impl Dialect {
         };
         match (property("product"), property("version")) {
             (Some("RabbitMQ"), Some(version)) if version.starts_with("3.") => Err(Fault::new(format!(
-                "this is RabbitMQ {version}, whose plugin rabbitmq_amqp1_0 accepts messages that no queue takes, so they \
-                 would be lost; write type = \"amqp091\", or upgrade to RabbitMQ 4"
+                "this is RabbitMQ {version}, whose plugin rabbitmq_amqp1_0 accepts unroutable messages, so they \
+                 would be lost; set type = \"amqp091\", or upgrade to RabbitMQ 4"
             ))),
             (Some("RabbitMQ"), _) => Ok(Self::RabbitMq),
             _ => Ok(Self::Standard),
         }
     }
 
-    /// The broker's address for what a route names. RabbitMQ would create a queue for any address of its older forms.
+    /// Returns the broker's address for a name in a route. For RabbitMQ it is always a path, because its older address
+    /// forms would create a queue.
     pub(crate) fn node(self, name: &str) -> String {
         match self {
             Self::Standard => name.to_owned(),
@@ -43,7 +44,7 @@ impl Dialect {
         }
     }
 
-    /// The reverse of [`node`](Self::node), for queues.
+    /// Converts a queue's address back to its name; the inverse of [`node`](Self::node).
     pub(crate) fn name(self, node: &str) -> String {
         match node.strip_prefix("/queues/") {
             Some(queue) if self == Self::RabbitMq => percent_decode_str(queue).decode_utf8_lossy().into_owned(),
@@ -51,7 +52,7 @@ impl Dialect {
         }
     }
 
-    /// Where there are no exchanges, the name of one is an address.
+    /// Returns the address to publish to. For brokers without exchanges, the exchange name itself is the address.
     pub(crate) fn target(self, Address { exchange, routing_key }: &Address) -> String {
         if exchange.is_empty() {
             return self.node(routing_key);
@@ -63,19 +64,19 @@ impl Dialect {
         format!("/exchanges/{exchange}/{key}")
     }
 
-    /// `None` while the broker has not decided.
+    /// Maps a delivery state to a settlement; `None` if the state is not terminal.
     pub(crate) fn outcome(self, state: &DeliveryState, to: &str) -> Option<Result<(), DeliveryError>> {
         Some(Err(match state {
             DeliveryState::Received(_) => return None,
             DeliveryState::Accepted(_) => return Some(Ok(())),
             DeliveryState::Released(_) if self == Self::RabbitMq => {
-                DeliveryError::Unroutable { reason: format!("no queue takes messages for {to:?}") }
+                DeliveryError::Unroutable { reason: format!("no queue is bound to {to:?}") }
             }
             DeliveryState::Released(_) | DeliveryState::Modified(_) => {
-                DeliveryError::retry(format!("the broker gave the message for {to:?} back"))
+                DeliveryError::retry(format!("the broker released the message for {to:?}"))
             }
             DeliveryState::Rejected(rejected) if self == Self::RabbitMq && rejected.error.is_none() => {
-                DeliveryError::retry(format!("a queue behind {to:?} is full or not available"))
+                DeliveryError::retry(format!("a destination queue of {to:?} is full or not available"))
             }
             DeliveryState::Rejected(rejected) => {
                 let fault =
@@ -100,7 +101,7 @@ fn is_path(name: &str) -> bool {
     name.starts_with("/queues/") || name.starts_with("/exchanges/")
 }
 
-/// Whether RabbitMQ has ended a session because the user may not use the routing key of this address.
+/// Returns whether RabbitMQ ended the session because the user has no topic permission for this address's routing key.
 pub(crate) fn forbids_topic(fault: &Fault, to: &str) -> bool {
     let Some((exchange, key)) = to.strip_prefix("/exchanges/").and_then(|path| path.split_once('/')) else {
         return false;

@@ -1,4 +1,4 @@
-//! Promises that neither the published vectors nor the generated packets show.
+//! Tests for behavior that neither the published vectors nor the generated packets cover.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -18,7 +18,7 @@ fn direct(text: &str) -> QueueField {
     QueueField::direct(&FormatName::parse_direct(text).unwrap())
 }
 
-/// A message to a private queue of the destination.
+/// Returns a message for a private queue of the destination machine.
 fn message() -> UserMessage {
     let id = MessageId { source: guid(SOURCE), ordinal: 7 };
     let mut message = UserMessage::new(id, 1_700_000_000, guid(DESTINATION), QueueField::PrivateOnDestination(10));
@@ -35,7 +35,7 @@ fn decode(bytes: impl Into<Bytes>) -> Result<Packet, Malformed> {
     Frame::new(bytes.into()).and_then(|frame| Packet::decode(&frame))
 }
 
-/// The field that the decoder complains about when bytes of a packet are others.
+/// Returns the field that the decoder rejects after these bytes of the packet are overwritten.
 fn complaint(packet: &Bytes, changes: &[(usize, &[u8])]) -> &'static str {
     let mut packet = packet.to_vec();
     for (at, bytes) in changes {
@@ -56,7 +56,7 @@ mod decoding {
         assert_eq!(decoded.properties.body.len(), 23);
     }
 
-    /// A size is only a claim until the bytes come.
+    /// The declared packet size must not cause an allocation.
     #[test]
     fn nothing_is_reserved_for_a_claim() {
         let mut head = BytesMut::from(&message().to_packet().unwrap()[..16]);
@@ -128,7 +128,7 @@ mod decoding {
         named.user.destination = direct(r"OS:host\q");
         let name = frame_part(&named, "UserHeader") + 50;
         assert_eq!(complaint(&named.to_packet().unwrap(), &[(name, &[0, 0])]), "UserHeader.DestinationQueue");
-        // A label that goes on after a NUL harms nobody, and is kept as it is.
+        // A label with an embedded NUL is harmless and is preserved.
         let mut odd = packet.to_vec();
         odd[label + 2..label + 4].fill(0);
         let Packet::User(read) = decode(odd.clone()).unwrap() else { panic!("a user message") };
@@ -137,7 +137,7 @@ mod decoding {
         assert_eq!(complaint(&packet, &[(label + 10, b"x\0")]), "MessagePropertiesHeader.Label");
     }
 
-    /// The text says of lists that they are padded, of the signature after them nothing.
+    /// The specification requires padding for the lists, but not for the signature after them.
     #[test]
     fn a_signature_at_the_end_needs_no_padding() {
         let mut message = message();
@@ -225,7 +225,7 @@ mod encoding {
         assert!(message.to_packet().is_err());
     }
 
-    /// A message we make has no paddings: they are made.
+    /// A newly built message has no padding; the encoder adds it.
     #[test]
     fn flags_sizes_and_paddings_are_made_for_what_is_there() {
         let mut made = message();
@@ -269,7 +269,7 @@ mod meaning {
         message.kind()
     }
 
-    /// A-37: order queue, label, size and class together; all else is a message for a queue.
+    /// A-37: queue, label, size and class must all match; anything else is an ordinary message.
     #[test]
     fn transactional_acknowledgments_are_told_from_messages() {
         const LABEL: &str = UserMessage::ORDERING_LABEL;

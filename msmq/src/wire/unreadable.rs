@@ -4,7 +4,7 @@ use super::{
     UserHeader, UserMessage,
 };
 
-/// A user message that is framed well and breaks the layout behind that: what can be said of it all the same.
+/// A correctly framed user message that cannot be decoded. Gives access to the parts that are still readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreadable {
     frame: Frame,
@@ -12,51 +12,54 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
-    /// The frame of a user message that can't be decoded for this reason.
+    /// Wraps the frame of a user message and the reason why decoding failed.
     pub(crate) const fn new(frame: Frame, why: Malformed) -> Self {
         Self { frame, why }
     }
 
-    /// The bytes it came in.
+    /// Returns the raw packet.
     pub const fn frame(&self) -> &Frame {
         &self.frame
     }
 
-    /// What is wrong with it.
+    /// Returns the decoding error.
     pub const fn why(&self) -> Malformed {
         self.why
     }
 
-    /// Whether its sender counts it as recoverable. A transactional message is, whatever its delivery mode says.
+    /// Returns whether the sender counts the message as recoverable. A transactional message always counts, regardless
+    /// of its delivery mode.
     pub fn is_recoverable(&self) -> bool {
         self.is_transactional() || self.flags() & UserHeader::DELIVERY != 0
     }
 
-    /// Whether it says that it is transactional.
+    /// Returns whether the flags mark the message as transactional.
     pub fn is_transactional(&self) -> bool {
         self.flags() & UserHeader::TRANSACTION_HEADER != 0
     }
 
-    /// `UserHeader.Flags`, which stand at the same place in every message.
+    /// Returns `UserHeader.Flags`, which is at a fixed offset in every message.
     fn flags(&self) -> u32 {
         let at = BaseHeader::SIZE + UserHeader::FIXED_SIZE - 4;
         let flags = self.frame.bytes().get(at..).and_then(<[u8]>::first_chunk);
         flags.copied().map_or(0, u32::from_le_bytes)
     }
 
-    /// The session acknowledgment that came with it: the last 16 bytes, whether `PacketSize` counts them or not.
+    /// Returns the piggybacked session acknowledgment: the last 16 bytes, whether or not `PacketSize` counts them
+    ///
     pub fn session(&self) -> Option<SessionHeader> {
         let header = self.frame.bytes().last_chunk().map(SessionHeader::decode);
         header.filter(|_| self.frame.base().has(BaseHeader::SESSION_HEADER))
     }
 
-    /// What can be read of the message.
+    /// Decodes the leading headers of the message, if they are readable.
     pub fn beginning(&self) -> Option<UserMessage> {
         UserMessage::decode_beginning(&self.frame)
     }
 
-    /// The bytes behind the base header by which it is known when it is sent again. Left out is what a sender may write anew
-    /// each time: the session's acknowledgment, the time that is left, and the number before it in its sequence.
+    /// Returns the bytes after the base header that stay the same when the message is resent, for duplicate detection.
+    /// Omits what a sender may rewrite: the session acknowledgment, the remaining lifetime and the previous sequence
+    /// number.
     pub fn lasting(&self) -> [&[u8]; 3] {
         const LIFETIME: usize = BaseHeader::SIZE + 16 /* SourceQueueManager */ + 16 /* QueueManagerAddress */;
         let bytes = self.frame.bytes();
@@ -71,8 +74,7 @@ impl Unreadable {
 }
 
 impl UserMessage {
-    /// What can be read of a message whose later headers may break the layout: its user header and its transaction header.
-    /// Whatever else it has is left out.
+    /// Decodes only the user header and transaction header of a message whose later headers may be malformed.
     pub fn decode_beginning(frame: &Frame) -> Option<Self> {
         let base = frame.base();
         if base.has(BaseHeader::INTERNAL) {

@@ -10,18 +10,18 @@ use super::{
     TransactionHeader, UserHeader, UserKind,
 };
 
-/// A message (MS-MQMQ 2.2.20): an application's, an administration acknowledgment, or a transactional one
-/// (`OrderAck`, `FinalAck`), which have the same layout.
+/// A user message (MS-MQMQ 2.2.20): an application message, an administration acknowledgment, or a transactional
+/// acknowledgment (`OrderAck`, `FinalAck`). All have the same layout.
 ///
-/// What varies in length is a slice of the frame that the message was decoded from: no body is copied, and the frame
-/// lives as long as any part of it.
+/// Variable-length fields are slices of the frame that the message was decoded from: no body is copied, and any of them
+/// keeps the whole frame in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserMessage {
     /// `BaseHeader`.
     pub base: BaseHeader,
     /// `UserHeader`.
     pub user: UserHeader,
-    /// How it is delivered, with the `TransactionHeader` of a transactional message.
+    /// The delivery mode, with the `TransactionHeader` of a transactional message.
     pub delivery: DeliveryMode,
     /// `SecurityHeader`.
     pub security: Option<SecurityHeader>,
@@ -35,14 +35,15 @@ pub struct UserMessage {
     pub multi_queue: Option<MultiQueueHeader>,
     /// Bytes after the last header inside the packet size; ignored (A-11).
     pub trailer: Bytes,
-    /// The session acknowledgment that travelled with the message.
+    /// The session acknowledgment piggybacked on the message.
     pub session: Option<PiggyBackedSession>,
 }
 
-/// How a message is delivered (`Flags.DM` and `Flags.TH`). "Transactional but express" can't be built.
+/// The delivery mode of a message (`Flags.DM` and `Flags.TH`). The invalid combination of transactional and express
+/// cannot be represented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeliveryMode {
-    /// May be lost when a machine restarts, in MSMQ's own terms. (Here it takes the same path as recoverable.)
+    /// MSMQ may lose the message when a machine restarts. The bridge handles it like a recoverable one.
     Express,
     /// On disk before it is acknowledged.
     Recoverable,
@@ -50,7 +51,7 @@ pub enum DeliveryMode {
     Transactional(TransactionHeader),
 }
 
-/// A session acknowledgment on a user message.
+/// A session acknowledgment piggybacked on a user message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PiggyBackedSession {
     /// The acknowledgment.
@@ -60,9 +61,9 @@ pub struct PiggyBackedSession {
 }
 
 impl UserMessage {
-    /// An express message without label, body and limits, at the default priority.
+    /// Creates an express message with default priority and no label, body or time limits.
     ///
-    /// `queue_manager` is the identifier of the machine it is for, null for a direct name.
+    /// `queue_manager` is the destination machine's GUID, or null for a direct format name.
     pub const fn new(id: MessageId, sent_time: u32, queue_manager: Guid, destination: QueueField) -> Self {
         Self {
             base: BaseHeader {
@@ -93,10 +94,10 @@ impl UserMessage {
         }
     }
 
-    /// Reads a message from its frame.
+    /// Decodes a message from its frame.
     ///
     /// # Errors
-    /// Names the field that does not conform.
+    /// The error names the malformed field.
     pub fn decode(frame: &Frame) -> Result<Self, Malformed> {
         let base = frame.base();
         if base.has(BaseHeader::INTERNAL) {
@@ -105,7 +106,7 @@ impl UserMessage {
         let mut reader = Reader::new(frame.bytes(), BaseHeader::SIZE, frame.packet_size());
         let user = UserHeader::decode(&mut reader)?;
         if !user.has(UserHeader::PROPERTIES_HEADER) {
-            return Err(Malformed::because("UserHeader.Flags.MP", "clear, though the header must be there"));
+            return Err(Malformed::because("UserHeader.Flags.MP", "not set, but the header is mandatory"));
         }
         let recoverable = user.is_recoverable()?;
         let delivery =
@@ -123,17 +124,17 @@ impl UserMessage {
         Ok(Self { base, user, delivery, security, properties, debug, soap, multi_queue, trailer, session })
     }
 
-    /// Appends the message to `out`: exactly the bytes it was decoded from, when it was.
+    /// Appends the message to `out`. A decoded message yields exactly its original bytes.
     ///
     /// # Errors
-    /// When the message can't be put on the wire: too large, a label too long, a kind of queue not allowed in its place.
-    /// What is in `out` then is of no use.
+    /// Fails if the message or its label is too large, or a queue type is not allowed in its field. The content of
+    /// `out` is then unusable.
     pub fn encode(&self, out: &mut BytesMut) -> Result<(), Malformed> {
         out.reserve(Self::TYPICAL_HEADERS_SIZE + self.properties.extension.len() + self.properties.body.len());
         self.encode_parts(out, |_, _| {})
     }
 
-    /// The encoded message.
+    /// Encodes the message into a new buffer.
     ///
     /// # Errors
     /// As [`UserMessage::encode`].
@@ -143,7 +144,7 @@ impl UserMessage {
         Ok(out.freeze())
     }
 
-    /// Where each header is in the encoded message: its name in the specification, and its bytes with their padding.
+    /// Returns each header's name in the specification and its byte range in the encoded message, including padding.
     ///
     /// # Errors
     /// As [`UserMessage::encode`].
@@ -157,8 +158,8 @@ impl UserMessage {
         Ok(layout)
     }
 
-    /// Room for the headers of most messages that bear no signature. With twice as much, acknowledgments would be of a size that
-    /// allocators have no quick place for.
+    /// Enough capacity for the headers of most unsigned messages. Twice as much would push acknowledgments out of the
+    /// allocator's fast size classes.
     const TYPICAL_HEADERS_SIZE: usize = 512;
 
     /// Appends the message to `out` and calls `written` at the end of each part.
@@ -205,7 +206,7 @@ impl UserMessage {
         out.set_size(start + BaseHeader::PACKET_SIZE_AT, packet_size, MAX_PACKET_SIZE, "BaseHeader.PacketSize")
     }
 
-    /// The base header with the flags of what is there.
+    /// Returns the base header with presence flags that match the message.
     fn base_header(&self) -> BaseHeader {
         let mut base = self.base;
         base.flags &= !(BaseHeader::INTERNAL | BaseHeader::SESSION_HEADER | BaseHeader::DEBUG_HEADER);
@@ -218,7 +219,7 @@ impl UserMessage {
         base
     }
 
-    /// The flags of the user header that say what follows.
+    /// Returns the user header's presence flags for the headers that follow it.
     fn headers(&self) -> u32 {
         let mut flags = UserHeader::PROPERTIES_HEADER;
         for (present, flag) in [
@@ -234,7 +235,7 @@ impl UserMessage {
         flags
     }
 
-    /// What the message is to the protocol (MS-MQQB 3.1.5.1.1). Classes of applications are messages too (A-37).
+    /// Classifies the message (MS-MQQB 3.1.5.1.1). Application-defined classes are ordinary messages (A-37).
     pub fn kind(&self) -> UserKind {
         let properties = &self.properties;
         if properties.body.len() != OrderAckBody::SIZE
@@ -254,9 +255,9 @@ impl UserMessage {
     pub const ORDERING_LABEL: &'static str = "QM Ordering Ack";
     /// The number of the private queue for `OrderAck` and `FinalAck` packets.
     pub const ORDER_QUEUE_ID: u32 = 0x0000_0004;
-    /// The name of that queue.
+    /// The name of the private queue for `OrderAck` and `FinalAck` packets.
     pub const ORDER_QUEUE_NAME: &'static str = r"PRIVATE$\order_queue$";
-    /// The least class of a `FinalAck`.
+    /// The lowest message class of a `FinalAck`.
     const LEAST_FINAL_ACK_CLASS: u16 = 0x4000;
 
     fn is_for_order_queue(&self) -> bool {
@@ -270,17 +271,17 @@ impl UserMessage {
         }
     }
 
-    /// The message's identifier.
+    /// Returns the message's identifier.
     pub const fn id(&self) -> MessageId {
         MessageId { source: self.user.source_queue_manager, ordinal: self.user.message_id }
     }
 
-    /// Whether the message counts as recoverable in the session's sequence: recoverable or transactional.
+    /// Returns whether the session counts the message as recoverable, which includes transactional messages.
     pub const fn is_recoverable(&self) -> bool {
         !matches!(self.delivery, DeliveryMode::Express)
     }
 
-    /// The transaction header of a transactional message.
+    /// Returns the transaction header of a transactional message.
     pub const fn transaction(&self) -> Option<&TransactionHeader> {
         match &self.delivery {
             DeliveryMode::Transactional(header) => Some(header),
@@ -288,34 +289,34 @@ impl UserMessage {
         }
     }
 
-    /// Whether the body is encrypted.
+    /// Returns whether the body is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.security.as_ref().is_some_and(SecurityHeader::is_encrypted)
     }
 
-    /// Whether there is a signature anywhere in the message.
+    /// Returns whether the security header or the multi-queue header has a signature.
     pub fn is_signed(&self) -> bool {
         self.security.as_ref().is_some_and(|security| !security.signature.data.is_empty())
             || self.multi_queue.as_ref().is_some_and(|multi| !multi.signature.value.is_empty())
     }
 
-    /// The destination queue; `None` when `Flags.DQ` is 0.
+    /// Returns the destination queue; `None` if `Flags.DQ` is 0.
     pub fn destination(&self) -> Option<FormatName> {
         self.complete(&self.user.destination)
     }
 
-    /// The destination queue in the packet's own words: a direct name as it stands there, a name by GUID as
-    /// [`FormatName`] prints it.
+    /// Returns the destination queue as text: a direct name exactly as in the packet, a GUID name as [`FormatName`]
+    /// prints it.
     pub fn destination_text(&self) -> Option<String> {
         self.text(&self.user.destination)
     }
 
-    /// The administration queue, likewise.
+    /// Returns the administration queue as text, like `destination_text`.
     pub fn admin_queue_text(&self) -> Option<String> {
         self.text(&self.user.admin)
     }
 
-    /// The response queue, likewise.
+    /// Returns the response queue as text, like `destination_text`.
     pub fn response_queue_text(&self) -> Option<String> {
         match &self.user.response {
             QueueField::SameAsAdmin => self.admin_queue_text(),
@@ -323,13 +324,13 @@ impl UserMessage {
         }
     }
 
-    /// The administration queue, with private numbers made complete by the machine they are on.
+    /// Returns the administration queue. A private queue number is qualified with its machine's GUID.
     pub fn admin_queue(&self) -> Option<FormatName> {
         self.complete(&self.user.admin)
     }
 
-    /// The response queue, likewise. A private number on the administration queue's machine stays without a name
-    /// when that machine is not named by its identifier.
+    /// Returns the response queue. Returns `None` for a private queue on the administration queue's machine if the
+    /// packet does not give that machine's GUID.
     pub fn response_queue(&self) -> Option<FormatName> {
         match &self.user.response {
             QueueField::SameAsAdmin => self.admin_queue(),
@@ -344,7 +345,7 @@ impl UserMessage {
         }
     }
 
-    /// The name that a field stands for; `None` also for a direct name that is none.
+    /// Resolves a queue field to a format name; `None` if it is empty or an invalid direct name.
     fn complete(&self, queue: &QueueField) -> Option<FormatName> {
         let private = |machine, id| Some(FormatName::Private { machine, id, suffix: None });
         match queue {
@@ -358,7 +359,7 @@ impl UserMessage {
         }
     }
 
-    /// The machine of the administration queue, when the packet names it by identifier.
+    /// Returns the GUID of the administration queue's machine, if the packet gives it.
     const fn admin_host(&self) -> Option<Guid> {
         match &self.user.admin {
             QueueField::PrivateOnSource(_) => Some(self.user.source_queue_manager),
@@ -370,7 +371,7 @@ impl UserMessage {
 }
 
 impl PiggyBackedSession {
-    /// Reads what is behind the last header: the trailer inside the packet size, and the session header (A-10).
+    /// Reads what follows the last header: the trailer inside the packet size, and the session header (A-10).
     fn decode(base: BaseHeader, frame: &Frame, reader: &mut Reader<'_>) -> Result<(Bytes, Option<Self>), Malformed> {
         const TRAILER: &str = "BaseHeader.PacketSize";
         if !base.has(BaseHeader::SESSION_HEADER) {
@@ -388,10 +389,10 @@ impl PiggyBackedSession {
     }
 }
 
-/// Adds a session header to an encoded user message that has none, outside its packet size (A-10).
+/// Appends a session header, outside the packet size, to an encoded user message that has none (A-10).
 ///
-/// The message is copied, not decoded; it must have no trailer of 16 bytes or more, which would be taken for the
-/// session header. What is too short to be a packet comes back as it is.
+/// The message is copied, not decoded. It must not have a trailer of 16 bytes or more, which would be mistaken for the
+/// session header. Input too short to be a packet is returned unchanged.
 pub fn append_session_header(packet: &[u8], header: &SessionHeader) -> Bytes {
     let mut out = BytesMut::with_capacity(packet.len() + SessionHeader::SIZE);
     out.put_slice(packet);

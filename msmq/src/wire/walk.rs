@@ -1,16 +1,17 @@
-//! Where the headers of a user message end, found without decoding them.
+//! Finds the end of a user message's headers without decoding them.
 //!
-//! Only the sizes are looked at. What is in the headers is judged by the decoders, which end at the same place: a
-//! property test holds both together.
+//! Only the size fields are read; the decoders validate the content. A property test checks that both end at the same
+//! offset.
 
 use super::header::{AddressList, DebugHeader, MultiQueueSignature, SecurityHeader, SoapHeader, SoapSection};
 use super::padding::padding_to_4;
 use super::{BaseHeader, Malformed, MessageProperties, TransactionHeader, UserHeader};
 
-/// The offset behind the last header of the user message in `packet`, `SessionHeader` and trailer apart.
+/// Returns the offset after the last header of the user message in `packet`, excluding the `SessionHeader` and the
+/// trailer.
 ///
 /// # Errors
-/// When a header reaches beyond the packet.
+/// Fails if a header extends beyond the packet.
 pub(super) fn end_of_headers(packet: &[u8]) -> Result<usize, Malformed> {
     let mut walk = Walk { packet, at: 0 };
     let base_flags = walk.u16(BaseHeader::FLAGS_AT, "BaseHeader.Flags")?;

@@ -3,27 +3,27 @@ use bytes::{BufMut, BytesMut};
 use super::padding::padding_to_4;
 use super::{Guid, Malformed, Padding, WideText};
 
-/// What all encoders share: little-endian fields, wide texts, padding.
+/// Helpers shared by all packet encoders: GUIDs, UTF-16 strings, padding and sizes.
 pub(super) trait Write {
     fn guid(&mut self, guid: Guid);
 
-    /// A wide text and its NUL.
+    /// Writes a UTF-16 string and its NUL.
     fn text(&mut self, text: &WideText);
 
-    /// Pads what was written since `start` to a multiple of 4: with the bytes that are kept, then with zeros.
+    /// Pads the output since `start` to a multiple of 4, using the preserved padding bytes first and then zeros.
     fn pad(&mut self, start: usize, kept: Padding);
 
-    /// Overwrites the 4 bytes at `at` with a size that is only known now.
+    /// Overwrites the 4 bytes at `at` with a size computed afterwards.
     ///
     /// # Errors
-    /// When it is above `most`.
+    /// Fails if the size exceeds `most`.
     fn set_size(&mut self, at: usize, size: usize, most: u32, field: &'static str) -> Result<(), Malformed>;
 }
 
-/// A length as a field of the wire.
+/// Converts a length to the integer type of its wire field.
 ///
 /// # Errors
-/// When it does not fit.
+/// Fails if it does not fit.
 pub(super) fn size_field<N: TryFrom<usize>>(size: usize, most: u64, field: &'static str) -> Result<N, Malformed> {
     N::try_from(size).map_err(|_| Malformed::size(field, size as u64, 0, most))
 }
