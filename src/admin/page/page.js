@@ -1,23 +1,23 @@
-// The status page of mqbridge. It asks for status.json, history.json and set-aside.json, and draws them.
+// The status page of mqbridge. It polls status.json, history.json and set-aside.json, and renders them.
 //
-// Whatever comes from the bridge (names, labels, reasons, addresses) is other people's text: it is put into text nodes and
-// attributes that are plain text, never read as markup.
+// Values from the bridge (names, labels, reasons, addresses) are untrusted: they go only into text nodes and plain-text
+// attributes, and are never parsed as markup.
 const STATUS_EVERY_MS = 2000;
 const HIDDEN_EVERY_MS = 15000;
-// History, and what is set aside.
+// The polling interval of history.json and set-aside.json.
 const SLOW_EVERY_MS = 10000;
 const PATIENCE_MS = 5000;
-// Without an answer for so long, what is shown is called old.
+// The page is marked as stale after this long without a response.
 const STALE_AFTER_MS = 7000;
-// Rates are of the time between now and the reading that is as old as this.
+// Rates are averaged over about this long.
 const RATE_WINDOW_MS = 10000;
-// Rows of a table before somebody asks for all of them.
+// The rows shown until the user clicks "Show all".
 const FIRST_ROWS = 25;
 const FIRST_PROBLEMS = 12;
 
 const byId = (id) => document.getElementById(id);
 
-// ---- nodes: described first, so that what has not changed stays as it is and a selection with it
+// ---- DOM: nodes are described as data first, so that unchanged nodes, and text selected in them, are kept
 
 const el = (name, props, ...children) => ({ name, props: props || {}, children: children.flat(9).filter((c) => c !== null && c !== '') });
 const SVG = 'http://www.w3.org/2000/svg';
@@ -37,7 +37,7 @@ function build(piece) {
 
 const shown = new WeakMap();
 
-// Puts `pieces` into `node`, when they are not there already.
+// Replaces the children of `node` with `pieces`, unless they are unchanged.
 function fill(node, ...pieces) {
   const wanted = pieces.flat(9).filter((piece) => piece !== null && piece !== '');
   const key = JSON.stringify(wanted);
@@ -46,7 +46,7 @@ function fill(node, ...pieces) {
   node.replaceChildren(...wanted.map(build));
 }
 
-// ---- words and numbers
+// ---- formatting
 
 const grouped = new Intl.NumberFormat('en-US');
 const count = (number) => grouped.format(number);
@@ -83,7 +83,7 @@ function span(seconds) {
 const plural = (number, one, many) => `${count(number)} ${number === 1 ? one : many || `${one}s`}`;
 const clockTime = (text) => text.slice(11, 19);
 
-// A time of the bridge: how long ago, and when.
+// Formats a time stamp from the bridge as its age and its time of day.
 function when(text, now) {
   if (!text) return ['–'];
   const ago = Math.max(0, (Date.parse(now) - Date.parse(text)) / 1000);
@@ -91,12 +91,12 @@ function when(text, now) {
   return [el('time', { datetime: text }, `${span(ago)} ago`), el('span', { class: 'sub' }, `${day}${clockTime(text)}`)];
 }
 
-// Names are other people's: those that are written from right to left must not turn what is beside them.
+// Names are untrusted: isolate them, so that right-to-left text cannot reorder its surroundings.
 const name = (text) => el('bdi', null, text);
-// A long name may be broken behind its separators.
+// A long name may wrap after its separators.
 const code = (text) => el('bdi', { class: 'code' }, text.split(/(?<=[\\/.:;=])/).flatMap((part, index) => (index ? [el('wbr'), part] : [part])));
 
-// ---- states: a sign and a word, and then a colour
+// ---- states: shown by symbol and name, with colour only as an addition
 
 const STATES = {
   forwarding: ['ok', '●'], up: ['ok', '●'], connected: ['ok', '●'], reachable: ['ok', '●'],
@@ -109,20 +109,20 @@ function state(word, note) {
   return el('span', { class: `state ${kind}` }, el('span', { class: 'sign', 'aria-hidden': 'true' }, sign), ` ${word}`, note ? el('span', { class: 'sub' }, note) : null);
 }
 
-// A number that is better zero.
+// Formats a count that should be zero, with a warning symbol if it is not.
 const better0 = (number) => (number > 0 ? el('span', { class: 'state warn' }, el('span', { class: 'sign', 'aria-hidden': 'true' }, '▲'), ` ${count(number)}`) : '0');
 
-// A figure of the last seconds, and below it the one since the start.
+// Formats the current rate, with the total since startup below it.
 const flow = (now, total) => [perSecond(now), el('span', { class: 'sub' }, count(total))];
 
-// A word as a shell takes it.
+// Quotes an argument for a POSIX shell.
 const quoted = (word) => `'${word.replaceAll('\'', '\'\\\'\'')}'`;
 
 // ---- tables
 
 const opened = new Set();
 
-// Draws rows. A column is { head, title, cls, cell(row) }; `why(row)` is a line of its own below a row.
+// Renders a table. A column is { head, title, cls, cell(row) }; `why(row)` returns an optional detail line below a row.
 function table(section, caption, columns, rows, key, why) {
   let place = section.querySelector(':scope > .table');
   if (!place) {
@@ -148,7 +148,7 @@ function table(section, caption, columns, rows, key, why) {
   };
   const taken = new Map();
   for (const row of all) {
-    // Two messages may have one identifier, two sessions one address.
+    // Keys are not unique: two messages may share an id, and two sessions an address.
     const times = taken.get(key(row)) || 0;
     taken.set(key(row), times + 1);
     const id = `${times} ${key(row)}`;
@@ -181,13 +181,13 @@ function more(section, total, drawn) {
 
 const reasonLine = (...pieces) => el('p', null, el('span', { class: 'sign', 'aria-hidden': 'true' }, '↳ '), ...pieces);
 
-// ---- curves
+// ---- charts
 
-// Points of a curve: more than one for two pixels would be noise.
+// The points per chart. More than one per two pixels would be noise.
 const POINTS = 120;
 const HEIGHT = 36;
 
-// The samples of an hour in as many points as a curve has: means of rates, peaks of what waits.
+// Downsamples an hour to the points of a chart: the mean for rates, the peak for backlogs.
 function folded(samples, isPeak) {
   const each = Math.ceil(samples.length / POINTS);
   return Array.from({ length: Math.ceil(samples.length / each) }, (_, point) => {
@@ -197,7 +197,7 @@ function folded(samples, isPeak) {
   });
 }
 
-// The points of one series over the hour, gaps where there are none.
+// Returns the SVG path of a series as a line, with gaps for missing samples.
 function line(values, most) {
   let path = '';
   let pen = 'M';
@@ -214,7 +214,7 @@ function line(values, most) {
   return path;
 }
 
-// The same as an area down to the axis.
+// Returns the SVG path of a series as an area down to the axis.
 function area(values, most) {
   let path = '';
   let start = null;
@@ -231,14 +231,14 @@ function area(values, most) {
   return path;
 }
 
-// `filled` is drawn as an area, `drawn` (or nothing) as a line above it; `what` says it in words.
+// Renders a chart with `filled` as an area and the optional `drawn` as a line; `what` is its accessible description.
 function curve(filled, drawn, what, unit) {
   const seen = filled.concat(drawn || []).filter((value) => value !== null);
   if (seen.length === 0) return el('span', { class: 'quiet' }, 'no samples yet');
   const peak = Math.max(...seen);
   const [behind, before] = [folded(filled, !unit), drawn && folded(drawn, !unit)];
   const most = Math.max(...behind, ...(before || []), 0.001);
-  const words = `${what}, last hour: ${peak === 0 ? 'nothing' : `${unit === '/s' ? `${rate(peak)}/s` : count(peak)} at the most`}`;
+  const words = `${what}, last hour: ${peak === 0 ? 'none' : `peak ${unit === '/s' ? `${rate(peak)}/s` : count(peak)}`}`;
   return el('span', { class: peak === 0 ? 'curve flat' : 'curve' },
     el('svg', { viewBox: `0 0 ${POINTS} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': words },
       el('title', { svg: '1' }, words),
@@ -248,18 +248,18 @@ function curve(filled, drawn, what, unit) {
     el('span', { class: 'peak' }, peak === 0 ? '' : unit === '/s' ? `${rate(peak)}/s` : count(peak)));
 }
 
-// ---- what came from the bridge
+// ---- data from the bridge
 
 let status = null;
 let setAside = null;
 let setAsideAt = 0;
 let answeredAt = null;
 let complaint = null;
-// Questions without an answer, one after the other.
+// The number of consecutive failed requests.
 let failures = 0;
-// The last readings, the oldest first: { at, counters }.
+// Recent counter readings, oldest first: { at, counters }.
 let readings = [];
-// By subject and name: samples by slot.
+// History samples by series key, then by slot.
 let samples = new Map();
 let lastSlot = null;
 let keptSlots = 360;
@@ -277,7 +277,7 @@ function counters(report) {
 function take(report) {
   const last = readings.at(-1);
   if (last && report.uptime_ms < last.at) {
-    // The bridge was started anew.
+    // The bridge was restarted.
     readings = [];
     samples = new Map();
     lastSlot = null;
@@ -287,7 +287,7 @@ function take(report) {
   status = report;
 }
 
-// Messages in and out, a second; null when nobody knows yet.
+// Returns the incoming and outgoing messages per second; null while there is too little data.
 function ratesOf(subject, of) {
   const key = seriesKey(subject, of);
   const [first, last] = [readings[0], readings.at(-1)];
@@ -296,7 +296,7 @@ function ratesOf(subject, of) {
   if (now && before && before !== last && last.at > before.at) {
     const seconds = (last.at - before.at) / 1000;
     const then = before.counters.get(key);
-    // One that was dropped and made anew counts from the beginning.
+    // A counter that was reset counts from zero again.
     return now.map((value, index) => (value >= then[index] ? value - then[index] : value) / seconds);
   }
   const sampled = samples.get(key) && samples.get(key).get(lastSlot);
@@ -306,7 +306,7 @@ function ratesOf(subject, of) {
 function takeHistory(excerpt) {
   keptSlots = excerpt.kept;
   if (excerpt.last_slot === null || (lastSlot !== null && excerpt.last_slot < lastSlot)) {
-    // It has just been started: everything is asked for next time.
+    // The bridge has just started, so request the whole history next time.
     samples = new Map();
     lastSlot = null;
     return;
@@ -325,7 +325,7 @@ function takeHistory(excerpt) {
   }
 }
 
-// One of the three numbers of the samples, a slot each, the last one last.
+// Returns one field of a series (0: in, 1: out, 2: waiting) for each slot of the hour, oldest first.
 function hourOf(subject, of, index) {
   const slots = samples.get(seriesKey(subject, of));
   if (!slots || lastSlot === null) return [];
@@ -337,11 +337,11 @@ function hourOf(subject, of, index) {
 
 async function ask(path) {
   const answer = await fetch(path, { cache: 'no-store', credentials: 'omit', signal: AbortSignal.timeout(PATIENCE_MS) });
-  if (!answer.ok) throw new Error(`it answered ${answer.status} for ${path}`);
+  if (!answer.ok) throw new Error(`HTTP status ${answer.status} for ${path}`);
   return answer.json();
 }
 
-// ---- drawing
+// ---- rendering
 
 function draw() {
   drawAge();
@@ -377,7 +377,7 @@ function drawAge() {
   banner.hidden = !isStale;
   if (isStale && status) {
     const since = new Date(answeredAt).toISOString();
-    fill(banner, el('strong', null, 'No answer from the bridge'), ` since ${clockTime(since)} UTC, for ${span(age / 1000)}${complaint ? ` (${complaint})` : ''}. What is below is from then.`);
+    fill(banner, el('strong', null, 'No answer from the bridge'), ` since ${clockTime(since)} UTC, for ${span(age / 1000)}${complaint ? ` (${complaint})` : ''}. The data below is from that time.`);
   } else if (isStale) {
     fill(banner, el('strong', null, 'No answer from the bridge'), `: ${complaint}.`);
   }
@@ -391,7 +391,7 @@ const asideTotals = () => {
   return { aside: of('sub-queue'), dead: of('dead-letter') };
 };
 
-// The bridge finds and words the problems, for mqbridge status too.
+// The bridge supplies the list of problems and their text, the same as for mqbridge status.
 function drawAttention() {
   const section = byId('attention');
   const { problems } = status;
@@ -407,7 +407,7 @@ function drawAttention() {
 }
 
 function figure(label, value, unit, isBad, total) {
-  return el('div', { class: isBad ? 'bad' : null }, el('dt', null, label), el('dd', null, el('span', { class: 'number' }, isBad ? el('span', { class: 'sign', 'aria-hidden': 'true' }, '▲ ') : null, value), unit ? el('span', { class: 'unit' }, ` ${unit}`) : null, total === undefined ? null : el('span', { class: 'sub' }, `${count(total)} in all`)));
+  return el('div', { class: isBad ? 'bad' : null }, el('dt', null, label), el('dd', null, el('span', { class: 'number' }, isBad ? el('span', { class: 'sign', 'aria-hidden': 'true' }, '▲ ') : null, value), unit ? el('span', { class: 'unit' }, ` ${unit}`) : null, total === undefined ? null : el('span', { class: 'sub' }, `${count(total)} total`)));
 }
 
 const total = (rows, counter) => rows.reduce((sum, row) => sum + row[counter], 0);
@@ -428,13 +428,13 @@ function drawFigures() {
   const refused = routes.concat(returning).reduce((sum, route) => sum + route.rejected_messages, status.rejected_without_route);
   fill(byId('figures'),
     figure('To the broker', rate(into), into === null ? '' : '/s', false, total(routes, 'confirmed_messages')),
-    figure('To machines', rate(back), back === null ? '' : '/s', false, total(outgoing, 'sent_messages')),
+    figure('To MSMQ', rate(back), back === null ? '' : '/s', false, total(outgoing, 'sent_messages')),
     figure('Waiting', count(messages)),
-    figure('Oldest waits', messages ? span(oldest) : '–'),
+    figure('Oldest waiting', messages ? span(oldest) : '–'),
     figure('Set aside', count(aside), '', aside > 0),
     figure('Dead letters', count(dead), '', dead > 0),
     figure('Refused since start', count(refused)),
-    figure('Final acks owed', count(status.final_acks_owed)),
+    figure('Unsent final acks', count(status.final_acks_owed)),
     figure('Sessions', count(sessions.length)));
 }
 
@@ -444,15 +444,15 @@ function drawRoutes() {
   const columns = [
     { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' → ', name(route.connector)) },
     { head: 'State', cls: 'state-column', cell: (route) => state(route.state) },
-    { head: 'In', below: 'in all', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], route.received_messages) },
-    { head: 'Out', below: 'in all', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], route.confirmed_messages) },
-    { head: 'In (area) and out (line)', cls: 'chart', cell: (route) => curve(hourOf('route', route.name, 0), hourOf('route', route.name, 1), 'messages in and out a second', '/s') },
+    { head: 'In', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], route.received_messages) },
+    { head: 'Out', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], route.confirmed_messages) },
+    { head: 'In (area) and out (line)', cls: 'chart', cell: (route) => curve(hourOf('route', route.name, 0), hourOf('route', route.name, 1), 'messages in and out per second', '/s') },
     { head: 'Waiting', cls: 'num', cell: (route) => [count(route.queue_messages), el('span', { class: 'sub' }, route.queue_messages ? bytes(route.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (route) => (route.queue_messages ? span(route.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (route) => curve(hourOf('route', route.name, 2), null, 'messages waiting', '') },
     { head: 'Refused', cls: 'num', cell: (route) => count(route.rejected_messages) },
     { head: 'Set aside', cls: 'num', cell: (route) => better0(route.set_aside_messages) },
-    { head: 'Dead', title: 'dead letters since the start', cls: 'num', cell: (route) => count(route.dead_lettered_messages) },
+    { head: 'Dead', title: 'dead letters since startup', cls: 'num', cell: (route) => count(route.dead_lettered_messages) },
   ];
   if (status.routes.length) {
     table(byId('routes'), 'Routes from MSMQ to the broker', columns, status.routes, (route) => route.name, (route) => (route.reason ? reasonLine(route.reason) : null));
@@ -460,17 +460,17 @@ function drawRoutes() {
   byId('routes').hidden = status.routes.length === 0;
 }
 
-const RATE_AND_TOTAL = 'messages a second, and since the start';
+const RATE_AND_TOTAL = 'messages per second, and the total since startup';
 const perSecond = (number) => [rate(number), number === null ? null : el('span', { class: 'unit' }, '/s')];
 
 function drawReturnRoutes() {
   const columns = [
-    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' of ', name(route.connector)) },
+    { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' on ', name(route.connector)) },
     { head: 'State', cls: 'state-column', cell: (route) => state(route.state) },
-    { head: 'Taken', below: 'in all', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], route.received_messages) },
-    { head: 'Taken, a second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages taken a second', '/s') },
-    { head: 'Destination', cls: 'text', cell: (route) => code(route.destination === '{reply_to}' ? 'where each message says' : route.destination) },
-    { head: 'Repeats', title: 'messages that came again', cls: 'num', cell: (route) => count(route.duplicates) },
+    { head: 'Received', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], route.received_messages) },
+    { head: 'Received per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages received per second', '/s') },
+    { head: 'Destination', cls: 'text', cell: (route) => code(route.destination === '{reply_to}' ? 'reply-to of each message' : route.destination) },
+    { head: 'Duplicates', title: 'duplicate deliveries since startup', cls: 'num', cell: (route) => count(route.duplicates) },
     { head: 'Refused', cls: 'num', cell: (route) => count(route.rejected_messages) },
   ];
   if (status.return_routes.length) {
@@ -483,14 +483,14 @@ function drawDestinations() {
   const columns = [
     { head: 'Queue', cls: 'name', cell: (queue) => code(queue.destination) },
     { head: 'State', cls: 'state-column', cell: (queue) => state(queue.state) },
-    { head: 'Out', below: 'in all', title: RATE_AND_TOTAL, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
-    { head: 'Out, a second', cls: 'chart', cell: (queue) => curve(hourOf('destination', queue.destination, 1), null, 'messages out a second', '/s') },
+    { head: 'Out', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
+    { head: 'Out per second', cls: 'chart', cell: (queue) => curve(hourOf('destination', queue.destination, 1), null, 'messages sent per second', '/s') },
     { head: 'Waiting', cls: 'num', cell: (queue) => [count(queue.queue_messages), el('span', { class: 'sub' }, queue.queue_messages ? bytes(queue.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (queue) => (queue.queue_messages ? span(queue.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (queue) => curve(hourOf('destination', queue.destination, 2), null, 'messages waiting', '') },
-    { head: 'Not acked', title: 'transactional messages that were sent and not acknowledged in order', cls: 'num', cell: (queue) => count(queue.unacknowledged_messages) },
+    { head: 'Not acked', title: 'transactional messages that were sent and have no order acknowledgment yet', cls: 'num', cell: (queue) => count(queue.unacknowledged_messages) },
     { head: 'Final ack due', title: 'transactional messages that are kept until their final acknowledgment', cls: 'num', cell: (queue) => count(queue.final_acks_awaited) },
-    { head: 'Given up', title: 'messages that expired since the start', cls: 'num', cell: (queue) => count(queue.expired_messages) },
+    { head: 'Expired', title: 'messages that expired or could not be sent, since startup', cls: 'num', cell: (queue) => count(queue.expired_messages) },
   ];
   const urgency = (queue) => [queue.state === 'failing' ? 0 : 1, -queue.queue_messages];
   const rows = [...status.outgoing].sort((a, b) => {
@@ -498,7 +498,7 @@ function drawDestinations() {
     return x[0] - y[0] || x[1] - y[1] || (a.destination < b.destination ? -1 : 1);
   });
   const why = (queue) => (queue.reason ? reasonLine(queue.reason, el('span', { class: 'quiet' }, ` · for ${span(queue.failing_for_s || 0)}, attempt ${count(queue.attempt)}`)) : null);
-  if (rows.length) table(byId('destinations'), 'What is sent to other machines', columns, rows, (queue) => queue.destination, why);
+  if (rows.length) table(byId('destinations'), 'Outgoing queues to other machines', columns, rows, (queue) => queue.destination, why);
   byId('destinations').hidden = rows.length === 0;
 }
 
@@ -510,11 +510,11 @@ function bodyOf(message) {
   return [el('pre', { class: form, dir: 'auto' }, text + (isCut ? ' …' : '')), el('span', { class: 'sub' }, `${form === 'hex' ? 'hex, ' : ''}${bytes(size)}`)];
 }
 
-// The commands that put messages back where they came from.
+// Returns the source and target queues of the commands that replay these messages.
 function replays(queue) {
   if (queue.kind === 'sub-queue') return [[queue.name, queue.name.split(';')[0]]];
   const origins = queue.newest.filter((message) => message.message_id && message.origin).map((message) => message.origin);
-  // Transactional messages for other machines have their place in a sequence.
+  // Do not suggest replaying transactional messages to other machines, since they belong to an ordered sequence.
   const isReplayable = (origin) => !(queue.name === 'system$;deadxact' && origin.startsWith('outgoing:'));
   return [...new Set(origins)].filter(isReplayable).slice(0, 3).map((origin) => [queue.name, origin]);
 }
@@ -524,9 +524,9 @@ function drawSetAside() {
   if (!setAside) return;
   const columns = [
     { head: 'When', cls: 'when', cell: (message) => when(message.at, status.at) },
-    { head: 'Why', cls: 'text reason', cell: (message) => [name(message.reason || '–'), el('span', { class: 'sub' }, message.class || '')] },
+    { head: 'Reason', cls: 'text reason', cell: (message) => [name(message.reason || '–'), el('span', { class: 'sub' }, message.class || '')] },
     { head: 'From', cls: 'text', cell: (message) => code(message.origin || '–') },
-    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || 'can\'t be read'), el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
+    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || 'unreadable'), el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
     { head: 'Sent', cls: 'when', cell: (message) => when(message.sent_at, status.at) },
     { head: 'Size', cls: 'num', cell: (message) => bytes(message.bytes) },
   ];
@@ -545,7 +545,7 @@ function drawSetAside() {
     }
     fill(place.querySelector('h3'), code(queue.name), el('span', { class: 'quiet' }, ` ${plural(queue.messages, 'message')}, ${bytes(queue.bytes)}`));
     const commands = replays(queue).map(([from, to]) => el('code', null, `mqbridge queue move ${quoted(from)} ${quoted(to)}`));
-    fill(place.querySelector('.replay'), commands.length ? ['When the cause is gone, replay them: ', commands.map((command, index) => [index ? ' or ' : '', command])] : []);
+    fill(place.querySelector('.replay'), commands.length ? ['Once the cause is fixed, replay them: ', commands.map((command, index) => [index ? ' or ' : '', command])] : []);
     const shownOnly = queue.newest.length > 0 && queue.newest.length < queue.messages ? `the ${queue.newest.length} newest` : '';
     fill(place.querySelector('.note'), [queue.not_shown, shownOnly].filter(Boolean).join('; '));
     if (queue.newest.length) {
@@ -577,14 +577,14 @@ function drawConnectors() {
   const columns = [
     { head: 'Name', cls: 'name', cell: (row) => name(row.name) },
     { head: 'State', cls: 'state-column', cell: (row) => state(row.state, row.attempt ? `attempt ${count(row.attempt)}` : '') },
-    { head: 'Where', cls: 'text', cell: (row) => code(row.peer || '–') },
+    { head: 'Server', cls: 'text', cell: (row) => code(row.peer || '–') },
   ];
   const rows = [...status.connectors];
   const { directory } = status;
   if (directory) {
     rows.push({ name: `directory (${directory.kind})`, state: directory.state, peer: directory.server, reason: directory.reason, attempt: 0 });
   }
-  if (rows.length) table(byId('connectors'), 'Connections to other systems', columns, rows, (row) => row.name, (row) => (row.reason ? reasonLine(row.reason) : null));
+  if (rows.length) table(byId('connectors'), 'Connections to brokers and the directory', columns, rows, (row) => row.name, (row) => (row.reason ? reasonLine(row.reason) : null));
   byId('connectors').hidden = rows.length === 0;
 }
 
@@ -594,11 +594,11 @@ function drawKeys() {
   const pair = (label, ...value) => el('div', null, el('dt', null, label), el('dd', null, value));
   const opened = cache.hits + cache.joined + cache.misses;
   fill(section.querySelector('dl'),
-    pair('Bodies opened', count(opened)),
-    pair('with a kept key', opened ? `${Math.floor(((cache.hits + cache.joined) / opened) * 1000) / 10} %` : '–'),
+    pair('Bodies decrypted', count(opened)),
+    pair('Cache hit rate', opened ? `${Math.floor(((cache.hits + cache.joined) / opened) * 1000) / 10} %` : '–'),
     pair('RSA operations', count(cache.rsa_operations), cache.rsa_operations ? `, ${(cache.rsa_ms / cache.rsa_operations).toFixed(1)} ms each` : ''),
-    pair('Keys kept', count(cache.keys), ` of ${plural(cache.machines, 'machine')}`),
-    pair('Keys gone', count(cache.evictions)),
+    pair('Cached keys', count(cache.keys), ` from ${plural(cache.machines, 'machine')}`),
+    pair('Evicted keys', count(cache.evictions)),
     cache.private_keys.map((key) => pair(`Private key, ${key.bits} bits`, code(key.fingerprint.slice(0, 16)), el('span', { class: 'sub' }, key.published.length ? key.published.join(', ') : 'not published'))));
   section.hidden = false;
 }
@@ -606,14 +606,14 @@ function drawKeys() {
 function drawQueues() {
   const columns = [
     { head: 'Queue', cls: 'name', cell: (queue) => code(queue.name) },
-    { head: 'What it is', cls: 'text', cell: (queue) => (queue.kind === 'no-route' ? state('failing', 'no route has it') : { journal: 'copies of what was forwarded or sent', sent: 'sent, awaits its final acknowledgment' }[queue.kind] || queue.kind) },
+    { head: 'Type', cls: 'text', cell: (queue) => (queue.kind === 'no-route' ? state('failing', 'no route') : { journal: 'journal of forwarded or sent messages', sent: 'sent, awaiting final acknowledgment' }[queue.kind] || queue.kind) },
     { head: 'Messages', cls: 'num', cell: (queue) => count(queue.messages) },
     { head: 'Size', cls: 'num', cell: (queue) => bytes(queue.bytes) },
     { head: 'Oldest', cls: 'num', cell: (queue) => (queue.oldest_age_s === null ? '–' : span(queue.oldest_age_s)) },
   ];
   const elsewhere = new Set(['route', 'outgoing', 'sub-queue', 'dead-letter']);
   const rows = status.queues.filter((queue) => !elsewhere.has(queue.kind) && queue.messages > 0);
-  if (rows.length) table(byId('queues'), 'Journals, and queues that no route has', columns, rows, (queue) => queue.name);
+  if (rows.length) table(byId('queues'), 'Journals, sent messages and queues without a route', columns, rows, (queue) => queue.name);
   byId('queues').hidden = rows.length === 0;
 }
 
@@ -630,7 +630,7 @@ function drawSessions() {
   byId('sessions').hidden = rows.length === 0;
 }
 
-// ---- asking, again and again
+// ---- polling
 
 async function askStatus() {
   try {
@@ -640,9 +640,9 @@ async function askStatus() {
     failures = 0;
   } catch (error) {
     failures += 1;
-    complaint = error.name === 'TimeoutError' ? `none in ${PATIENCE_MS / 1000} s` : error instanceof TypeError ? 'it can\'t be reached' : error.message;
+    complaint = error.name === 'TimeoutError' ? `timed out after ${PATIENCE_MS / 1000} s` : error instanceof TypeError ? 'connection failed' : error.message;
   }
-  // Whatever can't be drawn, it is asked again.
+  // Keep polling even if rendering throws.
   try {
     draw();
     if (failures === 0) {
@@ -659,13 +659,13 @@ async function askHistory() {
     takeHistory(await ask(`history.json?since=${lastSlot === null ? 0 : lastSlot + 1}`));
     draw();
   } catch {
-    // The status says that there is no answer.
+    // The status poll already reports connection failures.
   } finally {
     setTimeout(askHistory, lastSlot === null ? STATUS_EVERY_MS : SLOW_EVERY_MS);
   }
 }
 
-// When the numbers say that something has come or gone, and now and then.
+// Fetches set-aside.json when the message counts have changed, and otherwise at the slow interval.
 async function askSetAside() {
   const { aside, dead } = asideTotals();
   const known = setAside && setAside.queues.reduce((sum, queue) => sum + queue.messages, 0);
@@ -674,7 +674,7 @@ async function askSetAside() {
     setAside = await ask('set-aside.json');
     setAsideAt = Date.now();
   } catch {
-    // It is asked for again.
+    // The next poll retries.
   }
 }
 
