@@ -180,9 +180,9 @@ fn a_key_that_others_can_read_or_that_is_none_is_refused() {
     assert!(!absent.exists(), "a key that the configuration names is never made");
     let short = key_file(dir.path(), "qm-local-512.pem");
     let sentence = open(&short).unwrap_err().to_string();
-    assert_eq!(sentence, format!("the key in {} has 512 bits; it takes at least 1024", short.display()));
+    assert_eq!(sentence, format!("the key in {} has 512 bits; at least 1024 are required", short.display()));
     fs::write(&short, "nonsense").unwrap();
-    assert!(matches!(open(&short), Err(IdentityError::PrivateKey(why)) if why.contains("is of no use: ")));
+    assert!(matches!(open(&short), Err(IdentityError::PrivateKey(why)) if why.contains("is not usable: ")));
     assert_eq!(names(&state_dir), ["identity"]);
 }
 

@@ -45,8 +45,8 @@ fn each_reading_is_told_from_the_others() {
         ("sig-alt-queues-name", "queues written", Some("queues=name")),
         ("sig-alt-lists-all", "Which lists", Some("all three")),
         ("sig-sender-queue-manager", "Who signs", Some("a queue manager")),
-        ("enc-aes256-rsa-1024", "bodies open", Some("RSA of 1024 bits, key as transported")),
-        ("enc-aes256-rsa-2048", "bodies open", Some("does not open")),
+        ("enc-aes256-rsa-1024", "bodies decrypted", Some("RSA of 1024 bits, key as transported")),
+        ("enc-aes256-rsa-2048", "bodies decrypted", Some("does not decrypt")),
     ] {
         let (code, said) = report(&vector(name), &["--json", "--key", "tests/fixtures/vectors/keys/qm-local-1024.pem"]);
         let said: Value = serde_json::from_str(&said).unwrap();

@@ -21,7 +21,7 @@ fn headers_of_frameworks_are_unpacked_and_packed_where_a_route_says_so() {
         let text = format!("{PLAIN_TO_MSMQ}pack = \"{word}\"\n");
         let route = Files::new(MAIN).with("routes/orders.toml", &text).with_nothing_wrong();
         assert_eq!(route.return_routes[0].to.pack, Some(framework));
-        assert!(Summary(&route).to_string().contains(&format!("as {word} has them")), "{}", Summary(&route));
+        assert!(Summary(&route).to_string().contains(&format!("in the format of {word}")), "{}", Summary(&route));
     }
     for (text, expected) in [
         (
@@ -44,13 +44,13 @@ fn who_nobody_can_look_up_is_a_warning_and_a_user_s_name_an_error() {
     for (keys, expected) in [
         (
             "senders = [\"clerks\"]",
-            "mqbridge.toml: warning: route orders lets the group \"clerks\" send, and there is no [directory] that says who is in \
-             it: nobody may",
+            "mqbridge.toml: warning: route orders admits the group \"clerks\", but there is no [directory] that lists its members, so none \
+             of them can send",
         ),
         (
             "authenticate = \"required\"",
-            "mqbridge.toml: warning: route orders takes proven senders only, and there is no [directory] with their \
-             certificates: it takes nothing",
+            "mqbridge.toml: warning: route orders accepts only verified senders, but there is no [directory] with their \
+             certificates, so it accepts nothing",
         ),
         (
             "senders = [\"S-1-5-21-1-2-3-1104x\"]",
@@ -127,11 +127,10 @@ fn what_security_asks_for_must_make_sense() {
     assert_eq!(wrong_in_route(&reseal), [format!("routes/orders.toml:7: security.reseal_for: {no_directory}")]);
     assert_eq!(with_directory(&reseal), NOTHING);
     let bypassed = with_directory(&format!("{reseal}[on_failure]\nrefused = \"exchange:refused\"\n"));
-    assert!(bypassed[0].contains("clear bodies reach the broker"), "{bypassed:?}");
-    let passes_on =
-        "a transparent route passes on what its messages bring; remove it, or write mode = \"non-transparent\"";
+    assert!(bypassed[0].contains("unencrypted bodies reach the broker"), "{bypassed:?}");
+    let passes_on = "a transparent route passes signatures and encryption on unchanged; remove this key, or write mode = \"non-transparent\"";
     let opens_nothing =
-        "a transparent route opens nothing that could be encrypted again; write mode = \"non-transparent\"";
+        "a transparent route does not decrypt bodies, so it can't re-encrypt them; write mode = \"non-transparent\"";
     let transparent = |text: &str| text.replace("[security]\n", "[security]\nmode = \"transparent\"\n");
     for (route, expected) in [
         (
@@ -141,7 +140,7 @@ fn what_security_asks_for_must_make_sense() {
         (transparent(&reseal), vec![format!("8: security.reseal_for: {opens_nothing}")]),
         (
             route_to("[security]\nreseal_as = \"jwe\""),
-            vec!["7: security.reseal_as: says how, and reseal_for does not say for which machine".to_owned()],
+            vec!["7: security.reseal_as: needs reseal_for, which names the machine to encrypt for".to_owned()],
         ),
         (
             route_to("[security]\nreseal_for = \"\""),
@@ -187,12 +186,12 @@ fn faults_of_a_route_to_msmq_are_named_with_line_and_remedy() {
         (
             "win01",
             "bridge01",
-            "5: to.queue: DIRECT=OS:bridge01\\private$\\replies is a queue of this machine; a route leads to queues of others",
+            "5: to.queue: DIRECT=OS:bridge01\\private$\\replies is a queue of this machine; a route must lead to another machine",
         ),
         (
             "replies'",
             "replies;journal'",
-            "5: to.queue: DIRECT=OS:win01\\private$\\replies;JOURNAL is a journal or dead-letter queue; nobody sends to it",
+            "5: to.queue: DIRECT=OS:win01\\private$\\replies;JOURNAL is a journal or dead-letter queue, which can't be sent to",
         ),
         (
             "replies'",
@@ -207,7 +206,7 @@ fn faults_of_a_route_to_msmq_are_named_with_line_and_remedy() {
         (
             "replies'\n",
             "replies'\nbody_type = \"blob\"\n",
-            "6: to.body_type: is no body type: \"bytes\", \"bstr\", \"lpstr\", \"lpwstr\" or a number such as \"0x1011\" is expected",
+            "6: to.body_type: is not a body type: \"bytes\", \"bstr\", \"lpstr\", \"lpwstr\" or a number such as \"0x1011\" is expected",
         ),
         (
             "replies'\n",

@@ -15,7 +15,7 @@ fn faults_of_the_main_file_are_named_with_line_and_remedy() {
         ),
         (
             "listen = []",
-            "mqbridge.toml:4: queue_manager.listen: without an address nobody can send; write [\"[::]:1801\"]",
+            "mqbridge.toml:4: queue_manager.listen: the list is empty, so no sender can connect; write [\"[::]:1801\"]",
         ),
         (
             "listen = \"0.0.0.0:1801\"",
@@ -32,16 +32,19 @@ fn faults_of_the_main_file_are_named_with_line_and_remedy() {
         ),
         (
             "listen = [\"127.0.0.1:1801\", \"127.0.0.1:1801\"]",
-            "mqbridge.toml:4: queue_manager.listen: \"127.0.0.1:1801\" is there twice",
+            "mqbridge.toml:4: queue_manager.listen: \"127.0.0.1:1801\" is listed twice",
         ),
-        ("max_sessions = 0", "mqbridge.toml:4: queue_manager.max_sessions: 0 is not from 1 to 65535"),
+        ("max_sessions = 0", "mqbridge.toml:4: queue_manager.max_sessions: 0 is not in the range 1 to 65535"),
         ("max_sessions = -1", "mqbridge.toml:4: queue_manager.max_sessions: -1 is not a positive number"),
         (
             "max_sessions = \"7\"",
             "mqbridge.toml:4: queue_manager.max_sessions: a whole number is expected, not a string",
         ),
         ("max_sessions = 1.5", "mqbridge.toml:4: queue_manager.max_sessions: a whole number is expected, not a float"),
-        ("max_message = \"5 MiB\"", "mqbridge.toml:4: queue_manager.max_message: 5 MiB is not from 1 KiB to 4 MiB"),
+        (
+            "max_message = \"5 MiB\"",
+            "mqbridge.toml:4: queue_manager.max_message: 5 MiB is not in the range 1 KiB to 4 MiB",
+        ),
         (
             "max_message = \"4 MB\"",
             "mqbridge.toml:4: queue_manager.max_message: \"4 MB\" is not a size; did you mean \"4 MiB\"?",
@@ -54,12 +57,12 @@ fn faults_of_the_main_file_are_named_with_line_and_remedy() {
             "clock_skew = \"300\"",
             "mqbridge.toml:4: queue_manager.clock_skew: \"300\" is not a time; the unit is missing: \"300s\" is 300 seconds",
         ),
-        ("idle_timeout = \"0s\"", "mqbridge.toml:4: queue_manager.idle_timeout: 0ms is not from 1s to 1h"),
-        ("state_dir = \"\"", "mqbridge.toml:4: queue_manager.state_dir: an empty path"),
+        ("idle_timeout = \"0s\"", "mqbridge.toml:4: queue_manager.idle_timeout: 0ms is not in the range 1s to 1h"),
+        ("state_dir = \"\"", "mqbridge.toml:4: queue_manager.state_dir: the path is empty"),
         ("[http]", "mqbridge.toml:4: http.listen: is missing; write listen = \"127.0.0.1:9180\", or remove [http]"),
         (
             "[http]\nlisten = \"127.0.0.1:9180\"\nbody_preview_limit = \"1 MiB\"",
-            "mqbridge.toml:6: http.body_preview_limit: 1 MiB is not from 1 B to 4 KiB",
+            "mqbridge.toml:6: http.body_preview_limit: 1 MiB is not in the range 1 B to 4 KiB",
         ),
         (
             "[http]\nlisten = \"127.0.0.1:9180\"\nhosts = [\"http://status.corp.example/\"]",
@@ -79,11 +82,11 @@ fn faults_of_the_main_file_are_named_with_line_and_remedy() {
             "mqbridge.toml:5: log.format: \"jsn\" is not \"auto\", \"text\", \"json\" or \"journald\"; did you mean \"json\"?",
         ),
         ("[stores]", "mqbridge.toml:4: stores: unknown key; did you mean \"store\"?"),
-        ("[store]\nquota = \"1 KiB\"", "mqbridge.toml:5: store.quota: 1 KiB is not from 1 MiB to 1024 TiB"),
+        ("[store]\nquota = \"1 KiB\"", "mqbridge.toml:5: store.quota: 1 KiB is not in the range 1 MiB to 1024 TiB"),
         (
             "[directory]\nkind = \"ldap\"\nuris = [\"ldaps://dc1\"]\nbase_dn = \"DC=corp\"\nbind_dn = \"mqbridge@corp\"\n\
              bind_password_file = \"p\"\ntls.starttls = true",
-            "mqbridge.toml:10: directory.tls.starttls: is for ldap://; with ldaps:// there is TLS from the start: remove it",
+            "mqbridge.toml:10: directory.tls.starttls: applies only to ldap://, and ldaps:// always uses TLS; remove it",
         ),
         (
             "[keys.aes]\n",
@@ -97,7 +100,7 @@ fn faults_of_the_main_file_are_named_with_line_and_remedy() {
             "[keys]\nformer_key_files = [\"a\", \"b\", \"c\", \"d\"]",
             "mqbridge.toml:5: keys.former_key_files: at most 3 former keys are tried; remove the oldest",
         ),
-        ("[keys]\nformer_key_files = [\"a\", \"a\"]", "mqbridge.toml:5: keys.former_key_files: \"a\" is there twice"),
+        ("[keys]\nformer_key_files = [\"a\", \"a\"]", "mqbridge.toml:5: keys.former_key_files: \"a\" is listed twice"),
         (
             "[directory]\npath = \"directory.toml\"",
             "mqbridge.toml:4: directory.kind: is missing; write kind = \"file\", or remove [directory]",
@@ -134,14 +137,14 @@ fn faults_of_names_and_connectors_are_named_with_line_and_remedy() {
             "mqbridge.toml:4: connectors.rabbit.uris: is missing; write uris = [\"amqp://user:password@host:5672/%2f\"], or \
              uri_file",
         ),
-        (connector("uris = []"), "mqbridge.toml:6: connectors.rabbit.uris: an empty list leads nowhere"),
+        (connector("uris = []"), "mqbridge.toml:6: connectors.rabbit.uris: the list is empty; write at least one URI"),
         (
             connector("uris = [\"http://rabbit\"]"),
             "mqbridge.toml:6: connectors.rabbit.uris: not an AMQP URI; amqp://user:password@host:5672/%2f is expected",
         ),
         (
             connector("uris = [\"amqp://rabbit\"]\nuri_file = \"x\""),
-            "mqbridge.toml:7: connectors.rabbit.uri_file: there is uris as well; write only one of them",
+            "mqbridge.toml:7: connectors.rabbit.uri_file: conflicts with uris; write only one of them",
         ),
         (
             connector("uris = [\"amqp://rabbit\"]\ntls.ca_file = \"ca.pem\""),
@@ -150,7 +153,7 @@ fn faults_of_names_and_connectors_are_named_with_line_and_remedy() {
         ),
         (
             connector("uris = [\"amqps://rabbit\"]\ntls.cert_file = \"client.pem\""),
-            "mqbridge.toml:7: connectors.rabbit.tls.key_file: is missing; a certificate is of no use without its key",
+            "mqbridge.toml:7: connectors.rabbit.tls.key_file: is missing; a client certificate needs its key",
         ),
         (
             connector("uris = [\"amqps://rabbit\"]\nheart_beat = \"5s\""),
@@ -158,7 +161,7 @@ fn faults_of_names_and_connectors_are_named_with_line_and_remedy() {
         ),
         (
             format!("{MAIN}[connectors.\"ra bbit\"]\ntype = \"amqp091\"\nuris = [\"amqp://rabbit\"]\n"),
-            "mqbridge.toml:7: connectors.ra bbit: the name of a connector has letters, digits, \"-\" and \"_\" only",
+            "mqbridge.toml:7: connectors.ra bbit: a connector name may contain only letters, digits, \"-\" and \"_\"",
         ),
         (
             format!("{MAIN}[connectors]\nspare = 1\n"),
@@ -187,14 +190,14 @@ fn where_messages_are_set_aside_must_be_a_place() {
             "refused = \"retry\"",
             "refused: \"retry\" is not \"dead-letter\", \"exchange:NAME\" or the name of a sub-queue such as \";failed\"",
         ),
-        ("refused = \";\"", "refused: \";\" can't be a sub-queue: it has 1 to 32 characters after the semicolon"),
+        ("refused = \";\"", "refused: \";\" can't be a sub-queue: it must have 1 to 32 characters after the semicolon"),
         (
             "refused = \";Journal\"",
-            "refused: \";Journal\" can't be a sub-queue: that is the name of a queue of its own",
+            "refused: \";Journal\" can't be a sub-queue: that name is reserved for a system queue",
         ),
         (
             "unroutable = \";a;b\"",
-            "unroutable: \";a;b\" can't be a sub-queue: it can't hold a backslash, semicolon, plus, comma, quote or control character",
+            "unroutable: \";a;b\" can't be a sub-queue: it can't contain a backslash, semicolon, plus, comma, quote or control character",
         ),
     ] {
         let lines = wrong_in_route(&route_to(&format!("[on_failure]\n{line}")));
@@ -206,8 +209,8 @@ fn where_messages_are_set_aside_must_be_a_place() {
     assert_eq!(
         lines,
         [
-            "mqbridge.toml: warning: two queues of dead letters and the journals may hold 3 GiB together, and [store] quota is 3 GiB: \
-        once they are full nothing more is taken; raise quota, or lower dead_letter_quota and journal_quota"
+            "mqbridge.toml: warning: the two dead-letter queues and the journals may hold 3 GiB together, and [store] quota is 3 GiB: \
+        once they are full, no more messages are accepted; raise quota, or lower dead_letter_quota and journal_quota"
         ]
     );
 }
@@ -229,8 +232,8 @@ fn faults_of_a_route_are_named_with_line_and_remedy() {
         ),
         (
             ROUTE.replace("exchange = \"orders\"\n", ""),
-            "routes/orders.toml:3: to.exchange: is missing; write exchange = \"\" for the default exchange, which takes the \
-             routing key for a queue",
+            "routes/orders.toml:3: to.exchange: is missing; write exchange = \"\" for the default exchange, which treats the \
+             routing key as a queue name",
         ),
         (
             ROUTE.replace("queue = 'private$\\orders'\n", ""),
@@ -248,13 +251,16 @@ fn faults_of_a_route_are_named_with_line_and_remedy() {
         ),
         (
             route_to("routing_key = \"{label\""),
-            "routes/orders.toml:6: to.routing_key: \"{label\" has a single brace; write {{ or }} for a brace itself",
+            "routes/orders.toml:6: to.routing_key: \"{label\" has a single brace; write {{ or }} for a literal brace",
         ),
         (
             route_to(&format!("routing_key = \"{}\"", "x".repeat(256))),
             "routes/orders.toml:6: to.routing_key: a routing key has at most 255 bytes, not 256",
         ),
-        (route_to("max_in_flight = 65536"), "routes/orders.toml:6: to.max_in_flight: 65536 is not from 1 to 65535"),
+        (
+            route_to("max_in_flight = 65536"),
+            "routes/orders.toml:6: to.max_in_flight: 65536 is not in the range 1 to 65535",
+        ),
         (
             route_to("max_inflight = 1"),
             "routes/orders.toml:6: to.max_inflight: unknown key; did you mean \"max_in_flight\"?",
@@ -279,13 +285,13 @@ fn faults_of_a_route_are_named_with_line_and_remedy() {
         ),
         (
             route_from("senders = []"),
-            "routes/orders.toml:3: from.senders: nobody may send; write senders = [\"everyone\"] or remove the route",
+            "routes/orders.toml:3: from.senders: the list is empty, so no sender is admitted; write senders = [\"everyone\"] or remove the route",
         ),
         (
             route_from("private_id = 4"),
             "routes/orders.toml:3: from.private_id: 4 is the number of the queue manager's own order_queue$",
         ),
-        (route_from("private_id = 0"), "routes/orders.toml:3: from.private_id: 0 is not from 1 to 4294967295"),
+        (route_from("private_id = 0"), "routes/orders.toml:3: from.private_id: 0 is not in the range 1 to 4294967295"),
         (
             route_from("guid = \"a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a\""),
             "routes/orders.toml:3: from.guid: a private queue has no GUID of its own; write private_id",

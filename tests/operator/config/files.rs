@@ -31,9 +31,9 @@ fn all_files_are_checked_at_once() {
             "routes/a.toml:1: not TOML: unclosed table, expected `]`",
             "routes/b.toml:2: from.queue: a string is expected, not an integer",
             "routes/b.toml:4: to.connector: there is no connector \"rabit\"; did you mean \"rabbit\"?",
-            "routes/c d.toml: \"c d\" can't be the name of a route: it has letters, digits, \"-\" and \"_\" only, and at most 64 \
-         of them",
-            "routes: warning: no routes, and not read: \"notes.txt\"; a route is a file NAME.toml",
+            "routes/c d.toml: \"c d\" can't be the name of a route: use at most 64 letters, digits, \"-\" and \
+         \"_\"",
+            "routes: warning: ignored, because these are not route files: \"notes.txt\"; a route is a file NAME.toml",
         ]
     );
 }
@@ -59,7 +59,7 @@ fn files_that_are_no_configuration_are_named() {
     fs::write(&path, format!("routes_dir = \"ways\"\n{MAIN}")).unwrap();
     assert_eq!(files.problems(), ["mqbridge.toml:1: routes_dir: ways does not exist"]);
     fs::write(&path, [b'a', 0xFF]).unwrap();
-    let foreign = "is not a text in UTF-8: line 1 has a letter in another encoding; save it as UTF-8";
+    let foreign = "is not UTF-8 text: line 1 has a character in another encoding; save it as UTF-8";
     assert_eq!(files.problems(), [format!("mqbridge.toml: {foreign}")]);
     for bytes in [b"\xFF\xFE[\0".as_slice(), b"\xFE\xFF\0[", b"[\0a\0"] {
         fs::write(&path, bytes).unwrap();
@@ -67,9 +67,9 @@ fn files_that_are_no_configuration_are_named() {
         assert_eq!(files.problems(), [format!("mqbridge.toml: {wide}")]);
     }
     fs::write(&path, vec![b'#'; (1 << 20) + 1]).unwrap();
-    assert_eq!(files.problems(), ["mqbridge.toml: is longer than 1 MiB and surely not what was meant"]);
+    assert_eq!(files.problems(), ["mqbridge.toml: is larger than the limit of 1 MiB"]);
     fs::remove_file(&path).unwrap();
-    assert_eq!(files.problems(), ["mqbridge.toml: does not exist; --config says which file is read"]);
+    assert_eq!(files.problems(), ["mqbridge.toml: does not exist; use --config to name another file"]);
     fs::write(files.dir.path().join("mqbridge.toml.txt"), MAIN).unwrap();
     assert_eq!(files.problems(), ["mqbridge.toml: does not exist; there is mqbridge.toml.txt: rename it"]);
     fs::create_dir(&path).unwrap();
@@ -85,7 +85,9 @@ fn what_looks_like_a_route_and_is_none_is_named_once() {
     fs::create_dir(files.dir.path().join("routes/old.toml")).unwrap();
     assert_eq!(
         files.problems(),
-        ["routes: warning: no routes, and not read: \"old.toml\", \"orders.toml.bak\"; a route is a file NAME.toml"]
+        [
+            "routes: warning: ignored, because these are not route files: \"old.toml\", \"orders.toml.bak\"; a route is a file NAME.toml"
+        ]
     );
     assert_eq!(files.load().unwrap().routes.len(), 1);
     let files =
@@ -104,7 +106,7 @@ fn a_route_with_the_name_that_windows_gives_it_can_not_be_overlooked() {
         .with("routes/audit.toml.txt", ROUTE);
     let why = |file: &str, name: &str| {
         format!(
-            "routes/{file}: warning: this route is not read and not in force, because of the file's name; rename it to \
+            "routes/{file}: warning: this route is ignored because of the file's name; rename it to \
              routes/{name}"
         )
     };
@@ -135,14 +137,14 @@ fn files_that_others_may_read_or_change_are_warned_of() {
     assert_eq!(
         files.problems(),
         [
-            "mqbridge.toml:6: warning: everybody may read this password; keep it in a file of its own, or chmod o-r mqbridge.toml",
+            "mqbridge.toml:6: warning: all users can read this password; keep it in a file of its own, or chmod o-r mqbridge.toml",
         ]
     );
     set_mode("mqbridge.toml", 0o600);
     set_mode("routes/orders.toml", 0o666);
     assert_eq!(
         files.problems(),
-        ["routes/orders.toml: warning: everybody may write to this file; chmod o-w routes/orders.toml",]
+        ["routes/orders.toml: warning: all users can write to this file; chmod o-w routes/orders.toml",]
     );
 }
 
@@ -188,13 +190,13 @@ tls.ca_file = \"ca.pem\"
     write("qm.pem", "x", 0o600);
     assert_eq!(
         files.inspected()[0],
-        "mqbridge.toml:5: keys.private_key_file: qm.pem is of no use: it is not an RSA private key in PKCS#8 PEM (BEGIN \
+        "mqbridge.toml:5: keys.private_key_file: qm.pem is not usable: it is not an RSA private key in PKCS#8 PEM (BEGIN \
          PRIVATE KEY)"
     );
     write("qm.pem", &vector_key("qm-local-512"), 0o600);
     assert_eq!(
         files.inspected()[0],
-        "mqbridge.toml:5: keys.private_key_file: the key in qm.pem has 512 bits; it takes at least 1024"
+        "mqbridge.toml:5: keys.private_key_file: the key in qm.pem has 512 bits; at least 1024 are required"
     );
     write("qm.pem", &vector_key("qm-local-1024"), 0o600);
     write("rabbit.uri", "# two\namqps://mqbridge:s3cret@rabbit1\n  amqps://mqbridge:s3cret@rabbit2  \n", 0o600);
@@ -242,15 +244,15 @@ fn every_key_of_every_provider_is_looked_at() {
         [
             "keys.private_key_file: own.pem holds a secret and has mode 0644; let only its owner read it: chmod 600 own.pem",
             "keys.former_key_files: absent.pem does not exist",
-            "keys.enhanced.private_key_file: the key in enhanced.pem has 512 bits; it takes at least 1024",
+            "keys.enhanced.private_key_file: the key in enhanced.pem has 512 bits; at least 1024 are required",
             "keys.aes.private_key_file: aes.pem holds a secret and has mode 0604; let only its owner read it: chmod 600 aes.pem",
         ]
     );
     let shown = Summary(&config).to_string().replace(&prefix, "");
     for line in [
-        "  opens bodies with the key in own.pem\n",
+        "  decrypts bodies with the key in own.pem\n",
         "  has a key of its own for the base provider in base.pem\n",
-        "  still opens what was encrypted for the former key in absent.pem\n",
+        "  still decrypts bodies for the former key in absent.pem\n",
     ] {
         assert!(shown.contains(line), "{shown}");
     }
@@ -275,7 +277,7 @@ fn text_that_was_copied_from_elsewhere_is_recognised() {
         ),
         (
             MAIN.replace('\n', "\r"),
-            "1: not TOML: carriage return must be followed by newline, expected newline; the file has the line ends of old Macs: save it with those of Unix or Windows",
+            "1: not TOML: carriage return must be followed by newline, expected newline; the file has the line endings of classic Mac OS: save it with those of Unix or Windows",
         ),
         (
             format!("```toml\n{MAIN}"),
@@ -283,11 +285,11 @@ fn text_that_was_copied_from_elsewhere_is_recognised() {
         ),
         (
             MAIN.replace("name = ", "name\u{A0}= "),
-            "2: not TOML: invalid unquoted key, expected letters, numbers, `-`, `_`; the line has a space from a web page (U+00A0): write a usual one",
+            "2: not TOML: invalid unquoted key, expected letters, numbers, `-`, `_`; the line has a space from a web page (U+00A0): replace it with a normal space",
         ),
         (
             MAIN.replace("\"bridge01\"", "“bridge01”"),
-            "2: not TOML: string values must be quoted, expected literal string; “ is no quotation mark of TOML: write ' or \"",
+            "2: not TOML: string values must be quoted, expected literal string; “ is not a quotation mark of TOML: write ' or \"",
         ),
     ] {
         let lines = Files::new(&main).with("routes/orders.toml", ROUTE).problems();
@@ -305,11 +307,11 @@ fn nothing_but_files_is_waited_for() {
     let made = std::process::Command::new("mkfifo").args(["-m", "600"]).arg(&pipe).status().unwrap();
     assert!(made.success());
     let problems = files.load().unwrap().inspect().to_string();
-    assert_eq!(problems.matches("pipe is no regular file but a pipe or a device").count(), 2, "{problems}");
+    assert_eq!(problems.matches("pipe is a pipe or a device, not a regular file").count(), 2, "{problems}");
     fs::rename(&pipe, files.dir.path().join("routes/more.toml")).unwrap();
     let problems = files.problems().join("\n");
-    assert!(problems.contains("routes/more.toml: is no regular file but a pipe or a device"), "{problems}");
+    assert!(problems.contains("routes/more.toml: is a pipe or a device, not a regular file"), "{problems}");
     let devices = Files::new(MAIN);
     std::os::unix::fs::symlink("/dev/zero", devices.dir.path().join("routes/zero.toml")).unwrap();
-    assert_eq!(devices.problems(), ["routes/zero.toml: is no regular file but a pipe or a device"]);
+    assert_eq!(devices.problems(), ["routes/zero.toml: is a pipe or a device, not a regular file"]);
 }

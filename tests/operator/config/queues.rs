@@ -13,21 +13,21 @@ fn queues_that_this_machine_can_not_have_are_refused() {
             r"DIRECT=TCP:10.9.9.9\private$\orders",
             r#"is a queue of "10.9.9.9", not of this machine; add that name to queue_manager.accept_as if it means this one"#,
         ),
-        (r"private$\orders;journal", "is a journal or sub-queue; nobody sends to it"),
-        (r"DIRECT=OS:bridge01\private$\orders;retry", "is a journal or sub-queue; nobody sends to it"),
-        (r"system$;deadletter", "is a machine's own queue; nobody sends to it"),
-        (r".\private$\ORDER_QUEUE$", "is the queue manager's own, for acknowledgments"),
-        (r"private$", r"is not the name of a queue: private$\ and the queue's own name are expected"),
+        (r"private$\orders;journal", "is a journal or sub-queue, which can't be sent to"),
+        (r"DIRECT=OS:bridge01\private$\orders;retry", "is a journal or sub-queue, which can't be sent to"),
+        (r"system$;deadletter", "is a system queue, which can't be sent to"),
+        (r".\private$\ORDER_QUEUE$", "is reserved for the queue manager's order acknowledgments"),
+        (r"private$", r"is not the name of a queue: private$\ must be followed by the queue's name"),
         (r"private$\", r"is not the name of a queue: a queue's name is expected, such as private$\orders"),
         (r"", r"is not the name of a queue: a queue's name is expected, such as private$\orders"),
         (r"\private$\orders", r"begins with a backslash; write private$\NAME or .\private$\NAME"),
         (
             r"private$\a,b",
-            "is not the name of a queue: it can't hold a backslash, semicolon, plus, comma, quote or control character",
+            "is not the name of a queue: it can't contain a backslash, semicolon, plus, comma, quote or control character",
         ),
         (
             r"bridge01\a\b",
-            "is not the name of a queue: it can't hold a backslash, semicolon, plus, comma, quote or control character",
+            "is not the name of a queue: it can't contain a backslash, semicolon, plus, comma, quote or control character",
         ),
         (
             r"PUBLIC=a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a",
@@ -39,7 +39,7 @@ fn queues_that_this_machine_can_not_have_are_refused() {
         ),
         (
             r"DIRECT=HTTP://bridge01/msmq/orders",
-            "names a queue by a protocol that this bridge does not speak; write DIRECT=OS:",
+            "names a queue by a protocol that this bridge does not support; write DIRECT=OS:",
         ),
         (r"MULTICAST=234.1.1.1:8001", "does not name one queue"),
         (
@@ -69,7 +69,7 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
         (r"DIRECT=OS:bridge01\private\orders", r"DIRECT=OS:bridge01\private$\orders"),
     ] {
         let lines = wrong_in_route(&ROUTE.replace(r"private$\orders", queue));
-        let why = format!("\"{queue}\" is no private queue; did you mean '{meant}'?");
+        let why = format!("\"{queue}\" is not a private queue; did you mean '{meant}'?");
         assert_eq!(lines, [format!("routes/orders.toml:2: from.queue: {why}")]);
     }
     let elsewhere = |queue: &str| {
@@ -78,7 +78,7 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     assert_eq!(
         elsewhere(r"'DIRECT=OS:win01\private/replies'"),
         [
-            r#"routes/orders.toml:5: warning: to.queue: "DIRECT=OS:win01\private/replies" is no private queue; did you mean 'DIRECT=OS:win01\private$\replies'?"#
+            r#"routes/orders.toml:5: warning: to.queue: "DIRECT=OS:win01\private/replies" is not a private queue; did you mean 'DIRECT=OS:win01\private$\replies'?"#
         ]
     );
     assert_eq!(elsewhere(r#""DIRECT=OS:win01\\private$\\test""#), NOTHING);

@@ -192,8 +192,8 @@ fn bodies_are_shown_to_those_on_this_machine_when_somebody_says_so() {
     assert_eq!(
         with("listen = \"0.0.0.0:9180\"\nbody_preview = true\n").problems(),
         [format!(
-            "mqbridge.toml:{line}: warning: http.body_preview: whoever reaches 0.0.0.0:9180 can read labels and beginnings of \
-             messages there; it asks for no password"
+            "mqbridge.toml:{line}: warning: http.body_preview: any client that reaches 0.0.0.0:9180 can read labels and the start \
+             of message bodies; the page has no password"
         )]
     );
 }
@@ -243,7 +243,7 @@ fn the_summary_shows_canonical_names() {
     assert_eq!(
         Summary(&config).to_string(),
         "\
-queue manager bridge01, also called bridge01.corp.example, 10.1.2.3
+queue manager bridge01, also named bridge01.corp.example, 10.1.2.3
   listens on [::]:1801
   answers pings on [::]:3527
   keeps at most 10 GiB in /var/lib/mqbridge
@@ -251,19 +251,19 @@ queue manager bridge01, also called bridge01.corp.example, 10.1.2.3
 connector rabbit: AMQP 0-9-1 at amqp://127.0.0.1:5672/%2f, heartbeat 20s
 route orders: DIRECT=OS:bridge01\\private$\\Orders
   to rabbit, exchange \"orders\", routing key \"{queue}\"
-  takes non-transactional messages from everyone, signed or not, encrypted or not
-  non-transparent: signatures are verified and bodies are opened
+  accepts non-transactional messages from everyone, signed or not, encrypted or not
+  non-transparent: signatures are verified and bodies are decrypted
   holds at most 1 GiB, then sessions are closed; 512 in flight
   acknowledges a message when the broker has confirmed it or it is on this disk
   refused messages: ;failed; unroutable ones: tried again; extensions over 64 KiB are left out
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
-  sends express or recoverable as it comes, with 4d to reach its queue; what can't be delivered is dropped
+  sends express or recoverable, as each message specifies, with 4d to reach its queue; what can't be delivered is dropped
   not signed, not encrypted
   holds at most 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
 "
     );
     config.routes[0].from.min_signature = Signature::V2;
-    assert!(Summary(&config).to_string().contains("\n  takes signatures of 2.0 and later only\n"));
+    assert!(Summary(&config).to_string().contains("\n  accepts signatures of 2.0 and later only\n"));
     config.http = Some(HttpConfig { hosts: Vec::new(), body_preview: None, ..page_as("", 1) });
     assert!(
         Summary(&config)
@@ -274,8 +274,8 @@ route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
     assert!(Summary(&config).to_string().contains("\n  serves health and metrics on http://127.0.0.1:9180\n"));
     config.http = Some(page_as("a.example", 256));
     assert!(Summary(&config).to_string().contains(
-        "http://127.0.0.1:9180, the page also as a.example; whoever asks there sees labels and 256 B of the bodies that were set aside\n"
+        "http://127.0.0.1:9180, the page also as a.example; any client of the page sees labels and 256 B of the bodies that were set aside\n"
     ));
     config.queue_manager.ping_first = true;
-    assert!(Summary(&config).to_string().contains("\n  asks other machines by ping before it calls them\n"));
+    assert!(Summary(&config).to_string().contains("\n  pings other machines before it connects to them\n"));
 }

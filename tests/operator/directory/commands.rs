@@ -154,12 +154,12 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
     let listed = "[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"orders-senders\"]\n";
     site.write("directory.toml", std::fs::read_to_string(site.file()).unwrap() + listed);
     let (_, out, _) = run(&site, &["check"]);
-    let line = "\ndirectory: bridge01\\private$\\orders of route orders takes messages from orders-senders; the route's own list must";
+    let line = "\ndirectory: bridge01\\private$\\orders of route orders accepts messages from orders-senders; the route's own list must";
     assert!(out.contains(line), "{out}");
     // The bridge ignores the directory's list then.
     route("orders", "[\"ORDERS-senders\"]\nin_directory = false", "reseal_for = \"WIN01\"");
     let (_, out, _) = run(&site, &["check"]);
-    assert!(out.contains("orders") && !out.contains("takes messages from"), "{out}");
+    assert!(out.contains("orders") && !out.contains("accepts messages from"), "{out}");
     back("out", "DIRECT=OS:win01\\private$\\in", "aes256");
     assert_eq!(warnings(), [] as [String; 0]);
 
@@ -171,20 +171,20 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
     assert_eq!(
         warnings(),
         [
-            "routes/orders.toml: warning: from.senders: nobody in the directory is in a group \"order-senders\"; did you mean \
+            "routes/orders.toml: warning: from.senders: no user in the directory is in a group \"order-senders\"; did you mean \
              \"orders-senders\"?",
-            "routes/orders.toml: warning: from.senders: nobody in the directory is in a group \"clerks\"; there are the groups \
+            "routes/orders.toml: warning: from.senders: no user in the directory is in a group \"clerks\"; there are the groups \
              orders-senders",
             "routes/orders.toml: warning: security.reseal_for: the directory has no machine \"win10\", and the route will wait \
              for it; did you mean \"win01\"?",
-            "routes/other.toml: warning: security.encrypt: the directory has no machine of DIRECT=TCP:10.1.2.3\\private$\\in (by \
-             its name, not by an address), and so no key for it; the route will wait for one",
+            "routes/other.toml: warning: security.encrypt: the directory has no machine for DIRECT=TCP:10.1.2.3\\private$\\in (machines \
+             are found by name, not by address), and so no key for it; the route will wait for one",
             "routes/out.toml: warning: security.encrypt: machine bare has no key for rc4 in the directory; the route will \
              wait for one",
             "routes/prices.toml: warning: security.reseal_for: machine bare has no key for aes256 in the directory; the route \
              will wait for one",
-            "routes/stock.toml: warning: security.reseal_for: the key of machine \"win01\" has 1024 bits, and that of a JWE 2048 \
-             at least; many libraries open none with it",
+            "routes/stock.toml: warning: security.reseal_for: the key of machine \"win01\" has 1024 bits, but JWE requires at least 2048; \
+             many libraries refuse to decrypt with it",
         ]
     );
 }
@@ -196,7 +196,7 @@ fn a_configuration_without_a_directory_is_told_how_to_have_one() {
     site.write("mqbridge.toml", main.replace("[directory]\nkind = \"file\"\n", ""));
     let (code, _, err) = run(&site, &["directory", "check"]);
     assert_eq!(code, 78);
-    assert!(err.contains("has no [directory]; write kind = \"file\""), "{err}");
+    assert!(err.contains("has no [directory]; add one with kind = \"file\""), "{err}");
     assert_eq!(run(&site, &["check"]).0, 0, "it needs none");
 }
 

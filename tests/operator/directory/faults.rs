@@ -71,7 +71,7 @@ private_id = 5
              'bridge01\\orders' or 'bridge01\\private$\\orders'"
                 .to_owned(),
             "directory.toml:17: queue.guid: a private queue has no GUID of its own; write private_id".to_owned(),
-            "directory.toml:18: queue.private_id: 0 is not from 1 to 4294967295".to_owned(),
+            "directory.toml:18: queue.private_id: 0 is not in the range 1 to 4294967295".to_owned(),
             r"directory.toml:19: queue.path: is missing; write machine and queue, such as path = 'bridge01\orders'".to_owned(),
         ]
     );

@@ -42,7 +42,7 @@ fn a_certificate_is_der_or_pem() {
         (pem("PRIVATE KEY", &der).into(), "holds a private key"),
         (text.repeat(2).into(), "more than one certificate"),
         (text.replace("END", "FIN").into(), "is not PEM"),
-        (vec![0x30; (64 << 10) + 1], "is longer than 64 KiB"),
+        (vec![0x30; (64 << 10) + 1], "is larger than the limit of 64 KiB"),
     ] {
         let error = certificates(&bytes).unwrap_err();
         assert!(error.contains("file") && error.contains(why), "{why}: {error}");
@@ -83,5 +83,5 @@ fn a_pipe_is_not_waited_for() {
     let pipe = site.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let problems = site.problems().concat();
-    assert!(problems.contains("pipe is no regular file but a pipe or a device"), "{problems}");
+    assert!(problems.contains("pipe is a pipe or a device, not a regular file"), "{problems}");
 }
