@@ -1,6 +1,7 @@
-//! From the bridge's form of a message to its sections.
+//! Encodes the connector API's message type as AMQP 1.0 sections.
 //!
-//! Not by the library's types: they leave out priority 4 as the default, which RabbitMQ shows to 0-9-1 as no priority.
+//! The library's types are not used: they omit priority 4 as the default, which RabbitMQ then presents to 0-9-1
+//! consumers as no priority.
 
 use bytes::{BufMut, Bytes};
 use connector_api::{GROUP_ID, Message, Value};
@@ -10,12 +11,12 @@ use crate::item::{Section, code};
 
 pub(crate) const LABEL: &str = "msmq-label";
 pub(crate) const TRANSACTION: &str = "msmq-transaction";
-/// The entries of that table, and the application properties that stand for them.
+/// The entries of the transaction header's table, and the application properties that replace them.
 pub(crate) const TRANSACTION_PARTS: [(&str, &str); 3] =
     [("index", "msmq-transaction-index"), ("first", "msmq-transaction-first"), ("last", "msmq-transaction-last")];
-/// The annotation for other headers that can't be application properties.
+/// The annotation that carries headers whose types are not allowed in application properties.
 pub(crate) const NESTED: &str = "x-opt-mqbridge-headers";
-/// Of IEEE 754 decimal64.
+/// The exponent bias of IEEE 754 decimal64.
 pub(crate) const EXPONENT_BIAS: u64 = 398;
 pub(crate) const COEFFICIENT_BITS: u32 = 53;
 const TRANSIENT: u8 = 1;
@@ -34,7 +35,7 @@ pub(crate) fn sections(message: &Message, to: &str, dialect: Dialect, clock: fn(
         }
     });
     let (simple, nested) = split_headers(message);
-    // RabbitMQ does not store the header, and would show no delivery mode to 0-9-1.
+    // RabbitMQ does not store the header section, so 0-9-1 consumers would see no delivery mode.
     let states_mode = dialect == Dialect::RabbitMq && !message.durable;
     let annotations = usize::from(states_mode) + usize::from(!nested.is_empty());
     if annotations > 0 {
@@ -73,7 +74,7 @@ pub(crate) fn sections(message: &Message, to: &str, dialect: Dialect, clock: fn(
     out.0.into()
 }
 
-/// A request to RabbitMQ's management node.
+/// Encodes a `GET` request for RabbitMQ's management node.
 pub(crate) fn get(path: &str) -> Bytes {
     let mut out = Writer(Vec::new());
     let fields = [Some("request"), None, Some(path), Some("GET"), Some("$me")];
@@ -86,9 +87,9 @@ pub(crate) fn get(path: &str) -> Bytes {
     out.0.into()
 }
 
-/// The application properties, and the rest.
+/// Splits the headers into those that can be application properties and those that cannot.
 fn split_headers(message: &Message) -> (Vec<Entry<'_>>, Vec<Entry<'_>>) {
-    // RabbitMQ can't turn a decimal into a header of 0-9-1.
+    // RabbitMQ cannot convert a decimal to a 0-9-1 header.
     let is_simple = |value: &Value| !matches!(value, Value::Table(_) | Value::List(_) | Value::Decimal { .. });
     let (mut simple, mut nested) = (Vec::with_capacity(message.headers.len() + 2), Vec::new());
     for (name, value) in message.headers.iter().filter(|(name, _)| *name != GROUP_ID) {

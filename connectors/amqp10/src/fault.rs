@@ -1,4 +1,4 @@
-//! What went wrong, in a sentence with the broker's words.
+//! The connector's error type: a one-line description with the broker's error condition.
 
 use std::io;
 
@@ -11,7 +11,7 @@ pub(crate) const TOO_LARGE: &str = "amqp:link:message-size-exceeded";
 pub(crate) const FORCED: &str = "amqp:connection:forced";
 const BUSY: &str = "com.microsoft:server-busy";
 
-/// Conditions that tell of the broker's state, not of a message.
+/// Transient error conditions: they describe the broker's state, not a problem with the message.
 const PASSING: [&str; 14] = [
     NOT_FOUND,
     UNAUTHORIZED,
@@ -34,7 +34,7 @@ const MOST_CHARACTERS: usize = 1000;
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct Fault {
-    /// The broker's error condition; empty without one.
+    /// The broker's error condition; empty if there is none.
     pub(crate) condition: String,
     pub(crate) text: String,
 }
@@ -45,7 +45,7 @@ impl Fault {
         Self { condition: String::new(), text: one_line.take(MOST_CHARACTERS).collect() }
     }
 
-    /// What the broker did, and the error that it gave.
+    /// Creates an error from a description of the broker's action and the AMQP error that it sent.
     pub(crate) fn told(what: &str, error: Option<&Error>) -> Self {
         let Some(error) = error else { return Self::new(what) };
         let Symbol(condition) = match &error.condition {
@@ -56,9 +56,9 @@ impl Fault {
             ErrorCondition::Custom(other) => other.clone(),
         };
         let remedy = match condition.as_str() {
-            NOT_FOUND => "; the bridge creates nothing: create it in the broker".to_owned(),
-            UNAUTHORIZED => "; check the user's rights".to_owned(),
-            BUSY => "; the broker throttles its clients".to_owned(),
+            NOT_FOUND => "; this connector does not create queues or exchanges: create it in the broker".to_owned(),
+            UNAUTHORIZED => "; check the user's permissions".to_owned(),
+            BUSY => "; the broker is throttling its clients".to_owned(),
             "amqp:connection:redirect" | "amqp:link:redirect" => redirect(error),
             _ => String::new(),
         };
@@ -77,14 +77,15 @@ impl From<io::Error> for Fault {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => Self::new("the broker closed the connection"),
             io::ErrorKind::ConnectionRefused => {
-                Self::new("connection refused; is the broker running there, and listening on this port?")
+                Self::new("connection refused; check that the broker is running and listens on this port")
             }
             _ => Self::new(error.to_string()),
         }
     }
 }
 
-/// Following one would send the password to a host that no operator has named.
+/// Describes a redirect. Redirects are not followed, because that would send the password to a host that is not
+/// configured.
 fn redirect(error: &Error) -> String {
     let field = |name: &str| match error.info.as_ref()?.get(&Symbol::from(name))? {
         Value::String(text) => Some(format!(", {name} {text}")),
@@ -93,10 +94,10 @@ fn redirect(error: &Error) -> String {
         _ => None,
     };
     let place: String = ["network-host", "port", "address"].into_iter().filter_map(field).collect();
-    format!("{place}; the bridge follows no redirect: write the new place into the configuration")
+    format!("{place}; the bridge does not follow redirects: put the new location into the configuration")
 }
 
-/// RabbitMQ ends a refusal with the user's name, which is a part of the login.
+/// Removes the user name, which is part of the credentials, from the end of a RabbitMQ refusal.
 fn without_user(words: &str) -> &str {
     words.rsplit_once(" for user '").map_or(words, |(before, _)| before)
 }

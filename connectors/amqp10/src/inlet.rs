@@ -1,7 +1,7 @@
-//! An inlet and its task.
+//! The inlet and the task that drives its receiving link.
 //!
-//! A quorum queue delivers returned messages in the order of their return. So what is put back waits here until the bridge
-//! asks for more or leaves, and then goes back in the order in which it came.
+//! A quorum queue redelivers messages in the order they were returned. So requeued deliveries are held here until the
+//! bridge asks for more or closes the inlet, and are then returned in their original order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ use crate::receiver::{Arrival, MAX_MESSAGE, Receiver};
 use crate::{decode, places};
 
 type Commands = mpsc::UnboundedSender<Command>;
-/// Answers by being dropped.
+/// A completion signal, given by dropping the sender.
 type Done = oneshot::Sender<()>;
 
 /// State that an inlet shares with its task.
@@ -33,14 +33,14 @@ struct Shared {
     buffered: AtomicUsize,
 }
 
-/// Deliveries are numbered from 0 in the order of their arrival.
+/// A request from an inlet to its task. Deliveries are numbered from 0 in arrival order.
 enum Command {
     Settle(u64, Disposition),
-    /// The bridge waits for this one.
+    /// The bridge is waiting for the delivery with this number.
     Want(u64),
-    /// The inlet is gone, and has handed over so many.
+    /// The inlet was closed after handing over this many deliveries.
     Leave(u64, Option<Done>),
-    /// Another inlet of the address is about to open.
+    /// Another inlet for the same address is about to open.
     MakeWay(Done),
 }
 
@@ -58,7 +58,7 @@ impl Inlets {
         Box::new(Handle { commands, messages, failure, shared, saw_dead_letter: false, handed: 0, done: None })
     }
 
-    /// Waits until former inlets of the address have returned what they hold.
+    /// Waits until closed inlets of the address have returned their messages to the broker.
     pub(crate) async fn make_way(&self, address: &str) {
         let mut answers = Vec::new();
         for (_, commands) in self.living().iter().filter(|(theirs, _)| theirs == address) {
@@ -77,7 +77,7 @@ impl Inlets {
 }
 
 fn tell(commands: &Commands, command: Command) {
-    // When the task has ended, the broker has taken everything back.
+    // If the task has ended, the broker has already requeued everything.
     let _ = commands.send(command);
 }
 
@@ -109,8 +109,9 @@ impl Inlet for Handle {
         })
     }
 
-    /// After a restart, Artemis and ActiveMQ redeliver with `delivery-count` 0. RabbitMQ clears `first-acquirer` on every
-    /// former dead letter, so its redelivery can look like its first delivery.
+    /// Only RabbitMQ marks redeliveries reliably: after a restart, Artemis and ActiveMQ redeliver with `delivery-count`
+    /// 0. RabbitMQ also clears `first-acquirer` on every dead-lettered message, whose redelivery can then look like its
+    /// first delivery.
     fn marks_redeliveries(&self) -> bool {
         self.shared.dialect.get() == Some(&Dialect::RabbitMq) && !self.saw_dead_letter
     }
@@ -131,12 +132,12 @@ impl Drop for Handle {
 #[derive(Default)]
 struct Book {
     arrived: u64,
-    /// The broker's ids, by our numbers.
+    /// The broker's delivery ids of unsettled deliveries, by local number.
     unsettled: BTreeMap<u64, u32>,
-    /// Those of them that go back.
+    /// The unsettled deliveries that are to be requeued.
     returning: BTreeSet<u64>,
     wanted: Option<u64>,
-    /// How many were handed over, once the inlet is gone.
+    /// The number of deliveries handed over, set when the inlet is closed.
     left_at: Option<u64>,
     has_successor: bool,
     waiting: Vec<Done>,
@@ -163,13 +164,7 @@ impl Task {
             let InletOptions { route, address: queue, .. } = &self.options;
             let reason = failure.get_or_init(|| format!("{queue:?}: {fault}"));
             if self.lane.failed(route, reason) {
-                tracing::warn!(
-                    event = "inlet_failed",
-                    route,
-                    queue,
-                    reason,
-                    "the broker delivers nothing from the queue"
-                );
+                tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume from the queue");
             }
             return;
         }
@@ -262,7 +257,7 @@ impl Task {
         let message = match payload {
             Some(payload) => {
                 decode::incoming(&payload.freeze(), queue, receiver.connection.dialect, self.lane.settings.clock)
-                    .ok_or_else(|| "its sections are malformed, or it has thousands of properties".to_owned())
+                    .ok_or_else(|| "its sections are malformed, or it has too many properties".to_owned())
             }
             None => Err(format!("it has more than {MAX_MESSAGE} bytes")),
         };
@@ -270,11 +265,17 @@ impl Task {
             Ok(_) if self.book.left_at.is_some() => self.book.returning.extend([self.book.arrived]),
             Ok(message) => {
                 self.shared.buffered.fetch_add(size, Ordering::Relaxed);
-                // If the inlet is gone, its `Leave` is on the way.
+                // If the inlet was dropped, its `Leave` command will follow.
                 drop(self.outbox.send((message, size)));
             }
             Err(reason) => {
-                tracing::warn!(event = "delivery_unreadable", route, queue, reason, "a message is rejected unread");
+                tracing::warn!(
+                    event = "delivery_unreadable",
+                    route,
+                    queue,
+                    reason,
+                    "rejecting a message that cannot be decoded"
+                );
                 return receiver.reject(id);
             }
         }
@@ -297,7 +298,8 @@ impl Task {
         receiver.grant(u32::from(self.options.prefetch.max(1)).saturating_sub(self.book.unsettled.len() as u32))
     }
 
-    /// Waits for the drain first: with credit left, the messages would come here again.
+    /// Returns the held messages to the broker. Drains the link first: with credit left, they would be delivered here
+    /// again.
     async fn hand_back(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
         while receiver.credit > 0 {
             receiver.renew_window(0)?;

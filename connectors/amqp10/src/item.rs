@@ -1,4 +1,4 @@
-//! Walks encoded values without trusting their lengths (AMQP 1.0, 1.2).
+//! Scans AMQP-encoded values without trusting their lengths (AMQP 1.0, 1.2).
 
 use connector_api::{MAX_DEPTH, MAX_VALUES};
 
@@ -74,7 +74,7 @@ const SECTIONS: [(Section, &str); 9] = [
 
 const MOST_DESCRIPTORS: usize = 3;
 
-/// One value, without its descriptors and its length.
+/// One encoded AMQP value: its format code and data, without descriptors and length prefix.
 #[derive(Clone, Copy)]
 pub(crate) struct Item<'a> {
     pub(crate) code: u8,
@@ -109,7 +109,7 @@ impl<'a> Item<'a> {
         self.code >= code::LIST8 || self.code == code::LIST0
     }
 
-    /// The values of a list or array, or the keys and values of a map in turn.
+    /// Returns the values of a list or array, or the alternating keys and values of a map.
     pub(crate) fn children(self) -> Option<Vec<Self>> {
         let is_array = match self.code {
             code::LIST0 | code::NULL => return Some(Vec::new()),
@@ -128,13 +128,13 @@ impl<'a> Item<'a> {
         (rest.is_empty() && !is_odd_map).then_some(children)
     }
 
-    /// The entries of a map whose keys are text.
+    /// Returns the map entries whose keys are strings or symbols.
     pub(crate) fn entries(self) -> Option<Vec<(&'a str, Self)>> {
         let children = self.children()?;
         Some(children.as_chunks().0.iter().filter_map(|[key, value]| Some((key.text()?, *value))).collect())
     }
 
-    /// Whether all lengths within agree, and the depth is bounded.
+    /// Returns whether all nested lengths are consistent and the depth is within the limit.
     pub(crate) fn is_sound(self, depth: usize) -> bool {
         let are_sound = |children: Vec<Self>| children.iter().all(|child| child.is_sound(depth + 1));
         !self.is_compound() || (depth < MAX_DEPTH && self.children().is_some_and(are_sound))
@@ -164,7 +164,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Passes over descriptors, and gives the format code.
+/// Skips any descriptors and returns the format code.
 fn constructor(input: &mut &[u8]) -> Option<u8> {
     for _ in 0..=MOST_DESCRIPTORS {
         match *input.split_off_first()? {

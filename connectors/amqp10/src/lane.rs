@@ -1,4 +1,5 @@
-//! One direction of a connector: which broker answers, its status, and which routes fail or wait.
+//! The shared state of one direction of a connector: the current broker, the connection status, and which routes are
+//! failing or blocked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
@@ -14,20 +15,20 @@ use crate::connection::Connection;
 use crate::fault::{FORCED, Fault};
 
 pub(crate) const CLOSED: &str = "the connector is closed";
-const REMOVED: &str = "the broker is no longer among the URIs";
-/// A broker that closes a younger connection does not do so for idleness.
+const REMOVED: &str = "the broker was removed from the configured URIs";
+/// A connection that the broker closes sooner than this was not closed for being idle.
 const LEAST_IDLE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Stop(pub(crate) watch::Receiver<bool>);
 
 impl Stop {
-    /// Until the connector is closed or dropped.
+    /// Waits until the connector is closed or dropped.
     pub(crate) async fn requested(&mut self) {
         let _ = self.0.wait_for(|stop| *stop).await;
     }
 }
 
-/// Why an outlet sends nothing.
+/// The reason why the broker's flow control is blocking an outlet.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub(crate) reason: String,
@@ -35,7 +36,7 @@ pub(crate) struct Hold {
 }
 
 pub(crate) struct Lane {
-    /// Its URIs and password are the initial ones; `credentials` has the current ones.
+    /// The settings with the initial URIs and password; `credentials` has the current ones.
     pub(crate) settings: Arc<Settings>,
     credentials: Arc<SharedCredentials>,
     purpose: &'static str,
@@ -46,9 +47,9 @@ pub(crate) struct Lane {
 
 #[derive(Default)]
 struct State {
-    /// The broker that answered last.
+    /// The broker that was last connected.
     uri: Option<BrokerUri>,
-    /// Failures in a row and the last reason, by route.
+    /// The number of consecutive failures and the last reason, by route.
     failures: HashMap<String, (u32, String)>,
     outlets: BTreeMap<task::Id, (String, Option<Hold>)>,
 }
@@ -75,13 +76,14 @@ impl Lane {
         self.status.subscribe()
     }
 
-    /// A connection for a route.
+    /// Opens a connection for a route.
     pub(crate) async fn connect(&self, route: &str) -> Result<Connection, Fault> {
-        let uri = self.state().uri.clone().ok_or_else(|| Fault::new("no broker has answered"))?;
+        let uri = self.state().uri.clone().ok_or_else(|| Fault::new("no broker has been reached yet"))?;
         self.open_another(&uri, route).await
     }
 
-    /// Opens a further connection to a broker. The first one may outlive its password, so a failure reloads the credentials.
+    /// Opens an additional connection to a broker. The password may have been rotated since the first one, so a failure
+    /// reloads the credentials.
     async fn open_another(&self, broker: &BrokerUri, purpose: &str) -> Result<Connection, Fault> {
         let credentials = self.credentials.current();
         let uri = credentials.uri_for(broker).ok_or_else(|| Fault::new(REMOVED))?;
@@ -106,7 +108,7 @@ impl Lane {
         }
     }
 
-    /// Says whether the reason is news.
+    /// Records a failure of the route. Returns whether the reason differs from the previous one.
     pub(crate) fn failed(&self, route: &str, reason: &str) -> bool {
         let mut state = self.state();
         let (count, last) = state.failures.entry(route.to_owned()).or_default();
@@ -123,7 +125,7 @@ impl Lane {
         state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| Some(hold.clone()?.reason))
     }
 
-    /// Notes how the outlet of the calling task is.
+    /// Records whether the calling task's outlet is blocked.
     pub(crate) fn note_outlet(&self, route: &str, hold: Option<Hold>) {
         self.state().outlets.insert(task::id(), (route.to_owned(), hold));
         self.show_holds();
@@ -149,7 +151,7 @@ impl Lane {
                         purpose,
                         peer,
                         reason,
-                        "the broker takes nothing for now"
+                        "the broker has blocked publishing"
                     );
                     Status::Blocked { peer: peer.clone(), reason: reason.clone() }
                 }
@@ -159,7 +161,7 @@ impl Lane {
                         connector,
                         purpose,
                         peer,
-                        "the broker takes messages again"
+                        "the broker has unblocked publishing"
                     );
                     Status::Up { peer: peer.clone() }
                 }
@@ -227,7 +229,8 @@ impl Lane {
         }
     }
 
-    /// Until the broker is gone. Service Bus closes a connection without links after a minute, which is no outage.
+    /// Monitors the connection until the broker is lost. Service Bus closes a connection without links after a minute;
+    /// that is not an outage, so the connection is reopened silently.
     async fn watch(&self, connection: &mut Connection, uri: &BrokerUri) -> Fault {
         loop {
             if let Ok(fault) = timeout(LEAST_IDLE, end_of(connection)).await {

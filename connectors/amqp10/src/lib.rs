@@ -1,10 +1,11 @@
 //! The connector for AMQP 1.0: RabbitMQ 4, Azure Service Bus and other brokers.
 //!
-//! Each outlet and each inlet is a task with its own connection and one session. So a broker's error or limit concerns one
-//! route. One more connection for each direction only watches the broker, for the status.
+//! Each outlet and each inlet is a task with its own connection and one session, so a broker error or limit affects
+//! only one route. One more connection per direction only monitors the broker for the status.
 //!
-//! Frames, performatives and the transport are fe2o3-amqp's. Sessions and links are kept here, because the library's own hide
-//! what the contract needs: who the peer is, and whether it gives credit. They also write each frame to the socket alone.
+//! Frames, performatives and the transport come from fe2o3-amqp. Sessions and links are implemented here, because the
+//! library's own hide what the contract needs: the peer's identity and whether it grants credit. They also write each
+//! frame to the socket separately.
 
 mod connection;
 mod decode;
@@ -44,19 +45,20 @@ use crate::places::Question;
 
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
-/// One configured broker. The methods that start a connection need a tokio runtime around them.
+/// The connector for one configured AMQP 1.0 broker. Methods that start a connection must be called inside a tokio
+/// runtime.
 pub struct Amqp10Connector {
     settings: Arc<Settings>,
     credentials: Arc<SharedCredentials>,
     publishing: Arc<Lane>,
     consuming: Arc<Lane>,
     inlets: Inlets,
-    /// Each task holds a receiver until it ends.
+    /// The stop signal. Each task holds a receiver until it ends, which lets `close` wait for them.
     stop: watch::Sender<bool>,
 }
 
 impl Amqp10Connector {
-    /// Checks what can be checked without a file or a broker. Nothing is started.
+    /// Creates a connector and validates the settings. Reads no file and does not connect.
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
         settings.check()?;
         let settings = Arc::new(settings);
@@ -75,7 +77,7 @@ impl Amqp10Connector {
         Stop(self.stop.subscribe())
     }
 
-    /// Waits for the end of the route's pause, and for the broker.
+    /// Waits for the route's backoff to end and for the broker to be connected.
     async fn turn(lane: &Lane, mut status: watch::Receiver<Status>, route: &str) {
         lane.pause(route).await;
         if status.wait_for(Status::is_connected).await.is_err() {
@@ -104,7 +106,7 @@ impl Connector for Amqp10Connector {
             settings.with_credentials(&credentials).check().map_err(|error| error.to_string())?;
             Ok(credentials)
         };
-        let log = move || tracing::info!(event = "credentials_reloaded", connector, "new credentials read");
+        let log = move || tracing::info!(event = "credentials_reloaded", connector, "credentials reloaded");
         self.credentials.set_source(Box::new(checked), log);
     }
 
@@ -170,7 +172,8 @@ impl fmt::Debug for Amqp10Connector {
     }
 }
 
-/// For the fuzz target: whether the bytes are a frame without its length, and whether they are a message.
+/// The fuzzing entry point. Returns whether the bytes parse as a frame (without its length prefix), and whether they
+/// parse as a message.
 #[doc(hidden)]
 pub fn parses(input: &[u8]) -> (bool, bool) {
     let message = decode::incoming(&bytes::Bytes::copy_from_slice(input), "", dialect::Dialect::RabbitMq, || 0);

@@ -1,4 +1,4 @@
-//! An outlet and its task: when it connects, how long it waits, and how it ends.
+//! The outlet and the task that connects, enforces the confirm timeout and reports failures.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,7 @@ use crate::sender::{Parcel, Sender, log_idle};
 use crate::wire::ticker;
 
 const TICK: Duration = Duration::from_millis(250);
-/// A shorter wait for credit is ordinary flow control.
+/// A wait for credit is reported as blocked only after this long; shorter waits are ordinary flow control.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) fn open(lane: Arc<Lane>, route: String, stop: Stop) -> Box<dyn Outlet> {
@@ -27,7 +27,7 @@ pub(crate) fn open(lane: Arc<Lane>, route: String, stop: Stop) -> Box<dyn Outlet
 
 struct Handle {
     bursts: mpsc::UnboundedSender<Vec<Parcel>>,
-    /// The answer for each message that the task leaves without one.
+    /// The error for every message that the task ends without settling.
     failure: Arc<OnceLock<String>>,
 }
 
@@ -40,7 +40,7 @@ impl Outlet for Handle {
         };
         let (parcels, settlements): (Vec<_>, Vec<_>) = burst.into_iter().map(wrap).unzip();
         if !parcels.is_empty() {
-            // Without the task they are dropped, which settles them.
+            // If the task has ended, dropping the messages settles them as retries.
             let _ = self.bursts.send(parcels);
         }
         ready(settlements).boxed()
@@ -55,7 +55,7 @@ struct Task {
 
 impl Task {
     async fn run(mut self, failure: Arc<OnceLock<String>>, mut stop: Stop) {
-        // These outlive the work, so that no message is dropped before the reason is known.
+        // Declared outside `work`, so that no message is dropped before the failure reason is recorded.
         let (mut first, mut sender) = (Vec::new(), None);
         self.lane.note_outlet(&self.route, None);
         let outcome = tokio::select! {
@@ -66,7 +66,7 @@ impl Task {
         self.lane.forget_outlet();
         if let Err(fault) = outcome {
             let (route, reason) = (self.route.as_str(), failure.get_or_init(|| fault.text.clone()));
-            tracing::warn!(event = "outlet_failed", route, reason, "the broker takes nothing of the route");
+            tracing::warn!(event = "outlet_failed", route, reason, "cannot publish the route's messages");
             if !sender.is_some_and(|sender| sender.refuse_culprits(&fault)) {
                 self.lane.failed(route, reason);
             }
@@ -75,7 +75,7 @@ impl Task {
         }
     }
 
-    /// Connects for the first message, and again after a connection has ended with nothing open.
+    /// Connects when the first message arrives, and again after an idle connection has ended.
     async fn work(&mut self, first: &mut Vec<Parcel>, slot: &mut Option<Sender>) -> Result<(), Fault> {
         while let Some(burst) = self.inbox.recv().await {
             *first = burst;

@@ -1,4 +1,4 @@
-//! Asks a broker about its nodes, without sending or taking a message of theirs.
+//! Checks a broker's queues and exchanges without sending or consuming any of their messages.
 
 use std::time::Duration;
 
@@ -24,11 +24,12 @@ pub(crate) enum Question<'a> {
     Source(&'a str),
     Target(&'a str),
     Exchange(&'a str),
-    /// Whether a source is of a kind that can be consumed.
+    /// Whether a source's type can be consumed from, which a stream cannot.
     Kind(&'a str),
 }
 
-/// A sentence for each question with a bad answer. Each has its own connection, since a refusal may end the session.
+/// Runs the checks and returns a description of each that fails. Each uses its own connection, since a refusal may end
+/// the session.
 pub(crate) async fn ask(
     settings: &Settings,
     questions: Vec<Question<'_>>,
@@ -82,7 +83,7 @@ async fn answer(mut connection: Connection, question: Question<'_>) -> Result<Op
     }
 }
 
-/// A broker may answer the attach well and refuse with its detach.
+/// Attaches and detaches a link. A broker may accept the attach and report its refusal only in the detach.
 async fn try_link(connection: &mut Connection, link: Attach) -> Result<(), Fault> {
     const REFUSED: &str = "the broker refused the link";
     connection.attach(link, REFUSED).await?;
@@ -94,22 +95,25 @@ async fn try_link(connection: &mut Connection, link: Attach) -> Result<(), Fault
     }
 }
 
-/// A link to a stream of RabbitMQ looks like any other, but skips what came while it was away.
+/// Fails if the address is a RabbitMQ stream. A link to a stream looks like any other, but skips the messages published
+/// while it was detached.
 pub(crate) async fn refuse_stream(mut connection: Connection, address: &str) -> Result<(), Fault> {
     let is_stream = match is_stream(&mut connection, address).await {
-        // A user who may not ask may still consume.
+        // A user without permission to query may still be allowed to consume.
         Err(fault) if !fault.condition.is_empty() => return Ok(()),
         answer => answer?,
     };
     connection.close().await;
     if is_stream {
-        return Err(Fault::new("it is a stream, which does not track what was taken; use a quorum or classic queue"));
+        return Err(Fault::new(
+            "it is a stream, which does not track consumed messages; use a quorum or classic queue",
+        ));
     }
     Ok(())
 }
 
 async fn is_stream(connection: &mut Connection, address: &str) -> Result<bool, Fault> {
-    // During an alarm no request gets through, and consuming must go on.
+    // During a resource alarm no request gets through, but consuming must continue.
     if connection.dialect != Dialect::RabbitMq || connection.window == 0 {
         return Ok(false);
     }

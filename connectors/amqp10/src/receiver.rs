@@ -1,4 +1,4 @@
-//! The receiving link of one session: credit, whole deliveries, and their outcomes.
+//! The receiving link of a session: manages credit, reassembles deliveries and sends their outcomes.
 
 use bytes::{Bytes, BytesMut};
 use fe2o3_amqp::frames::amqp::FrameBody;
@@ -11,28 +11,30 @@ use crate::dialect::Dialect;
 use crate::fault::Fault;
 use crate::wire::{MAX_FRAME, malformed};
 
-/// Four times what MSMQ carries. Not announced to the broker, which would close the link over one such message.
+/// The maximum message size: four times MSMQ's limit. Not announced to the broker, which would close the link over one
+/// oversized message.
 pub(crate) const MAX_MESSAGE: usize = 16 << 20;
-/// Limit for the bytes that have arrived and are not handed out. An incomplete message does not count, so any size passes.
+/// The limit on bytes received but not yet handed out. An incomplete message does not count, so it cannot stall the
+/// link.
 const MAX_BUFFERED: usize = 16 << 20;
 const HANDLE: u32 = 0;
 
 pub(crate) struct Arrival {
     pub(crate) id: u32,
-    /// `None` beyond [`MAX_MESSAGE`].
+    /// `None` if the message exceeds [`MAX_MESSAGE`].
     pub(crate) payload: Option<BytesMut>,
 }
 
 pub(crate) struct Receiver {
     pub(crate) connection: Connection,
-    /// How many more deliveries may come, an incomplete one among them.
+    /// The number of deliveries that the broker may still send, including an incomplete one.
     pub(crate) credit: u32,
     delivery_count: u32,
     /// Transfer frames that the broker may still send. Link credit can't limit bytes; the session window can.
     window: u32,
     is_detached: bool,
     incomplete: Option<Arrival>,
-    /// The first and last of accepted deliveries in a row, not yet told.
+    /// The first and last id of a run of accepted deliveries that has not been sent to the broker yet.
     accepted: Option<(u32, u32)>,
 }
 
@@ -47,8 +49,8 @@ impl Receiver {
         }
         if answer.source.is_some_and(|source| matches!(source.distribution_mode, Some(DistributionMode::Copy))) {
             return Err(Fault::new(
-                "the source hands out copies, like a topic or a stream, so messages would be skipped or repeated after \
-                 a pause; read from a queue",
+                "the source distributes copies, like a topic or a stream, so messages would be skipped or \
+                 duplicated after a pause; consume from a queue",
             ));
         }
         let delivery_count = answer.initial_delivery_count.unwrap_or(0);
@@ -92,12 +94,15 @@ impl Receiver {
             self.incomplete = Some(arrival);
             return Ok(None);
         }
-        self.credit = self.credit.checked_sub(1).ok_or_else(|| Fault::new("the broker sent beyond its credit"))?;
+        self.credit = self
+            .credit
+            .checked_sub(1)
+            .ok_or_else(|| Fault::new("the broker sent more messages than its credit allows"))?;
         self.delivery_count = self.delivery_count.wrapping_add(1);
         Ok((!transfer.aborted).then_some(arrival))
     }
 
-    /// Opens the session window as far as `buffered` bytes allow, once half of that is used. It never shrinks.
+    /// Widens the session window to what the buffer limit allows, once half of it is used. Never shrinks it.
     pub(crate) fn renew_window(&mut self, buffered: usize) -> Result<(), Fault> {
         let window = MAX_BUFFERED.saturating_sub(buffered) as u32 / MAX_FRAME;
         if window <= 2 * self.window {
@@ -107,8 +112,9 @@ impl Receiver {
         self.send(Flow { handle: None, delivery_count: None, link_credit: None, ..self.flow() })
     }
 
-    /// Closes the link. Before it answers, RabbitMQ applies the settlements that the session has held back, and returns the
-    /// other messages to their places. Ending the session instead would lose those settlements.
+    /// Closes the link. Before it answers, RabbitMQ applies the settlements that the session has held back, and
+    /// requeues the other messages in their original positions. Ending the session instead would lose those
+    /// settlements.
     pub(crate) async fn detach(&mut self) -> Result<(), Fault> {
         self.begin_detach()?;
         while !matches!(self.connection.next().await?, FrameBody::Detach(_)) {}
@@ -119,7 +125,7 @@ impl Receiver {
         if std::mem::replace(&mut self.is_detached, true) { Ok(()) } else { self.connection.detach(HANDLE, true) }
     }
 
-    /// Raises the credit to this.
+    /// Raises the link credit to `credit`.
     pub(crate) fn grant(&mut self, credit: u32) -> Result<(), Fault> {
         if credit <= self.credit {
             return Ok(());
@@ -133,11 +139,11 @@ impl Receiver {
         if self.credit == 0 { Ok(()) } else { self.send(Flow { drain: true, ..self.flow() }) }
     }
 
-    /// Waits until the broker has the settlements of a drained link.
+    /// Waits until the broker has processed the settlements of a drained link.
     pub(crate) async fn sync(&mut self) -> Result<(), Fault> {
-        // RabbitMQ's echo comes from the queue itself. Not every broker answers one.
+        // RabbitMQ's echo reply comes from the queue itself. Other brokers may not answer an echo.
         if self.connection.dialect == Dialect::RabbitMq {
-            // The first one can overtake settlements that the session holds back for a busy quorum queue.
+            // Echo twice: the first can overtake settlements that the session holds back for a busy quorum queue.
             for _ in 0..2 {
                 self.send(Flow { echo: true, ..self.flow() })?;
                 while !matches!(self.connection.next().await?, FrameBody::Flow(Flow { handle: Some(_), .. })) {}
@@ -146,7 +152,7 @@ impl Receiver {
         self.connection.wire.flush().await
     }
 
-    /// Takes effect with [`tell_accepted`](Self::tell_accepted).
+    /// Accepts a delivery. The disposition is batched until [`tell_accepted`](Self::tell_accepted).
     pub(crate) fn accept(&mut self, id: u32) -> Result<(), Fault> {
         match &mut self.accepted {
             Some((_, last)) if last.checked_add(1) == Some(id) => *last = id,
@@ -170,7 +176,8 @@ impl Receiver {
         self.connection.settle(Role::Receiver, id, id, DeliveryState::Rejected(Rejected { error }))
     }
 
-    /// A message that the bridge has seen must come again as a repeat. RabbitMQ marks released ones, too.
+    /// Requeues a delivery. One that the bridge has seen must be marked as a redelivery, which needs `modified` except
+    /// on RabbitMQ, where `released` marks it too.
     pub(crate) fn put_back(&mut self, id: u32, was_seen: bool) -> Result<(), Fault> {
         let state = if was_seen && self.connection.dialect == Dialect::Standard {
             DeliveryState::Modified(Modified {

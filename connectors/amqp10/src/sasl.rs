@@ -1,4 +1,4 @@
-//! The protocol headers and the login between them (AMQP 1.0, 5.3).
+//! The protocol header exchange and the SASL login (AMQP 1.0, 5.3).
 
 use bytes::BytesMut;
 use connector_api::{BrokerUri, Mechanism};
@@ -20,19 +20,19 @@ pub(crate) async fn log_in(stream: &mut Stream, uri: &BrokerUri, settings: &Sett
             ("PLAIN", format!("\0{user}\0{password}"), "check user and password")
         }
         (None | Some(Mechanism::External), _) if settings.broker.tls.client.is_some() => {
-            ("EXTERNAL", String::new(), "let tls.cert_file name a user of the broker, or set user and password")
+            ("EXTERNAL", String::new(), "use a tls.cert_file that names a user of the broker, or set user and password")
         }
         _ => ("ANONYMOUS", String::new(), "set user and password"),
     };
     exchange_headers(stream, SASL_HEADER).await.map_err(|fault| {
-        let hint = if uri.is_tls() { "does the broker want another tls.cert_file" } else { "without TLS" };
-        Fault::new(format!("{fault}; is AMQP 1.0 spoken on this port, and {hint}?"))
+        let hint = if uri.is_tls() { "and that the broker accepts tls.cert_file" } else { "without TLS" };
+        Fault::new(format!("{fault}; check that this port serves AMQP 1.0 {hint}"))
     })?;
     let Frame::Mechanisms(offer) = read(stream).await? else { return Err(malformed("no SASL mechanisms")) };
     let offered: Vec<_> = offer.sasl_server_mechanisms.0.iter().map(|name| name.0.as_str()).collect();
     if !offered.contains(&mechanism) {
         let offered = offered.join(", ");
-        return Err(Fault::new(format!("the broker offers the logins {offered}, not {mechanism}; {remedy}")));
+        return Err(Fault::new(format!("the broker offers the SASL mechanisms {offered}, not {mechanism}; {remedy}")));
     }
     let initial_response = Some(response.into_bytes().into());
     let init = SaslInit { mechanism: mechanism.into(), initial_response, hostname: Some(uri.host().to_owned()) };
@@ -57,8 +57,8 @@ async fn exchange_headers(stream: &mut Stream, ours: [u8; 8]) -> Result<(), Faul
     match &theirs {
         _ if theirs == ours => Ok(()),
         b"AMQP\0\0\x09\x01" => Err(Fault::new("the broker answers in AMQP 0-9-1, which needs type = \"amqp091\"")),
-        &AMQP_HEADER => Err(Fault::new("the broker has SASL switched off")),
-        _ => Err(Fault::new("the answer is of another protocol")),
+        &AMQP_HEADER => Err(Fault::new("the broker has SASL disabled")),
+        _ => Err(Fault::new("the peer answered with another protocol")),
     }
 }
 

@@ -1,6 +1,7 @@
-//! The sending links of one session: messages leave in order as credit allows, and get their outcomes.
+//! The sending links of a session: sends messages in order as credit allows, and collects their outcomes.
 //!
-//! RabbitMQ gets one link for all addresses. Other brokers get one for each, and the one unused longest makes room.
+//! RabbitMQ gets one link for all addresses. Other brokers get one link per address; the least recently used one is
+//! closed when handles run out.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -35,7 +36,7 @@ struct Ticket {
 
 impl Ticket {
     fn settle(self, outcome: Result<(), DeliveryError>) {
-        // Nobody has to want to know.
+        // The receiver may have been dropped.
         let _ = self.answer.send(outcome);
     }
 }
@@ -51,7 +52,7 @@ enum Phase {
 #[derive(Default)]
 struct Link {
     name: String,
-    /// `None` for all addresses.
+    /// The target address; `None` for a link that serves all addresses.
     node: Option<String>,
     phase: Phase,
     their_handle: Option<u32>,
@@ -69,22 +70,22 @@ impl Link {
 
 pub(crate) struct Sender {
     pub(crate) connection: Connection,
-    /// How long the broker has owed an answer and given none.
+    /// How long the sender has been waiting for a reply from the broker.
     pub(crate) unanswered: Duration,
     /// How long the next message has waited for credit or window.
     pub(crate) starved: Duration,
     pub(crate) has_succeeded: bool,
     route: String,
     clock: fn() -> i64,
-    /// By our handle.
+    /// The links, by local handle.
     links: BTreeMap<u32, Link>,
     waiting: VecDeque<(Ticket, Bytes)>,
-    /// Handle, id and rest of the delivery that the window has cut off.
+    /// The handle, id and remaining bytes of a delivery that the session window interrupted.
     partial: Option<(u32, u32, Bytes)>,
-    /// By delivery id.
+    /// The unsettled deliveries, by delivery id.
     unsettled: BTreeMap<u32, Ticket>,
     next_delivery: u32,
-    /// The size of the last message that the broker found too large; 0 without one.
+    /// The size of the last message that the broker rejected as too large; 0 if there was none.
     too_large: usize,
 }
 
@@ -124,7 +125,7 @@ impl Sender {
         }
     }
 
-    /// Sends until the next message has to wait.
+    /// Sends queued messages until one has to wait for credit, window or a link.
     pub(crate) fn send(&mut self) -> Result<(), Fault> {
         while self.connection.window > 0 {
             if let Some((handle, id, mut rest)) = self.partial.take() {
@@ -156,7 +157,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Attaches a link, or makes room for it.
+    /// Attaches a link, or starts detaching the least recently used one to free a handle.
     fn attach(&mut self, to: String) -> Result<(), Fault> {
         if let Some(handle) = (0..self.connection.most_links).find(|handle| !self.links.contains_key(handle)) {
             let node = (self.connection.dialect == Dialect::Standard).then_some(to);
@@ -174,15 +175,16 @@ impl Sender {
         Ok(())
     }
 
-    /// Why nothing moves, if the broker owes no answer.
+    /// Returns the flow control that blocks sending, if the sender is not waiting for a reply instead.
     pub(crate) fn hold(&self) -> Option<Hold> {
         if self.connection.window == 0 && (self.partial.is_some() || !self.waiting.is_empty()) {
-            let reason = "the broker has closed the session's window; is it low on memory or disk?".to_owned();
+            let reason =
+                "the broker has closed the session window; check whether it is low on memory or disk".to_owned();
             return Some(Hold { reason, concerns_all: true });
         }
         let (next, _) = self.waiting.front()?;
         let owes_nothing = self.unsettled.is_empty() && self.links.values().all(|link| link.phase == Phase::Attached);
-        let reason = format!("the broker gives no credit for {:?}; is it full?", next.to);
+        let reason = format!("the broker gives no credit for {:?}; check whether the queue is full", next.to);
         owes_nothing.then_some(Hold { reason, concerns_all: false })
     }
 
@@ -241,7 +243,7 @@ impl Sender {
         }
         let covers_partial = self.partial.as_ref().is_some_and(|(_, id, _)| id.wrapping_sub(first) <= span);
         if covers_partial && matches!(state, Some(DeliveryState::Accepted(_))) {
-            return Err(Fault::new("the broker accepted a message before it had all of it"));
+            return Err(Fault::new("the broker accepted a message before it was completely sent"));
         }
         let is_too_large = matches!(&state, Some(DeliveryState::Rejected(rejected))
             if Fault::told("", rejected.error.as_ref()).condition == TOO_LARGE);
@@ -249,7 +251,8 @@ impl Sender {
         for range in ranges.into_iter().flatten() {
             for (_, ticket) in self.unsettled.extract_if(range, |_, _| true) {
                 let outcome = state.as_ref().and_then(|state| dialect.outcome(state, &ticket.to));
-                let outcome = outcome.unwrap_or_else(|| Err(DeliveryError::retry("the broker gave no outcome")));
+                let outcome = outcome
+                    .unwrap_or_else(|| Err(DeliveryError::retry("the broker settled the message without an outcome")));
                 if is_too_large {
                     self.too_large = ticket.size;
                 }
@@ -289,7 +292,8 @@ impl Sender {
         Ok(())
     }
 
-    /// If one was too large, the largest was, unless the broker has already rejected a larger one.
+    /// After a size error, refuses the link's largest unsettled message, unless the broker has already rejected a
+    /// larger one.
     fn refuse_largest(&mut self, link: &Link, fault: &Fault) {
         let own = self.unsettled.iter().filter(|(_, ticket)| link.serves(&ticket.to) && ticket.size >= self.too_large);
         let largest = own.max_by_key(|(_, ticket)| ticket.size).map(|(id, _)| *id);
@@ -310,7 +314,7 @@ impl Sender {
         }
     }
 
-    /// Refuses the messages over which the broker has ended the session. Says whether a message was the cause.
+    /// Refuses the messages that made the broker end the session. Returns whether a message was the cause.
     pub(crate) fn refuse_culprits(self, fault: &Fault) -> bool {
         let mut found = fault.condition == TOO_LARGE && self.too_large > 0;
         for ticket in self.unsettled.into_values().filter(|ticket| forbids_topic(fault, &ticket.to)) {
@@ -323,5 +327,5 @@ impl Sender {
 
 pub(crate) fn log_idle(route: &str, fault: &Fault) {
     let reason = fault.text.as_str();
-    tracing::info!(event = "link_closed", route, reason, "an idle link has ended; the bridge opens another");
+    tracing::info!(event = "link_closed", route, reason, "an idle link was closed; it is reopened when needed");
 }

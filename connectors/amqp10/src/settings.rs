@@ -1,19 +1,19 @@
 use connector_api::{BrokerConfig, BrokerUri, Credentials, Mechanism, Secret};
 
-/// What a connector is made of.
+/// The settings of an AMQP 1.0 connector.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The connector's name in the configuration.
     pub name: String,
-    /// How to reach the broker.
+    /// The broker's connection settings.
     pub broker: BrokerConfig,
-    /// Who logs in, unless the URIs say it.
+    /// The login, unless the URIs contain one.
     pub login: Option<Login>,
-    /// Milliseconds since 1970, for `absolute-expiry-time`.
+    /// Returns the milliseconds since 1970, for `absolute-expiry-time`.
     pub clock: fn() -> i64,
 }
 
-/// A login by SASL PLAIN.
+/// The credentials for a SASL PLAIN login.
 #[derive(Clone, Debug)]
 pub struct Login {
     /// The user's name.
@@ -22,22 +22,22 @@ pub struct Login {
     pub password: Secret,
 }
 
-/// What is wrong with a connector's settings.
+/// An error in a connector's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No address to connect to.
-    #[error("uris is empty: name at least one broker")]
+    #[error("uris is empty; set at least one broker URI")]
     NoUri,
-    /// Certificates for a connection in clear.
+    /// TLS files are set, but a URI does not use TLS.
     #[error("tls files are set, but a URI does not begin with amqps://")]
     UnusedTls,
-    /// A login in a URI, and another beside it.
-    #[error("a URI has a login, and there is user as well; write only one of them")]
+    /// Both a URI and the `user` setting contain a login.
+    #[error("a URI contains a login and user is set as well; use only one of them")]
     TwoLogins,
-    /// Login by certificate without one.
+    /// Certificate login is requested without a client certificate.
     #[error("auth_mechanism=external logs in by certificate: it needs an amqps:// URI, tls.cert_file and tls.key_file")]
     NoCertificateForLogin,
-    /// A mechanism of the older protocol.
+    /// The mechanism AMQPLAIN exists only in AMQP 0-9-1.
     #[error("auth_mechanism=amqplain belongs to AMQP 0-9-1; remove it")]
     AmqPlain,
 }
@@ -57,7 +57,7 @@ impl Settings {
         })
     }
 
-    /// The part of the settings that can be rotated.
+    /// Returns the part of the settings that can be rotated.
     pub(crate) fn to_credentials(&self) -> Credentials {
         Credentials::new(self.broker.uris.clone(), self.login.as_ref().map(|login| login.password.clone()))
     }
@@ -71,7 +71,7 @@ impl Settings {
         settings
     }
 
-    /// User and password for this URI.
+    /// Returns the user name and password for this URI.
     pub(crate) fn credentials<'a>(&'a self, uri: &'a BrokerUri) -> Option<(&'a str, &'a str)> {
         match &self.login {
             Some(login) => Some((&login.user, login.password.expose())),

@@ -11,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::fault::Fault;
 
-/// The files are read each time, so that renewed certificates need no restart.
+/// Performs the TLS handshake. The files are read each time, so that renewed certificates need no restart.
 pub(crate) async fn secure(stream: TcpStream, host: &str, files: TlsFiles) -> Result<TlsStream<TcpStream>, Fault> {
     let config = tokio::task::spawn_blocking(move || config(&files)).await.map_err(failed)??;
     let name = ServerName::try_from(host.to_owned()).map_err(failed)?;
@@ -45,5 +45,5 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Fault> {
 }
 
 fn unusable(path: &Path, what: &str, why: impl std::fmt::Display) -> Fault {
-    Fault::new(format!("{} holds no usable {what}: {why}", path.display()))
+    Fault::new(format!("{} contains no usable {what}: {why}", path.display()))
 }
