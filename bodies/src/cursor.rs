@@ -1,8 +1,8 @@
-//! Reads the numbers and strings that .NET's binary forms have in common.
+//! Reads the numbers and strings that .NET's binary formats have in common.
 
 use crate::unread::{Unread, malformed};
 
-/// A place in the body, from which values are read.
+/// A read position in a body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cursor<'a> {
     pub(crate) body: &'a [u8],
@@ -12,7 +12,7 @@ pub(crate) struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], Unread> {
         let bytes = self.at.checked_add(length).and_then(|end| self.body.get(self.at..end));
-        let Some(bytes) = bytes else { return malformed("the binary form ends in the middle of a record") };
+        let Some(bytes) = bytes else { return malformed("the binary data ends in the middle of a record") };
         self.at += length;
         Ok(bytes)
     }
@@ -35,12 +35,12 @@ impl<'a> Cursor<'a> {
         self.array().map(i32::from_le_bytes)
     }
 
-    /// A count or length, which is never negative.
+    /// Reads a count or length, which must not be negative.
     pub(crate) fn count(&mut self) -> Result<u32, Unread> {
-        u32::try_from(self.int()?).or_else(|_| malformed("a length in the binary form is negative"))
+        u32::try_from(self.int()?).or_else(|_| malformed("a length in the binary data is negative"))
     }
 
-    /// A number with seven bits in each byte (MS-NRBF 2.1.1.6, MC-NBFX 2.1.2).
+    /// Reads a variable-length integer with seven bits per byte (MS-NRBF 2.1.1.6, MC-NBFX 2.1.2).
     pub(crate) fn varint(&mut self) -> Result<usize, Unread> {
         let mut length = 0;
         for group in 0..5 {
@@ -50,10 +50,10 @@ impl<'a> Cursor<'a> {
                 return Ok(usize::try_from(length).unwrap_or(usize::MAX));
             }
         }
-        malformed("a length in the binary form has more than five bytes")
+        malformed("a length in the binary data has more than five bytes")
     }
 
-    /// Bytes with their length before them.
+    /// Reads length-prefixed bytes.
     pub(crate) fn text_bytes(&mut self) -> Result<&'a [u8], Unread> {
         let length = self.varint()?;
         self.take(length)
@@ -65,5 +65,5 @@ impl<'a> Cursor<'a> {
 }
 
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Unread> {
-    std::str::from_utf8(bytes).or_else(|_| malformed("a text in the binary form is not UTF-8"))
+    std::str::from_utf8(bytes).or_else(|_| malformed("a string in the binary data is not UTF-8"))
 }

@@ -1,4 +1,4 @@
-//! Writes JSON piece by piece, so that no tree of values is needed, and no more than a limit.
+//! A streaming JSON writer with size and depth limits. It needs no tree of values.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -10,9 +10,9 @@ use crate::unread::{Unread, excessive};
 pub(crate) struct Json {
     text: Vec<u8>,
     limit: usize,
-    /// A value stands before the next one, which needs a comma.
+    /// Whether the next value must be preceded by a comma.
     follows: bool,
-    /// The brackets that are open.
+    /// The number of open brackets.
     depth: usize,
 }
 
@@ -31,10 +31,10 @@ impl Json {
         self.depth = 0;
     }
 
-    /// Values that contain themselves end here, too.
+    /// Opens an object or array. The depth limit also stops values that contain themselves.
     pub(crate) fn open(&mut self, bracket: char) -> Result<(), Unread> {
         if self.depth == limits::DEPTH {
-            return excessive(format!("its JSON would be more than {} deep", limits::DEPTH));
+            return excessive(format!("its JSON would be nested more than {} deep", limits::DEPTH));
         }
         self.depth += 1;
         self.raw(bracket.encode_utf8(&mut [0; 4]))?;
@@ -58,7 +58,7 @@ impl Json {
         Ok(())
     }
 
-    /// Text that is JSON already: a number, `true`, `null`.
+    /// Writes text that is already JSON: a number, `true` or `null`.
     pub(crate) fn raw(&mut self, json: &str) -> Result<(), Unread> {
         self.room(json.len())?;
         self.text.extend_from_slice(json.as_bytes());
@@ -67,7 +67,7 @@ impl Json {
 
     pub(crate) fn string(&mut self, text: &str) -> Result<(), Unread> {
         self.room(text.len())?;
-        // Writing text into memory can't fail.
+        // Writing to memory cannot fail.
         serde_json::to_writer(&mut self.text, text).map_err(|error| Unread::Unsupported(error.to_string().into()))
     }
 
@@ -75,7 +75,8 @@ impl Json {
         self.raw(&number.into().to_string())
     }
 
-    /// The fewest digits that give the same number back. JSON has no words for what is no number.
+    /// Writes the shortest digits that round-trip. NaN and infinities become strings, since JSON has no literals for
+    /// them.
     pub(crate) fn double(&mut self, number: f64) -> Result<(), Unread> {
         match not_finite(number) {
             Some(word) => self.string(word),
@@ -106,7 +107,7 @@ impl Json {
     }
 }
 
-/// The words of .NET.
+/// Returns .NET's name for NaN or an infinity; `None` for a finite number.
 pub(crate) fn not_finite(number: f64) -> Option<&'static str> {
     match number {
         number if number.is_nan() => Some("NaN"),

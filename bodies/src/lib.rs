@@ -1,6 +1,7 @@
-//! Reads the bodies that Windows programs put into MSMQ messages, and writes those that they read.
+//! Converts MSMQ message bodies between the formats of Windows programs and text or JSON.
 //!
-//! Functions over bytes: no I/O, no clock. Bodies are only parsed: none of the types that they name is ever made.
+//! Pure functions over bytes: no I/O and no clock. Bodies are only parsed; the types that they name are never
+//! instantiated.
 //!
 //! ```
 //! use msmq_bodies::{Target, Wanted, read, write};
@@ -13,9 +14,9 @@
 //!
 //! # Why not the crate `nrbf`
 //!
-//! `nrbf` 0.2.2 builds a tree of values, which can't hold shared objects or cycles. It refuses 23 of the 62 binary fixtures
-//! here, among them dictionaries and tables. It also believes the sizes that a body claims: 32 bytes with a long run of nulls
-//! make it allocate until the process aborts.
+//! `nrbf` 0.2.2 builds a tree of values, which cannot represent shared objects or cycles. It rejects 23 of the 62
+//! binary fixtures here, including dictionaries and tables. It also trusts the sizes that a body declares: 32 bytes
+//! with a long run of nulls make it allocate until the process aborts.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -42,7 +43,7 @@ const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 const XML: &str = "application/xml";
 
-/// The form in which a body is wanted.
+/// The output format for reading a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
     /// Text in UTF-8, or XML.
@@ -51,11 +52,11 @@ pub enum Wanted {
     Json,
 }
 
-/// What wrote a body.
+/// The detected format of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Form {
-    /// COM, or .NET's `ActiveXMessageFormatter`: the body type tells what the bytes are.
+    /// COM, or .NET's `ActiveXMessageFormatter`: the body type identifies the content.
     ActiveX,
     /// `XmlMessageFormatter`, or anything else that writes XML.
     Xml,
@@ -66,7 +67,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// Its name in headers and logs.
+    /// Returns the format's name in headers and logs.
     pub fn name(self) -> &'static str {
         match self {
             Self::ActiveX => "activex",
@@ -83,14 +84,14 @@ impl fmt::Display for Form {
     }
 }
 
-/// A body that can be read on the other side.
+/// A body converted to text, XML or JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read<'a> {
-    /// The body in the form wanted.
+    /// The converted body.
     pub body: Cow<'a, [u8]>,
-    /// What it is now.
+    /// The MIME type of the converted body.
     pub content_type: &'static str,
-    /// What it was; none when it was readable already and is as it came.
+    /// The original format; `None` if the body was already readable and is unchanged.
     pub form: Option<Form>,
 }
 
@@ -100,9 +101,10 @@ impl Read<'_> {
     }
 }
 
-/// Reads a body. `body_type` is the message's own, such as 8 for text or 768 for .NET's binary form.
+/// Converts a body to text or JSON. `body_type` is the message's body type, such as 8 for a string or 768 for .NET
+/// binary serialization.
 ///
-/// A body that is JSON or plain text already stays as it is, and so does an empty one.
+/// A body that is empty, or already JSON or plain text, is returned unchanged.
 pub fn read(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unread> {
     if body.is_empty() {
         return Ok(Read { body: body.into(), content_type: TEXT, form: None });
@@ -112,7 +114,7 @@ pub fn read(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unr
     }
     if nrbf::is_binary(body) {
         return match wanted {
-            Wanted::Text => unread::unsupported("an object of .NET's binary form has no text"),
+            Wanted::Text => unread::unsupported("a .NET binary object can't be converted to text, only to JSON"),
             Wanted::Json => Ok(Read::new(nrbf::json(body)?, JSON, Form::DotnetBinary)),
         };
     }
@@ -142,7 +144,7 @@ pub fn read(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unr
     if activex::BYTES.contains(&body_type) {
         return read_activex(body, body_type, wanted);
     }
-    unread::unsupported("it has none of the forms that are known")
+    unread::unsupported("its format is not recognized")
 }
 
 fn read_activex(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unread> {
@@ -150,38 +152,39 @@ fn read_activex(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>,
     Ok(Read::new(activex::read(body, body_type, wanted)?, content_type, Form::ActiveX))
 }
 
-/// The form in which Windows programs are to get a body.
+/// The format in which to write a body for Windows programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// Text for COM, VB6, VBScript and .NET's `ActiveXMessageFormatter`.
     ActiveXString,
     /// Text for `XmlMessageFormatter`, as an object of type `string`.
     XmlString,
-    /// JSON as the XML that `read` would make this JSON of.
+    /// XML built from JSON; the inverse of `read`.
     Xml,
 }
 
-/// A body that Windows programs read.
+/// A body encoded for Windows programs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The bytes.
+    /// The encoded body.
     pub body: Vec<u8>,
-    /// The type that the message must have.
+    /// The body type to set on the message.
     pub body_type: u32,
-    /// What it is now.
+    /// The MIME type of the encoded body.
     pub content_type: &'static str,
 }
 
-/// Writes a body that is text, or JSON for [`Target::Xml`]. It is UTF-8, unless a byte order mark says otherwise.
+/// Encodes a body that is text, or JSON for [`Target::Xml`]. The input is UTF-8, unless a byte order mark indicates
+/// otherwise.
 pub fn write(body: &[u8], target: Target) -> Result<Written, Unwritten> {
     write_declared(body, TEXT, target)
 }
 
-/// The same for a body whose content type may name a `charset`.
+/// Like `write`, for a body whose content type may specify a `charset`.
 pub fn write_declared(body: &[u8], content_type: &str, target: Target) -> Result<Written, Unwritten> {
     let (text, encoding, is_malformed) = charset(content_type)?.decode(body);
     if is_malformed {
-        return Err(Unwritten::new(format!("it is not text in {}", encoding.name())));
+        return Err(Unwritten::new(format!("it is not valid {} text", encoding.name())));
     }
     let (body, body_type, content_type) = match target {
         Target::ActiveXString => (activex::write_text(&text), activex::STRING, "text/plain; charset=utf-16le"),

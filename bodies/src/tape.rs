@@ -1,4 +1,4 @@
-//! JSON with the places of its values, so that they can be read in another order than they stand.
+//! An index of the values in a JSON text, for reading them in any order.
 
 use serde::de::IgnoredAny;
 
@@ -8,14 +8,15 @@ use crate::unwritten::Unwritten;
 #[derive(Debug)]
 pub(crate) struct Tape<'a> {
     json: &'a str,
-    /// In the order of the text. What is in an object or array follows it: names and values in turn, or values.
+    /// The values in document order. An object is followed by its alternating names and values, an array by its
+    /// elements.
     values: Vec<Place>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Place {
     start: u32,
-    /// The value after this one and all that is in it.
+    /// The index of the first value after this one and its children.
     next: u32,
 }
 
@@ -23,7 +24,7 @@ struct Place {
 pub(crate) enum Value<'a> {
     Object,
     Array,
-    /// With its quotes.
+    /// A string, including its quotes.
     String(&'a str),
     /// A number, `true`, `false` or `null`.
     Word(&'a str),
@@ -31,7 +32,7 @@ pub(crate) enum Value<'a> {
 
 impl<'a> Tape<'a> {
     pub(crate) fn read(json: &'a str) -> Result<Self, Unwritten> {
-        // What follows can rely on it.
+        // Validate first, so that the scan below can assume well-formed JSON.
         serde_json::from_str::<IgnoredAny>(json).map_err(|error| Unwritten::new(format!("it is not JSON: {error}")))?;
         if u32::try_from(json.len()).is_err() {
             return Err(Unwritten::new("it is larger than 4 GiB"));
@@ -56,7 +57,7 @@ impl<'a> Tape<'a> {
                 b'{' | b'[' => {
                     open.push(number);
                     if open.len() > limits::DEPTH {
-                        return Err(Unwritten::new(format!("its values are more than {} deep", limits::DEPTH)));
+                        return Err(Unwritten::new(format!("its values are nested more than {} deep", limits::DEPTH)));
                     }
                     1
                 }
@@ -77,7 +78,7 @@ impl<'a> Tape<'a> {
         }
     }
 
-    /// The values in an array, or the names and values of an object in turn.
+    /// Returns the elements of an array, or the alternating names and values of an object.
     pub(crate) fn children(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
         let end = self.values[parent].next as usize;
         let mut next = parent + 1;
@@ -88,7 +89,7 @@ impl<'a> Tape<'a> {
         })
     }
 
-    /// The names and values of an object.
+    /// Returns the names and values of an object.
     pub(crate) fn members(&self, object: usize) -> Result<Vec<(String, usize)>, Unwritten> {
         let mut members = Vec::new();
         let mut children = self.children(object);
@@ -101,7 +102,7 @@ impl<'a> Tape<'a> {
     }
 }
 
-/// A string with its quotes, or a word up to what follows it.
+/// Returns the string (with its quotes) or literal at the start of `text`.
 fn scalar(text: &str) -> &str {
     let bytes = text.as_bytes();
     let mut end = 1;
@@ -121,5 +122,5 @@ fn scalar(text: &str) -> &str {
 }
 
 pub(crate) fn unescaped(string: &str) -> Result<String, Unwritten> {
-    serde_json::from_str(string).map_err(|_| Unwritten::new("it has a text with half a character"))
+    serde_json::from_str(string).map_err(|_| Unwritten::new("it has a string with an unpaired surrogate"))
 }

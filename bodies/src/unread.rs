@@ -1,23 +1,24 @@
 use std::borrow::Cow;
 
-/// Why a body can't be read. The text is a phrase for a log or a header: "a record is cut off".
+/// The error when a body cannot be decoded. The text is a phrase for a log or a header, such as "its date is out of
+/// range".
 ///
-/// It quotes no value of the body, which may be secret.
+/// It quotes no value from the body, which may be secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unread {
-    /// It contradicts the form that it begins with.
+    /// The body is not valid in its detected format.
     #[error("{0}")]
     Malformed(Cow<'static, str>),
-    /// It is deeper, larger or more laborious than bodies may be.
+    /// The body exceeds a limit on depth, size or processing effort.
     #[error("{0}")]
     Excessive(Cow<'static, str>),
-    /// It is of no form, or has no counterpart in the form wanted.
+    /// The body's format is unknown, or it cannot be converted to the requested one.
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
 }
 
-/// For the parsers: most reasons are fixed texts.
+/// Returns an `Err`. These helpers keep the parsers short.
 pub(crate) fn malformed<T>(reason: impl Into<Cow<'static, str>>) -> Result<T, Unread> {
     Err(Unread::Malformed(reason.into()))
 }

@@ -1,20 +1,20 @@
-//! Dates, times and other values that Windows keeps as numbers, in words.
+//! Formats the dates, durations and decimals that Windows stores as numbers.
 
 use jiff::civil::{Date, DateTime, Time};
 
 const TICKS_PER_SECOND: i64 = 10_000_000;
 const TICKS_PER_DAY: i64 = 86_400 * TICKS_PER_SECOND;
 
-/// What a date's offset from UTC is known to be.
+/// The UTC offset of a date, as far as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Zone {
-    /// Nothing is known, or "local", which means the sender's zone.
+    /// Unspecified or "local", which means the sender's unknown time zone.
     Unknown,
     Utc,
     Minutes(i16),
 }
 
-/// ISO 8601 for 100-nanosecond steps since the year 1, as in .NET's `DateTime`.
+/// Formats .NET `DateTime` ticks (100 ns units since the year 1) as ISO 8601.
 pub(crate) fn date(ticks: i64, zone: Zone) -> Option<String> {
     let ticks = match zone {
         Zone::Minutes(minutes) => ticks.checked_add(i64::from(minutes) * 60 * TICKS_PER_SECOND)?,
@@ -32,10 +32,10 @@ pub(crate) fn date(ticks: i64, zone: Zone) -> Option<String> {
     })
 }
 
-/// The low 62 bits are ticks, the high two the kind (MS-NRBF 2.1.1.5).
+/// Formats a `DateTime` whose low 62 bits are ticks and whose high two are the kind (MS-NRBF 2.1.1.5).
 pub(crate) fn date_with_kind(bits: u64) -> Option<String> {
     const TICKS: u64 = (1 << 62) - 1;
-    // .NET itself uses 3 for local times in the hour that a change to winter time repeats.
+    // .NET also uses kind 3, for local times in the hour that repeats when daylight saving time ends.
     let zone = if bits >> 62 == 1 { Zone::Utc } else { Zone::Unknown };
     date((bits & TICKS).cast_signed(), zone)
 }
@@ -53,12 +53,12 @@ fn civil(ticks: i64) -> Option<DateTime> {
     Some(date.to_datetime(time))
 }
 
-/// An OLE date: days since 1899-12-30. Its fraction is the time of day, before that day, too: -1.25 is six o'clock in
-/// the morning of the 29th. It is exact to milliseconds.
+/// Formats an OLE date, days since 1899-12-30, to millisecond precision. The fraction is the time of day even for
+/// negative dates: -1.25 is 06:00 on the 29th.
 pub(crate) fn ole_date(days: f64) -> Option<String> {
     const MILLIS_PER_DAY: f64 = 86_400_000.0;
     const EPOCH_DAYS: i64 = 693_593;
-    // The year 100 to the year 9999, as OLE has it.
+    // OLE dates range from the year 100 to the year 9999.
     if !(-657_435.0..2_958_466.0).contains(&days) {
         return None;
     }
@@ -68,7 +68,7 @@ pub(crate) fn ole_date(days: f64) -> Option<String> {
     date((day + EPOCH_DAYS) * TICKS_PER_DAY + millis * (TICKS_PER_SECOND / 1000), Zone::Unknown)
 }
 
-/// As .NET writes a `TimeSpan`: `[-][d.]hh:mm:ss[.fffffff]`.
+/// Formats ticks like a .NET `TimeSpan`: `[-][d.]hh:mm:ss[.fffffff]`.
 pub(crate) fn time_span(ticks: i64) -> String {
     let sign = if ticks < 0 { "-" } else { "" };
     let ticks = ticks.unsigned_abs();
@@ -85,7 +85,7 @@ pub(crate) fn time_span(ticks: i64) -> String {
     format!("{sign}{days}{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
-/// As XML Schema has a duration: `[-]P[nD][T[nH][nM][n.nS]]`.
+/// Formats ticks as an XML Schema duration: `[-]P[nD][T[nH][nM][n.nS]]`.
 pub(crate) fn duration(ticks: i64) -> String {
     let sign = if ticks < 0 { "-" } else { "" };
     let (ticks, minute) = (ticks.unsigned_abs(), 60 * TICKS_PER_SECOND.unsigned_abs());
@@ -99,7 +99,7 @@ pub(crate) fn duration(ticks: i64) -> String {
     format!("{sign}P{}{separator}{time}", part(minutes / (24 * 60), 'D'))
 }
 
-/// A whole number of which the last `scale` digits stand behind the point.
+/// Formats an integer with its last `scale` digits after the decimal point.
 pub(crate) fn decimal(number: u128, negative: bool, scale: usize) -> String {
     let mut digits = format!("{number:0width$}", width = scale + 1);
     if scale > 0 {
@@ -111,13 +111,13 @@ pub(crate) fn decimal(number: u128, negative: bool, scale: usize) -> String {
     digits
 }
 
-/// Currency has four digits behind the point; those at its end that say nothing are left out, as .NET does.
+/// Formats a currency value, which has four fractional digits. Trailing zeros are omitted, as in .NET.
 pub(crate) fn currency(number: i64) -> String {
     let text = decimal(number.unsigned_abs().into(), number < 0, 4);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Whether a text is a number as JSON writes it.
+/// Returns whether the text is a valid JSON number.
 pub(crate) fn is_json_number(text: &str) -> bool {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let text = text.strip_prefix('-').unwrap_or(text);

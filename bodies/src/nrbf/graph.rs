@@ -8,7 +8,7 @@ use crate::cursor::Cursor;
 use crate::limits;
 use crate::unread::{Unread, excessive, malformed, unsupported};
 
-/// The types of records (2.1.2.1).
+/// The record types (MS-NRBF 2.1.2.1).
 mod record {
     pub(super) const CLASS_WITH_ID: u8 = 1;
     pub(super) const SYSTEM_CLASS: u8 = 2;
@@ -31,32 +31,32 @@ mod record {
     pub(super) const METHOD_RETURN: u8 = 22;
 }
 
-/// How the values of a member or an array are written.
+/// The encoding of the values of a member or an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Primitive(Primitive),
-    /// With a record of its own.
+    /// Each value has its own record.
     Record,
 }
 
 #[derive(Debug)]
 pub(super) struct Member<'a> {
-    /// As the body has it: `Base+<Name>k__BackingField`.
+    /// The name as serialized, such as `Base+<Name>k__BackingField`.
     pub(super) written: &'a str,
-    /// Another member of the class has the same short name.
+    /// Whether another member of the class has the same short name.
     pub(super) ambiguous: bool,
     kind: Kind,
 }
 
 impl<'a> Member<'a> {
-    /// The name in two parts: the class that it was inherited from, if it must be told, and the name in the source.
+    /// Returns the base class prefix (empty unless the name is ambiguous) and the member's name in the source code.
     pub(super) fn name(&self) -> (&'a str, &'a str) {
         let (base, name) = split_base(self.written);
         (if self.ambiguous { base } else { "" }, property(name))
     }
 }
 
-/// `Base+Member`, with the plus at the end of the first part.
+/// Splits `Base+Member` after the plus sign.
 fn split_base(written: &str) -> (&str, &str) {
     match written.rfind('+') {
         Some(plus) if plus + 1 < written.len() => written.split_at(plus + 1),
@@ -64,14 +64,14 @@ fn split_base(written: &str) -> (&str, &str) {
     }
 }
 
-/// The compiler has a name of its own for the field of an automatic property.
+/// Returns the property name for the compiler-generated backing field of an auto-property, and other names unchanged.
 fn property(name: &str) -> &str {
     name.strip_prefix('<').and_then(|name| name.strip_suffix(">k__BackingField")).unwrap_or(name)
 }
 
 #[derive(Debug)]
 pub(super) struct Class<'a> {
-    /// As `Type.ToString()` has it, without assemblies.
+    /// The name as `Type.ToString()` prints it, without assemblies.
     pub(super) name: Cow<'a, str>,
     pub(super) members: Box<[Member<'a>]>,
     pub(super) role: Role,
@@ -81,21 +81,21 @@ pub(super) struct Class<'a> {
 pub(super) enum Shape {
     Text,
     Array,
-    /// With the number of its class in the graph.
+    /// A class instance, with the index of its class in the graph.
     Class(u32),
 }
 
-/// Where an object stands.
+/// The id, byte range and shape of one serialized object.
 #[derive(Debug)]
 struct Place {
     id: i32,
-    /// Of an array its record, of others what follows their header.
+    /// The offset of the record for an array, or of the data after the header for other objects.
     start: u32,
     end: u32,
     shape: Shape,
 }
 
-/// What an array says of itself before its values.
+/// The header of a serialized array: its dimensions and element encoding.
 #[derive(Debug)]
 pub(super) struct Array {
     pub(super) lengths: Vec<u32>,
@@ -103,44 +103,44 @@ pub(super) struct Array {
 }
 
 impl Array {
-    /// Rectangular arrays name lengths whose product may be anything.
+    /// Returns the number of elements. Saturates, because the declared lengths may have any product.
     pub(super) fn size(&self) -> u64 {
         self.lengths.iter().fold(1, |size, length| size.saturating_mul(u64::from(*length)))
     }
 }
 
-/// The objects of a body by their numbers.
+/// An index of the objects in a `BinaryFormatter` body, by object id.
 #[derive(Debug)]
 pub(super) struct Graph<'a> {
     body: &'a [u8],
     classes: Vec<Class<'a>>,
-    /// By number.
+    /// The objects, sorted by id.
     places: Vec<Place>,
     root: i32,
-    /// What may still be read: objects that share parts could make a small body an endless work.
+    /// The remaining work budget. Without it, shared objects could make a small body take unbounded time.
     work: Cell<usize>,
 }
 
-/// A value in a member or an array.
+/// The value of a member or an array element.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Value<'a> {
     Null,
     Primitive(Primitive, &'a [u8]),
     Text(&'a str),
-    /// An array or class, by its place in the graph.
+    /// An array or class instance, by its index in the graph.
     Object(usize),
 }
 
 impl<'a> Graph<'a> {
     pub(super) fn read(body: &'a [u8]) -> Result<Self, Unread> {
         if u32::try_from(body.len()).is_err() {
-            return excessive("the binary form is larger than 4 GiB");
+            return excessive("the .NET binary data is larger than 4 GiB");
         }
         let mut cursor = Cursor { body, at: 0 };
         cursor.byte()?;
         let [root, _, major, minor] = [cursor.int()?, cursor.int()?, cursor.int()?, cursor.int()?];
         if (major, minor) != (1, 0) {
-            return unsupported(format!("the binary form has version {major}.{minor} instead of 1.0"));
+            return unsupported(format!("the .NET binary data has version {major}.{minor} instead of 1.0"));
         }
         let mut scan =
             Scan { cursor, classes: Vec::new(), by_id: HashMap::new(), places: Vec::new(), open: Vec::new(), names: 0 };
@@ -152,15 +152,15 @@ impl<'a> Graph<'a> {
             graph.allow_work();
             return Ok(graph);
         }
-        malformed("two objects of the binary form have the same number")
+        malformed("two objects in the .NET binary data have the same id")
     }
 
-    /// Begins a new pass over the objects.
+    /// Resets the work budget for a new pass over the objects.
     pub(super) fn allow_work(&self) {
         self.work.set(limits::result_size(self.body.len()));
     }
 
-    /// A long text is checked again for each reference to it.
+    /// Reads a string and charges the budget, because a long string is validated again for each reference to it.
     fn text(&self, cursor: &mut Cursor<'a>) -> Result<Value<'a>, Unread> {
         let text = cursor.text()?;
         self.worked(text.len() / 4)?;
@@ -173,7 +173,7 @@ impl<'a> Graph<'a> {
                 self.work.set(left);
                 Ok(())
             }
-            None => excessive("objects of the binary form share their parts too often"),
+            None => excessive("the .NET binary data has too many references to shared objects"),
         }
     }
 
@@ -192,7 +192,7 @@ impl<'a> Graph<'a> {
     fn find(&self, id: i32) -> Result<usize, Unread> {
         self.places
             .binary_search_by_key(&id, |place| place.id)
-            .or_else(|_| malformed(format!("object {id} of the binary form is missing")))
+            .or_else(|_| malformed(format!("object {id} of the .NET binary data is missing")))
     }
 
     fn referenced(&self, id: i32) -> Result<Value<'a>, Unread> {
@@ -214,7 +214,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// The members of a class, in the order of their names.
+    /// Returns a reader for an object's member values, in declaration order.
     pub(super) fn members(&self, object: usize) -> Values<'_, 'a> {
         Values { graph: self, cursor: self.cursor(object), kind: Kind::Record, nulls: 0, is_in_pair: false }
     }
@@ -231,14 +231,15 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Reads one value after the other. Whoever asks knows how many there are.
+/// A sequential reader of member or element values. The caller knows how many there are.
 #[derive(Debug, Clone)]
 pub(super) struct Values<'g, 'a> {
     graph: &'g Graph<'a>,
     cursor: Cursor<'a>,
     kind: Kind,
     nulls: u32,
-    /// The last character took two places of its array, as a surrogate pair. The second one is empty.
+    /// Whether the last character was a surrogate pair, which fills two array elements. The second is returned as
+    /// empty.
     is_in_pair: bool,
 }
 
@@ -263,7 +264,7 @@ impl<'a> Values<'_, 'a> {
         loop {
             return Ok(match self.cursor.byte()? {
                 record::NULL => Value::Null,
-                // The scan has seen that no run is empty.
+                // The first pass has verified that no run is empty.
                 record::NULLS_256 => {
                     self.nulls = u32::from(self.cursor.byte()?).saturating_sub(1);
                     Value::Null
@@ -287,7 +288,7 @@ impl<'a> Values<'_, 'a> {
                     self.graph.worked(1)?;
                     continue;
                 }
-                // A class or array that stands right here. All their headers begin with the number.
+                // An inline class or array record. All their headers begin with the object id.
                 _ => {
                     let object = self.graph.find(self.cursor.int()?)?;
                     self.cursor.at = self.graph.places[object].end as usize;
@@ -297,7 +298,7 @@ impl<'a> Values<'_, 'a> {
         }
     }
 
-    /// Passes over so many values.
+    /// Skips `count` values.
     pub(super) fn skip(&mut self, mut count: u32) -> Result<(), Unread> {
         if let Kind::Primitive(primitive) = self.kind
             && let Some(width) = primitive.width()
@@ -317,12 +318,12 @@ impl<'a> Values<'_, 'a> {
         Ok(())
     }
 
-    /// All bytes of an array whose values have one byte each.
+    /// Returns the contents of an array with one-byte elements.
     pub(super) fn bytes(mut self, count: u32) -> Result<&'a [u8], Unread> {
         self.cursor.take(count as usize)
     }
 
-    /// Where the next value stands, to come back to it. Of a run of nulls only the first has a place.
+    /// Returns the offset of the next value, for reading it later; `None` within a run of nulls.
     pub(super) fn mark(&self) -> Option<u32> {
         (self.nulls == 0).then_some(self.cursor.at as u32)
     }
@@ -333,16 +334,16 @@ impl<'a> Values<'_, 'a> {
     }
 }
 
-/// The first pass: finds all objects, and checks that the records fit together.
+/// The first pass: locates all objects and checks that the records are consistent.
 struct Scan<'a> {
     cursor: Cursor<'a>,
     classes: Vec<Class<'a>>,
-    /// The classes by the number of the object that told them, by which others refer to them.
+    /// Class indexes by the id of the object that defined the class, which is how later objects refer to it.
     by_id: HashMap<i32, u32>,
     places: Vec<Place>,
-    /// Classes and arrays whose values are being read, each within the one before.
+    /// The stack of classes and arrays whose values are being read.
     open: Vec<Open>,
-    /// Of classes and members so far.
+    /// The number of classes and members declared so far.
     names: usize,
 }
 
@@ -396,13 +397,13 @@ impl Scan<'_> {
         }
     }
 
-    /// False at the end of the message.
+    /// Reads one top-level record. Returns `false` at the end of the message.
     fn top_level(&mut self) -> Result<bool, Unread> {
         match self.cursor.byte()? {
             record::END => return Ok(false),
             record::LIBRARY => self.library()?,
             record::METHOD_CALL | record::METHOD_RETURN => {
-                return unsupported("the binary form is a call of .NET Remoting, not an object");
+                return unsupported("the .NET binary data is a .NET Remoting call, not an object");
             }
             record => self.object(record)?,
         }
@@ -415,7 +416,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// A value with a record of its own, in the class or array that is open.
+    /// Reads a value that has its own record, within the current class or array.
     fn value(&mut self) -> Result<(), Unread> {
         let count = match self.cursor.byte()? {
             record::LIBRARY => return self.library(),
@@ -442,7 +443,7 @@ impl Scan<'_> {
         let Some(open) = self.open.last_mut() else { return Ok(()) };
         open.read += u64::from(values);
         if values == 0 || open.read > open.size {
-            return malformed("an array of the binary form has more or fewer values than it says");
+            return malformed("an array in the .NET binary data has more or fewer values than it declares");
         }
         Ok(())
     }
@@ -461,7 +462,7 @@ impl Scan<'_> {
                 let (id, like) = (self.cursor.int()?, self.cursor.int()?);
                 match self.by_id.get(&like) {
                     Some(class) => self.open_class(id, *class),
-                    None => malformed("an object of the binary form has a class that was not told before"),
+                    None => malformed("an object in the .NET binary data refers to an undefined class"),
                 }
             }
             record::SYSTEM_CLASS | record::CLASS | record::SYSTEM_CLASS_AND_TYPES | record::CLASS_AND_TYPES => {
@@ -476,7 +477,7 @@ impl Scan<'_> {
                 let (id, array) = array(record, &mut self.cursor)?;
                 self.open(id, start, Shape::Array, array.size(), OpenKind::Array(array.kind))
             }
-            record => malformed(format!("the binary form has a record {record} where none may be")),
+            record => malformed(format!("the .NET binary data has an unexpected record of type {record}")),
         }
     }
 
@@ -487,10 +488,7 @@ impl Scan<'_> {
 
     fn open(&mut self, id: i32, start: usize, shape: Shape, size: u64, kind: OpenKind) -> Result<(), Unread> {
         if self.open.len() == limits::DEPTH {
-            return excessive(format!(
-                "objects of the binary form stand in each other more than {} deep",
-                limits::DEPTH
-            ));
+            return excessive(format!("objects in the .NET binary data are nested more than {} deep", limits::DEPTH));
         }
         self.open.push(Open { place: self.places.len(), read: 0, size, kind });
         self.places.push(Place { id, start: start as u32, end: 0, shape });
@@ -498,16 +496,16 @@ impl Scan<'_> {
     }
 }
 
-/// What follows the number of a class (2.3.1).
+/// Reads a class definition after its object id (MS-NRBF 2.3.1).
 fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<Class<'a>, Unread> {
     let name = cursor.text()?;
     let count = cursor.count()? as usize;
     if count > cursor.body.len() - cursor.at {
-        return malformed("a class of the binary form has more members than there are bytes");
+        return malformed("a class in the .NET binary data declares more members than there are bytes");
     }
     *names += 1 + count;
     if *names > limits::NAMES {
-        return excessive(format!("the binary form names more than {} classes and members", limits::NAMES));
+        return excessive(format!("the .NET binary data declares more than {} classes and members", limits::NAMES));
     }
     let mut members = Vec::with_capacity(count);
     for _ in 0..count {
@@ -527,13 +525,13 @@ fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<C
     Ok(Class { name: type_name(name), members: members.into(), role })
 }
 
-/// How values of a type are written, and what is said of the type besides (2.3.1.2).
+/// Returns the value encoding for a binary type, and skips its additional type information (MS-NRBF 2.3.1.2).
 fn kind(binary_type: u8, cursor: &mut Cursor) -> Result<Kind, Unread> {
     match binary_type {
         0 => return Primitive::read(cursor).map(Kind::Primitive),
-        // Text, object, and their arrays.
+        // String, object, and arrays of them.
         1 | 2 | 5 | 6 => {}
-        // A class of the system.
+        // A system class.
         3 => {
             cursor.text_bytes()?;
         }
@@ -546,12 +544,12 @@ fn kind(binary_type: u8, cursor: &mut Cursor) -> Result<Kind, Unread> {
         7 => {
             cursor.byte()?;
         }
-        number => return malformed(format!("the binary form has a type {number}")),
+        number => return malformed(format!("the .NET binary data has the unknown type code {number}")),
     }
     Ok(Kind::Record)
 }
 
-/// No two members may have one name in JSON, nor a name that means something else there.
+/// Marks members whose short names collide, and rejects names that are reserved in the JSON output.
 fn mark_ambiguous(members: &mut [Member]) -> Result<(), Unread> {
     let short = |member: &Member| property(split_base(member.written).1).to_owned();
     let mut names = HashSet::with_capacity(members.len());
@@ -559,7 +557,7 @@ fn mark_ambiguous(members: &mut [Member]) -> Result<(), Unread> {
     for member in members.iter() {
         let name = property(split_base(member.written).1);
         if matches!(name, "$type" | "$id" | "$ref" | "$values") {
-            return unsupported(format!("a member is named {name}, which means something else in the JSON of objects"));
+            return unsupported(format!("a member is named {name}, which is reserved in the JSON output"));
         }
         if !names.insert(name) {
             twice.insert(short(member));
@@ -575,10 +573,10 @@ fn mark_ambiguous(members: &mut [Member]) -> Result<(), Unread> {
     if members.iter().all(|member| names.insert(member.name())) {
         return Ok(());
     }
-    malformed("a class of the binary form has two members of one name")
+    malformed("a class in the .NET binary data has two members with the same name")
 }
 
-/// The header of an array: its number, and what is in it (2.4).
+/// Reads an array header and returns the object id and the array's layout (MS-NRBF 2.4).
 fn array(record: u8, cursor: &mut Cursor) -> Result<(i32, Array), Unread> {
     let id = cursor.int()?;
     if record != record::ARRAY {
@@ -590,12 +588,12 @@ fn array(record: u8, cursor: &mut Cursor) -> Result<(i32, Array), Unread> {
         return Ok((id, Array { lengths, kind }));
     }
     let (shape, rank) = (cursor.byte()?, cursor.count()?);
-    // .NET has no arrays of more dimensions.
+    // .NET arrays have at most 32 dimensions.
     if !(1..=32).contains(&rank) || shape > 5 {
-        return malformed("an array of the binary form has an impossible shape");
+        return malformed("an array in the .NET binary data has an invalid shape");
     }
     let lengths = (0..rank).map(|_| cursor.count()).collect::<Result<Vec<_>, _>>()?;
-    // Shapes from 3 on tell where their indices begin, which JSON can't say.
+    // Shapes 3 and above have lower bounds, which JSON cannot express; skip them.
     if shape >= 3 {
         cursor.take(4 * rank as usize)?;
     }
@@ -603,7 +601,8 @@ fn array(record: u8, cursor: &mut Cursor) -> Result<(i32, Array), Unread> {
     Ok((id, Array { lengths, kind: kind(binary_type, cursor)? }))
 }
 
-/// Without the assemblies of generic arguments: ``Box`1[[System.Int32, mscorlib, …]]`` is ``Box`1[System.Int32]``.
+/// Removes the assemblies from generic arguments: ``Box`1[[System.Int32, mscorlib, …]]`` becomes
+/// ``Box`1[System.Int32]``.
 fn type_name(written: &str) -> Cow<'_, str> {
     if !written.contains("[[") {
         return written.into();
@@ -617,7 +616,8 @@ fn type_name(written: &str) -> Cow<'_, str> {
             name.push('[');
             arguments
         } else if found.starts_with(',') {
-            // The assembly lasts to the end of the argument. Then comes the next argument, or the end of the list.
+            // The assembly name extends to the end of the argument, which is followed by the next argument or the end
+            // of the list.
             let end = found.find(']').map_or("", |end| &found[end + 1..]);
             match end.strip_prefix(",[") {
                 Some(next) => {

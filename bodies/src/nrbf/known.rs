@@ -1,21 +1,21 @@
-//! The classes of .NET that are more than their members.
+//! The .NET classes that get a special JSON form instead of a list of their members.
 
 use super::graph::Member;
 
-/// What the objects of a class become.
+/// The JSON representation of a .NET class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// An object with its members.
     Object,
-    /// An array: the list's items, as many as its size says.
+    /// An array of the list's items, up to its size.
     List,
     Set,
     Queue,
     Stack,
-    /// An object by its keys.
+    /// An object keyed by the dictionary's keys.
     Dictionary,
     Hashtable,
-    /// A number or other value that stands alone, or an enumeration.
+    /// A boxed primitive or an enumeration.
     Boxed,
     Decimal,
     DateTime,
@@ -23,7 +23,7 @@ pub(super) enum Role {
     TimeSpan,
     Guid,
     Uri,
-    /// `DBNull`, the null of databases, and other things that exist once.
+    /// `DBNull` and other singletons (`UnitySerializationHolder`).
     Unity,
 }
 
@@ -34,7 +34,7 @@ impl Role {
         {
             return Self::Boxed;
         }
-        // The types of the items don't matter.
+        // Ignore the generic type arguments.
         match name.split_once("[[").map_or(name, |(name, _)| name) {
             "System.Collections.Generic.List`1" | "System.Collections.ArrayList" => Self::List,
             "System.Collections.Generic.HashSet`1" => Self::Set,

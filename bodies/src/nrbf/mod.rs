@@ -1,7 +1,7 @@
-//! What .NET's `BinaryFormatter` writes, and with it `BinaryMessageFormatter` (MS-NRBF).
+//! Converts the output of .NET's `BinaryFormatter` and `BinaryMessageFormatter` (MS-NRBF) to JSON.
 //!
-//! `graph` goes through the records once and notes where each object stands. `render` then reads the objects in the order
-//! in which JSON wants them. No object is ever built, so that a body costs little more memory than its length.
+//! `graph` scans the records once and indexes each object's offset. `render` then reads the objects in JSON order. No
+//! object is ever built, so a body needs little more memory than its length.
 
 mod graph;
 mod known;
@@ -10,12 +10,12 @@ mod render;
 
 use crate::unread::Unread;
 
-/// Header record, any root, any headers, version 1.0.
+/// Returns whether the body starts with a serialization header of version 1.0.
 pub(crate) fn is_binary(body: &[u8]) -> bool {
     body.len() > 17 && body[0] == 0 && body[9..17] == [1, 0, 0, 0, 0, 0, 0, 0]
 }
 
-/// The object as JSON.
+/// Converts the serialized object to JSON.
 pub(crate) fn json(body: &[u8]) -> Result<Vec<u8>, Unread> {
     render::json(&graph::Graph::read(body)?)
 }

@@ -1,7 +1,7 @@
 use crate::cursor::Cursor;
 use crate::unread::{Unread, malformed};
 
-/// A type whose values have no record of their own (2.1.2.3).
+/// A .NET primitive type, whose values have no record of their own (MS-NRBF 2.1.2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Primitive {
     Boolean,
@@ -39,11 +39,11 @@ impl Primitive {
             14 => Self::UInt16,
             15 => Self::UInt32,
             16 => Self::UInt64,
-            number => return malformed(format!("the binary form has a primitive type {number}")),
+            number => return malformed(format!("the .NET binary data has the unknown primitive type {number}")),
         })
     }
 
-    /// The bytes of a value; none for those that tell their length themselves.
+    /// Returns the size of a value in bytes; `None` for variable-length types.
     pub(super) fn width(self) -> Option<usize> {
         match self {
             Self::Boolean | Self::Byte | Self::SByte => Some(1),
@@ -54,12 +54,12 @@ impl Primitive {
         }
     }
 
-    /// UTF-8 has four bytes for what are two characters in .NET.
+    /// Returns whether a character has four UTF-8 bytes, which .NET counts as two characters.
     pub(super) fn is_surrogate_pair(self, bytes: &[u8]) -> bool {
         self == Self::Char && bytes.len() == 4
     }
 
-    /// The bytes of the value at the cursor.
+    /// Reads the bytes of the value at the cursor.
     pub(super) fn take<'a>(self, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unread> {
         match (self, self.width()) {
             (_, Some(width)) => cursor.take(width),

@@ -16,7 +16,7 @@ pub(super) fn json(graph: &Graph) -> Result<Vec<u8>, Unread> {
         shared: false,
     };
     render.value(graph.root()?)?;
-    // Only the first pass tells which objects need an id where they stand first. Most bodies have none.
+    // Only after one pass is it known which objects need an `$id` at their first occurrence. Most bodies have none.
     if render.shared {
         render.json.clear();
         render.standing.iter_mut().for_each(|standing| standing.id = 0);
@@ -27,12 +27,12 @@ pub(super) fn json(graph: &Graph) -> Result<Vec<u8>, Unread> {
     Ok(render.json.into_text())
 }
 
-/// Of one object.
+/// The rendering state of one object.
 #[derive(Clone, Copy, Default)]
 struct Standing {
-    /// It stands in several places.
+    /// Whether the object is referenced more than once.
     shared: bool,
-    /// Zero until it has been written.
+    /// The object's `$id`; zero until it has been written.
     id: u32,
 }
 
@@ -44,11 +44,11 @@ struct Render<'g, 'a> {
     shared: bool,
 }
 
-/// How an object begins.
+/// Whether an object is being written for the first time.
 enum First {
-    /// It has been written, and only its number is needed.
+    /// Already written; only a `$ref` is needed.
     No,
-    /// It must tell its id, if there is one.
+    /// The first occurrence, with the `$id` to write if the object is shared.
     Yes(Option<u32>),
 }
 
@@ -73,7 +73,7 @@ impl<'a> Render<'_, 'a> {
         if known { Ok(()) } else { self.members(object) }
     }
 
-    /// Any class: its type and its members by their names.
+    /// Writes an ordinary class instance: its type, then its members by name.
     fn members(&mut self, object: usize) -> Result<(), Unread> {
         let (First::Yes(id), Some(class)) = (self.first(object)?, self.graph.class(object)) else { return Ok(()) };
         self.json.open('{')?;
@@ -92,7 +92,7 @@ impl<'a> Render<'_, 'a> {
         self.json.close('}')
     }
 
-    /// Notes that the object stands here, and writes a reference when it is not the first time.
+    /// Records an occurrence of the object, and writes a `$ref` if it is not the first.
     fn first(&mut self, object: usize) -> Result<First, Unread> {
         let standing = &mut self.standing[object];
         if standing.id > 0 {
@@ -120,7 +120,7 @@ impl<'a> Render<'_, 'a> {
         self.json.number(id)
     }
 
-    /// An array's brackets, and what tells its id.
+    /// Writes an array's brackets, wrapped in an object with `$id` and `$values` if it is shared.
     fn in_brackets(
         &mut self,
         object: usize,
@@ -143,7 +143,7 @@ impl<'a> Render<'_, 'a> {
 
     fn array(&mut self, object: usize) -> Result<(), Unread> {
         let Some((array, mut values)) = self.graph.array(object)? else {
-            return malformed("an object of the binary form is no object");
+            return malformed("an object in the .NET binary data is neither a class instance nor an array");
         };
         if let ([length], Kind::Primitive(Primitive::Byte)) = (&array.lengths[..], array.kind) {
             return self.json.base64(values.bytes(*length)?);
@@ -151,7 +151,7 @@ impl<'a> Render<'_, 'a> {
         self.in_brackets(object, |render| render.dimension(&array, 0, &mut values))
     }
 
-    /// Arrays in arrays, of which the innermost have the values.
+    /// Writes one dimension of an array as nested JSON arrays.
     fn dimension(&mut self, array: &Array, dimension: usize, values: &mut Values<'_, 'a>) -> Result<(), Unread> {
         let innermost = dimension + 1 == array.lengths.len();
         for _ in 0..array.lengths[dimension] {
@@ -167,7 +167,7 @@ impl<'a> Render<'_, 'a> {
         Ok(())
     }
 
-    /// A list, set, queue or stack, as `foreach` gives it. False when it has not the members that it should have.
+    /// Writes a list, set, queue or stack in `foreach` order. Returns `false` if the expected members are missing.
     fn sequence(&mut self, role: Role, object: usize) -> Result<bool, Unread> {
         let [items, size, head] = self.pick(
             object,
@@ -179,7 +179,7 @@ impl<'a> Render<'_, 'a> {
             },
         )?;
         let items = match items {
-            // An empty set has no elements.
+            // An empty set has no `Elements` array.
             None | Some(Value::Null) if role == Role::Set => {
                 self.in_brackets(object, |_| Ok(()))?;
                 return Ok(true);
@@ -196,13 +196,13 @@ impl<'a> Render<'_, 'a> {
         };
         let head = length_of(head).unwrap_or_default();
         if size > length || head > length {
-            return malformed("a collection of the binary form is larger than its items");
+            return malformed("a collection in the .NET binary data declares more items than it has");
         }
         self.in_brackets(object, |render| {
             if role == Role::Stack {
                 return render.backwards(size, values);
             }
-            // A queue's items go on at the beginning of its array.
+            // A queue is a ring buffer: its items wrap around to the start of the array.
             let begin = values.clone();
             values.skip(head)?;
             for place in 0..size {
@@ -217,12 +217,12 @@ impl<'a> Render<'_, 'a> {
         Ok(true)
     }
 
-    /// The last item first.
+    /// Writes the items in reverse order.
     fn backwards(&mut self, size: u32, mut values: Values<'_, 'a>) -> Result<(), Unread> {
         if size as usize > self.graph.body_size() {
-            return excessive("a stack of the binary form has more items than there are bytes");
+            return excessive("a stack in the .NET binary data declares more items than there are bytes");
         }
-        // Stacks in stacks would each keep their marks.
+        // Charge the budget for the offsets, because nested stacks each keep their own.
         self.graph.worked(size as usize * size_of::<Option<u32>>())?;
         let mut marks = Vec::with_capacity(size as usize);
         for _ in 0..size {
@@ -245,7 +245,7 @@ impl<'a> Render<'_, 'a> {
         };
         let pairs = match (role, array(first)?, array(second)?) {
             (Role::Dictionary, Some((pairs, values)), _) => Some((pairs.size(), Pairs::Together(values))),
-            // An empty dictionary has no pairs.
+            // An empty dictionary has no `KeyValuePairs` array.
             (Role::Dictionary, None, _) if second.is_some() => None,
             (Role::Hashtable, Some((keys, first)), Some((values, second))) if keys.size() == values.size() => {
                 Some((keys.size(), Pairs::Apart(first, second)))
@@ -301,7 +301,7 @@ impl<'a> Render<'_, 'a> {
         Ok(())
     }
 
-    /// Some members of an object, by the names that they are written with. An empty name asks for none.
+    /// Returns the values of the members with these serialized names. An empty name is a placeholder.
     fn pick<const N: usize>(&self, object: usize, names: [&str; N]) -> Result<[Option<Value<'a>>; N], Unread> {
         let mut picked = [None; N];
         let Some(class) = self.graph.class(object) else { return Ok(picked) };
@@ -315,7 +315,7 @@ impl<'a> Render<'_, 'a> {
         Ok(picked)
     }
 
-    /// A value that .NET keeps in an object. False when it has not the members that it should have.
+    /// Writes a scalar that .NET serializes as an object. Returns `false` if the expected members are missing.
     fn simple(&mut self, role: Role, object: usize) -> Result<bool, Unread> {
         let text = match role {
             Role::Boxed => {
@@ -332,7 +332,7 @@ impl<'a> Render<'_, 'a> {
                 let part = |part: i64| u128::from(part.cast_unsigned() as u32);
                 let scale = (flags.cast_unsigned() >> 16 & 0xff) as usize;
                 if scale > 28 {
-                    return malformed("a decimal of the binary form has more than 28 digits behind its point");
+                    return malformed("a decimal in the .NET binary data has more than 28 fractional digits");
                 }
                 let number = part(high) << 64 | part(middle) << 32 | part(low);
                 self.json.raw(&values::decimal(number, flags < 0, scale))?;
@@ -384,7 +384,7 @@ impl<'a> Render<'_, 'a> {
         };
         match text {
             Some(text) => self.json.string(&text)?,
-            None => return malformed("a date of the binary form is out of range"),
+            None => return malformed("a date in the .NET binary data is out of range"),
         }
         Ok(true)
     }
@@ -397,7 +397,7 @@ impl<'a> Render<'_, 'a> {
             Primitive::Decimal => {
                 let text = utf8(bytes)?;
                 if !values::is_json_number(text) {
-                    return malformed("a decimal of the binary form is no number");
+                    return malformed("a decimal in the .NET binary data is not a number");
                 }
                 return self.json.raw(text);
             }
@@ -414,7 +414,7 @@ impl<'a> Render<'_, 'a> {
         };
         match text {
             Some(text) => self.json.string(&text),
-            None => malformed("a date of the binary form is out of range"),
+            None => malformed("a date in the .NET binary data is out of range"),
         }
     }
 }
@@ -424,7 +424,7 @@ impl<'a> Render<'_, 'a> {
 enum Pairs<'g, 'a> {
     /// An array of pairs.
     Together(Values<'g, 'a>),
-    /// Two arrays of one length.
+    /// Two arrays of equal length.
     Apart(Values<'g, 'a>, Values<'g, 'a>),
 }
 
@@ -441,7 +441,7 @@ impl<'a> Pairs<'_, 'a> {
     }
 }
 
-/// Little-endian, of up to eight bytes.
+/// Decodes a little-endian number of up to eight bytes.
 fn unsigned(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
@@ -451,7 +451,7 @@ fn signed(bytes: &[u8]) -> i64 {
     (unsigned(bytes) << unused).cast_signed() >> unused
 }
 
-/// An integer or the ticks of a time.
+/// Returns the value of an integer, or the ticks of a `TimeSpan`.
 fn integer(value: Option<Value>) -> Option<i64> {
     match value? {
         Value::Primitive(Primitive::Byte, bytes) => Some(unsigned(bytes).cast_signed()),

@@ -1,4 +1,4 @@
-//! Frames on a socket, and heartbeats.
+//! Reads and writes AMQP 1.0 frames on a socket, and handles heartbeats.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -14,12 +14,13 @@ use tokio_util::codec::Decoder;
 use crate::fault::Fault;
 use crate::item::Item;
 
-/// The largest frame in either direction.
+/// The maximum frame size in both directions.
 pub(crate) const MAX_FRAME: u32 = 64 << 10;
 const READ_ROOM: usize = 16 << 10;
-/// Silence is counted in ticks, so that a pause of this process does not count as the broker's.
+/// Silence is counted in ticks, so that a stall of this process is not mistaken for a silent broker.
 const TICKS_PER_HEARTBEAT: u32 = 2;
-/// A broker can ask for flow frames without reading them. No window needs this many.
+/// The limit on unwritten flow frames, because a broker can request echoes without reading them. Normal operation needs
+/// far fewer.
 const MOST_UNWRITTEN_FLOWS: u32 = 100_000;
 
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -27,7 +28,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 pub(crate) type Stream = Box<dyn Socket>;
 
 pub(crate) struct Wire {
-    /// Not the transport's: frames are screened before the library parses them.
+    /// Read separately from `transport`, so that frames are validated before the library parses them.
     reader: ReadHalf<Stream>,
     input: BytesMut,
     transport: Transport<Join<Empty, WriteHalf<Stream>>, Frame>,
@@ -57,11 +58,11 @@ impl Wire {
         self.beat = ticker(self.beat.period().min(idle_time_out / 2));
     }
 
-    /// Only buffers, so that a burst is one write. The route's window bounds the buffer.
+    /// Buffers a frame without writing it, so that a burst becomes one write. The route's window bounds the buffer.
     pub(crate) fn send(&mut self, body: FrameBody) -> Result<(), Fault> {
         self.unwritten_flows += u32::from(matches!(body, FrameBody::Flow(_)));
         if self.unwritten_flows > MOST_UNWRITTEN_FLOWS {
-            return Err(Fault::new("the broker asks for answers and does not read them"));
+            return Err(Fault::new("the broker keeps requesting flow frames without reading them"));
         }
         self.has_output = true;
         self.transport.start_send_unpin(Frame::new(0_u16, body)).map_err(unsent)
@@ -71,7 +72,7 @@ impl Wire {
         self.transport.flush().await.map_err(unsent)
     }
 
-    /// The next frame that is not a heartbeat. Writes while it waits. Cancel safe.
+    /// Returns the next frame other than a heartbeat, and writes buffered frames while it waits. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<FrameBody, Fault> {
         loop {
             match self.buffered()? {
@@ -81,7 +82,7 @@ impl Wire {
             }
             tokio::select! {
                 biased;
-                // After a failed write, reading gives the broker's last words or the same error.
+                // A write error is ignored here: the next read yields the broker's close frame or the same error.
                 _ = self.transport.flush(), if self.has_output => (self.has_output, self.unwritten_flows) = (false, 0),
                 _ = self.beat.tick(), if !self.has_output => self.send(FrameBody::Empty)?,
                 read = self.reader.read_buf(&mut self.input) => {
@@ -93,7 +94,7 @@ impl Wire {
                 _ = self.listen.tick() => {
                     self.silent_ticks += 1;
                     if self.silent_ticks > 2 * TICKS_PER_HEARTBEAT {
-                        return Err(Fault::new("the broker is silent: no heartbeat for twice the agreed time"));
+                        return Err(Fault::new("no heartbeat from the broker for twice the negotiated interval"));
                     }
                 }
             }
@@ -111,7 +112,7 @@ impl Wire {
     }
 }
 
-/// The first tick comes after one period.
+/// Returns an interval whose first tick comes after one period.
 pub(crate) fn ticker(period: Duration) -> Interval {
     let mut ticker = tokio::time::interval(period.max(Duration::from_millis(50)));
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -128,7 +129,7 @@ pub(crate) fn decode(mut frame: BytesMut) -> Result<FrameBody, Fault> {
     Ok(FrameDecoder {}.decode(&mut frame).map_err(malformed)?.map_or(FrameBody::Empty, Frame::into_body))
 }
 
-/// The library panics on a short frame, believes lengths, and recurses without a bound.
+/// Validates a frame before parsing: the library panics on short frames, trusts lengths, and recurses without a bound.
 pub(crate) fn screen(frame: &[u8]) -> Result<(), Fault> {
     let is_sound = |mut body: &[u8]| body.is_empty() || Item::take(&mut body).is_some_and(|item| item.is_sound(0));
     if frame.get(4..).is_some_and(is_sound) { Ok(()) } else { Err(malformed("wrong lengths, or nested too deep")) }
