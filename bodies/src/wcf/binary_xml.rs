@@ -1,4 +1,4 @@
-//! .NET's binary XML as text (MC-NBFX 2.2).
+//! Decodes .NET binary XML to text (MC-NBFX 2.2).
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -35,7 +35,7 @@ struct Decoder<'d, 'a> {
     cursor: Cursor<'a>,
     dictionary: &'d Dictionary<'a>,
     xml: String,
-    /// Where the names of the open elements are in `xml`.
+    /// The ranges in `xml` of the open elements' names.
     open: Vec<Range<usize>>,
     limit: usize,
 }
@@ -48,7 +48,7 @@ impl<'a> Decoder<'_, 'a> {
             ARRAY => self.array(),
             record @ ..0x80 => {
                 if self.open.len() == limits::DEPTH {
-                    return excessive(format!("its elements stand in each other more than {} deep", limits::DEPTH));
+                    return excessive(format!("its elements are nested more than {} deep", limits::DEPTH));
                 }
                 let name = self.start_tag(record)?;
                 self.open.push(name);
@@ -62,7 +62,7 @@ impl<'a> Decoder<'_, 'a> {
         }
     }
 
-    /// Writes a tag with its attributes, and says where its name is.
+    /// Writes a start tag with its attributes, and returns the range of its name.
     fn start_tag(&mut self, record: u8) -> Result<Range<usize>, Unread> {
         let name = match record {
             0x40 => ("", self.cursor.text()?),
@@ -71,7 +71,7 @@ impl<'a> Decoder<'_, 'a> {
             0x43 => (self.cursor.text()?, self.numbered()?),
             0x44..=0x5d => (prefix(record - 0x44)?, self.numbered()?),
             0x5e..=0x77 => (prefix(record - 0x5e)?, self.cursor.text()?),
-            _ => return malformed(format!("its binary XML has a record {record:#04x} where none may be")),
+            _ => return malformed(format!("its binary XML has an unexpected record of type {record:#04x}")),
         };
         self.xml.push('<');
         let start = self.xml.len();
@@ -107,7 +107,7 @@ impl<'a> Decoder<'_, 'a> {
     }
 
     fn end_element(&mut self) -> Result<(), Unread> {
-        let Some(name) = self.open.pop() else { return malformed("its binary XML ends an element that is not open") };
+        let Some(name) = self.open.pop() else { return malformed("its binary XML closes an element that is not open") };
         self.xml.push_str("</");
         self.xml.extend_from_within(name);
         self.xml.push('>');
@@ -123,14 +123,14 @@ impl<'a> Decoder<'_, 'a> {
         Ok(())
     }
 
-    /// One tag, repeated for each of many values.
+    /// Decodes an array record: one element, repeated for each value.
     fn array(&mut self) -> Result<(), Unread> {
         let (start, record) = (self.xml.len(), self.cursor.byte()?);
         let name = self.start_tag(record)?;
         let tag = start..self.xml.len();
         let ([end, item], count) = (self.cursor.array()?, self.cursor.varint()?);
         if end != END_ELEMENT || !ARRAY_ITEMS.contains(&item) || count == 0 {
-            return malformed("its binary XML has an impossible array");
+            return malformed("its binary XML has an invalid array");
         }
         for index in 0..count {
             if index > 0 {
@@ -145,7 +145,7 @@ impl<'a> Decoder<'_, 'a> {
         Ok(())
     }
 
-    /// A text, or a list of texts with spaces between them.
+    /// Reads a text record, or a list of them joined by spaces.
     fn text(&mut self, record: u8) -> Result<Cow<'a, str>, Unread> {
         if record != START_LIST {
             return text::read(record, &mut self.cursor, self.dictionary);
@@ -158,7 +158,7 @@ impl<'a> Decoder<'_, 'a> {
                 return Ok(list.into());
             }
             let item = text::read(record, &mut self.cursor, self.dictionary)?;
-            // No character is longer in XML than `&quot;`.
+            // No character expands to more than `&quot;` when escaped.
             escaped += 6 * item.len() + 1;
             self.check_room(escaped)?;
             list.extend([item.as_ref(), " "]);
@@ -177,7 +177,7 @@ impl<'a> Decoder<'_, 'a> {
     }
 }
 
-/// Names can't be escaped, so one with markup in it would forge elements.
+/// Joins and validates a qualified name. Names cannot be escaped, so one that contains markup would inject elements.
 fn qualified<'a>((prefix, local): (&str, &'a str)) -> Result<Cow<'a, str>, Unread> {
     let name = if prefix.is_empty() { Cow::Borrowed(local) } else { [prefix, ":", local].concat().into() };
     if xml::is_name(&name) { Ok(name) } else { malformed("its binary XML has a name that XML does not allow") }

@@ -6,12 +6,12 @@ use crate::cursor::Cursor;
 use crate::limits;
 use crate::unread::{Unread, excessive, malformed};
 
-/// The strings with the even numbers, one a line (MC-NBFS 2.1).
+/// The static dictionary, which has the even numbers; one string per line (MC-NBFS 2.1).
 static STATIC: LazyLock<Vec<&str>> = LazyLock::new(|| include_str!("dictionary.txt").lines().collect());
 
 #[derive(Default)]
 pub(super) struct Dictionary<'a> {
-    /// The strings with the odd numbers, which a session brings (MC-NBFSE 2.1).
+    /// The session's strings, which have the odd numbers (MC-NBFSE 2.1).
     session: Vec<&'a str>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Dictionary<'a> {
         Ok(())
     }
 
-    /// The string whose number is at the cursor.
+    /// Reads a dictionary number and returns its string.
     pub(super) fn string(&self, cursor: &mut Cursor) -> Result<&'a str, Unread> {
         let number = cursor.varint()?;
         let strings = if number.is_multiple_of(2) { STATIC.as_slice() } else { self.session.as_slice() };

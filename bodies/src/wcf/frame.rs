@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::unread::{Unread, malformed, unsupported};
 
-/// The record of version 1.0, and the type of the mode record.
+/// The version 1.0 record, followed by the type byte of the mode record.
 const START: [u8; 4] = [0, 1, 0, 1];
 const VIA: u8 = 2;
 const KNOWN_ENCODING: u8 = 3;
@@ -21,15 +21,15 @@ pub(super) enum Encoding {
     Text,
     /// MC-NBFS.
     Binary,
-    /// MC-NBFSE: a table of strings stands before each envelope.
+    /// MC-NBFSE: each envelope is preceded by a string table.
     BinarySession,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// All that follows the preamble is one envelope.
+    /// Everything after the preamble is one envelope.
     SingletonSized,
-    /// A session: each envelope has a record.
+    /// A session: each envelope has its own record.
     Simplex,
 }
 
@@ -40,13 +40,13 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Reads the preamble of a body that [`is_frame`].
+    /// Reads the preamble of a body for which [`is_frame`] is true.
     pub(super) fn read(body: &'a [u8]) -> Result<Self, Unread> {
         let mut cursor = Cursor { body, at: START.len() };
         let mode = match cursor.array()? {
             [3, VIA] => Mode::Simplex,
             [4, VIA] => Mode::SingletonSized,
-            [mode, _] => return unsupported(format!("its WCF frame has mode {mode}, which is not for MSMQ")),
+            [mode, _] => return unsupported(format!("its WCF frame has mode {mode}, which MSMQ does not use")),
         };
         cursor.text_bytes()?;
         let encoding = encoding(&mut cursor)?;
@@ -64,7 +64,7 @@ impl<'a> Frame<'a> {
         match self.cursor.byte()? {
             SIZED_ENVELOPE => self.cursor.text_bytes().map(Some),
             END if self.cursor.peek().is_none() => Ok(None),
-            record => malformed(format!("its WCF frame has a record {record} where none may be")),
+            record => malformed(format!("its WCF frame has an unexpected record of type {record}")),
         }
     }
 }
@@ -73,7 +73,7 @@ fn encoding(cursor: &mut Cursor) -> Result<Encoding, Unread> {
     match cursor.byte()? {
         KNOWN_ENCODING => match cursor.byte()? {
             0..=5 => Ok(Encoding::Text),
-            6 => unsupported("its WCF encoding is MTOM"),
+            6 => unsupported("its WCF encoding is MTOM, which is not supported"),
             7 => Ok(Encoding::Binary),
             8 => Ok(Encoding::BinarySession),
             number => unsupported(format!("its WCF encoding {number} is unknown")),
@@ -82,7 +82,7 @@ fn encoding(cursor: &mut Cursor) -> Result<Encoding, Unread> {
             "text/xml" | "application/xml" | "application/soap+xml" => Ok(Encoding::Text),
             "application/soap+msbin1" => Ok(Encoding::Binary),
             "application/soap+msbinsession1" => Ok(Encoding::BinarySession),
-            _ => unsupported("its WCF encoding is compressed or a custom one"),
+            _ => unsupported("its WCF encoding is compressed or custom, which is not supported"),
         },
         _ => malformed("its WCF frame names no encoding"),
     }

@@ -1,4 +1,4 @@
-//! What WCF's `netMsmqBinding` writes (MS-NMFMB): SOAP envelopes in a frame, as binary XML or as text.
+//! Converts the output of WCF's `netMsmqBinding` (MS-NMFMB): framed SOAP envelopes in binary XML or text.
 
 mod binary_xml;
 mod dictionary;
@@ -15,7 +15,8 @@ use frame::{Encoding, Frame};
 
 pub(crate) use frame::is_frame;
 
-/// The envelope as XML, or its body as JSON. Several envelopes of a session become one element, or an array.
+/// Returns the envelope as XML, or its body as JSON. Several envelopes of a session are wrapped in one element or
+/// array.
 pub(crate) fn read(body: &[u8], wanted: Wanted) -> Result<Vec<u8>, Unread> {
     let limit = limits::result_size(body.len());
     let mut frame = Frame::read(body)?;

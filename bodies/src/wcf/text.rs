@@ -1,6 +1,7 @@
-//! The text records of binary XML (MC-NBFX 2.2.3).
+//! Decodes the text records of binary XML (MC-NBFX 2.2.3).
 //!
-//! Dates and durations have the forms of XML Schema, as in .NET and in the specification's examples. Its prose differs.
+//! Dates and durations use the XML Schema formats, as .NET and the specification's examples do, although its prose
+//! differs.
 
 use std::borrow::Cow;
 use std::fmt::{Display, UpperExp};
@@ -15,7 +16,7 @@ use crate::cursor::{Cursor, utf8};
 use crate::unread::{Unread, malformed};
 use crate::values::{self, Zone};
 
-/// The characters of a record whose type has been read.
+/// Reads the text of a record whose type byte has been read.
 pub(super) fn read<'a>(
     record: u8,
     cursor: &mut Cursor<'a>,
@@ -45,14 +46,14 @@ pub(super) fn read<'a>(
         0xb4 => (cursor.byte()? != 0).to_string().into(),
         0xb6 | 0xb8 | 0xba => match UTF_16LE.decode_without_bom_handling(sized(record - 0xb6, cursor)?) {
             (text, false) => text,
-            _ => return malformed("a text in its binary XML is not UTF-16"),
+            _ => return malformed("a string in its binary XML is not UTF-16"),
         },
         0xbc => [prefix(cursor.byte()?)?, ":", dictionary.string(cursor)?].concat().into(),
-        _ => return malformed(format!("its binary XML has a record {record:#04x} where none may be")),
+        _ => return malformed(format!("its binary XML has an unexpected record of type {record:#04x}")),
     })
 }
 
-/// A prefix of one letter, by its place in the alphabet.
+/// Returns the one-letter prefix at this position in the alphabet.
 pub(super) fn prefix(number: u8) -> Result<&'static str, Unread> {
     let number = usize::from(number);
     "abcdefghijklmnopqrstuvwxyz"
@@ -60,7 +61,8 @@ pub(super) fn prefix(number: u8) -> Result<&'static str, Unread> {
         .map_or_else(|| malformed("its binary XML has a prefix beyond z"), Ok)
 }
 
-/// Three record types in a row have lengths of one, two and four bytes. `offset` counts from the first.
+/// Reads length-prefixed bytes. Three consecutive record types have lengths of one, two and four bytes; `offset` counts
+/// from the first type.
 fn sized<'a>(offset: u8, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unread> {
     let length = match offset {
         0 => cursor.byte()?.into(),
@@ -80,12 +82,12 @@ fn float(number: impl Into<f64> + Copy + Display + UpperExp) -> String {
     }
 }
 
-/// MS-OAUT 2.2.26.
+/// Reads a `DECIMAL` (MS-OAUT 2.2.26).
 fn decimal(cursor: &mut Cursor) -> Result<String, Unread> {
     let [_, _, scale, sign] = cursor.array()?;
     let (high, low) = (u32::from_le_bytes(cursor.array()?), u64::from_le_bytes(cursor.array()?));
     if scale > 28 {
-        return malformed("a decimal in its binary XML has more than 28 digits behind its point");
+        return malformed("a decimal in its binary XML has more than 28 fractional digits");
     }
     Ok(values::decimal(u128::from(high) << 64 | u128::from(low), sign != 0, scale.into()))
 }

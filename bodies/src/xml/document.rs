@@ -7,11 +7,11 @@ use quick_xml::events::{BytesCData, BytesRef, BytesStart, BytesText, Event};
 use crate::limits;
 use crate::unread::{Unread, excessive, malformed, unsupported};
 
-/// XML with the places of its elements and texts, so that they can be read in another order than they stand.
+/// An XML text with an index of its elements and text nodes, for reading them in any order.
 #[derive(Debug)]
 pub(crate) struct Document<'a> {
     text: &'a str,
-    /// In the order of the text. What is in an element follows it.
+    /// The nodes in document order; an element is followed by its descendants.
     nodes: Vec<Node>,
 }
 
@@ -20,7 +20,7 @@ struct Node {
     kind: Kind,
     start: u32,
     end: u32,
-    /// The node after this one and all that is in it.
+    /// The index of the first node after this one and its descendants.
     next: u32,
 }
 
@@ -37,7 +37,7 @@ impl<'a> Document<'a> {
         if u32::try_from(text.len()).is_err() {
             return excessive("its XML is larger than 4 GiB");
         }
-        // The reader would skip it without counting its bytes.
+        // Strip the byte order mark: the reader would skip it without counting its bytes.
         let text = text.trim_start_matches('\u{feff}');
         let mut reader = Reader::from_str(text);
         let mut nodes = Vec::<Node>::new();
@@ -45,7 +45,7 @@ impl<'a> Document<'a> {
         let mut roots = 0;
         loop {
             if nodes.len() > limits::NODES {
-                return excessive(format!("its XML has more than {} elements and texts", limits::NODES));
+                return excessive(format!("its XML has more than {} elements and text nodes", limits::NODES));
             }
             let start = reader.buffer_position() as u32;
             let event =
@@ -61,7 +61,7 @@ impl<'a> Document<'a> {
                         open.push(number);
                     }
                     if open.len() > limits::DEPTH {
-                        return excessive(format!("its elements stand in each other more than {} deep", limits::DEPTH));
+                        return excessive(format!("its elements are nested more than {} deep", limits::DEPTH));
                     }
                 }
                 Event::End(_) => {
@@ -74,10 +74,10 @@ impl<'a> Document<'a> {
                 Event::GeneralRef(_) if !open.is_empty() => add(Kind::Reference),
                 Event::Text(text) if text.trim().is_empty() => {}
                 Event::Text(_) | Event::CData(_) | Event::GeneralRef(_) => {
-                    return malformed("its XML has text outside of its element");
+                    return malformed("its XML has text outside the root element");
                 }
                 Event::Eof if open.is_empty() && roots == 1 => return Ok(Self { text, nodes }),
-                Event::Eof => return malformed("its XML has not one whole element"),
+                Event::Eof => return malformed("its XML does not have exactly one complete root element"),
                 Event::Decl(_) | Event::PI(_) | Event::DocType(_) | Event::Comment(_) => {}
             }
         }
@@ -85,12 +85,12 @@ impl<'a> Document<'a> {
 
     pub(super) const ROOT: usize = 0;
 
-    /// The text from the root element on.
+    /// Returns the text from the root element onward.
     pub(crate) fn without_prolog(&self) -> &'a str {
         self.text.get(self.nodes[Self::ROOT].start as usize..).unwrap_or_default()
     }
 
-    /// The tag of an element, with its attributes.
+    /// Returns an element's start tag, with its attributes.
     pub(super) fn tag(&self, element: usize) -> BytesStart<'a> {
         let tag = self.piece(element).trim_start_matches('<').trim_end_matches('>').trim_end_matches('/');
         BytesStart::from_content(tag, name_length(tag))
@@ -120,7 +120,8 @@ impl<'a> Document<'a> {
         self.text.get(start as usize..end as usize).unwrap_or_default()
     }
 
-    /// The text that stands directly in an element, with the line ends that it has, or with those of XML.
+    /// Returns the text directly inside an element. Line endings are normalized as XML specifies, unless
+    /// `own_line_ends` is set.
     pub(super) fn text(&self, element: usize, own_line_ends: bool) -> Result<Cow<'a, str>, Unread> {
         let mut text = Cow::Borrowed("");
         for child in self.children(element) {
@@ -149,7 +150,7 @@ fn name_length(tag: &str) -> usize {
     tag.find(|letter: char| letter.is_ascii_whitespace() || matches!(letter, '/' | '>')).unwrap_or(tag.len())
 }
 
-/// The character that a reference such as `amp` or `#xD` stands for.
+/// Resolves a reference such as `amp` or `#xD`.
 fn referenced(name: &str) -> Result<Cow<'static, str>, Unread> {
     match BytesRef::new(name).resolve_char_ref() {
         Ok(Some(letter)) => Ok(letter.to_string().into()),
@@ -157,8 +158,8 @@ fn referenced(name: &str) -> Result<Cow<'static, str>, Unread> {
             Some(text) => Ok(text.into()),
             None => unsupported("its XML refers to an entity that is not predefined"),
         },
-        // XML forbids it, but .NET writes and reads it.
+        // XML forbids NUL, but .NET writes and reads it.
         Err(_) if matches!(name, "#x0" | "#0") => Ok("\0".into()),
-        Err(_) => malformed("its XML refers to a character that does not exist"),
+        Err(_) => malformed("its XML has an invalid character reference"),
     }
 }

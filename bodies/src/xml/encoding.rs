@@ -5,7 +5,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use crate::unread::{Unread, malformed, unsupported};
 
-/// Whether a body begins as XML does, in UTF-16, too.
+/// Returns whether a body starts like XML, in an ASCII-compatible encoding or UTF-16.
 pub(crate) fn is_xml(body: &[u8]) -> bool {
     let body = Encoding::for_bom(body).map_or(body, |(_, length)| &body[length..]);
     let mut letters = body.iter().filter(|byte| **byte != 0).skip_while(|byte| byte.is_ascii_whitespace());
@@ -13,7 +13,7 @@ pub(crate) fn is_xml(body: &[u8]) -> bool {
         && letters.next().is_some_and(|byte| byte.is_ascii_alphabetic() || b"?!_".contains(byte) || *byte >= 0x80)
 }
 
-/// The text of XML in the encoding that its mark, its first bytes or its declaration tell.
+/// Decodes XML to text, using the encoding indicated by its byte order mark, first bytes or declaration.
 pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Unread> {
     let (encoding, body) = match (Encoding::for_bom(body), body) {
         (Some((encoding, length)), _) => (encoding, &body[length..]),
@@ -22,26 +22,26 @@ pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Unread> {
         _ => (declared(body)?, body),
     };
     match encoding.decode_without_bom_handling(body) {
-        // Programs in C send the NUL at the end, and `MemoryStream.GetBuffer` leaves many.
+        // C programs send a trailing NUL, and `MemoryStream.GetBuffer` leaves many.
         (text, false) if text.ends_with('\0') => Ok(text.trim_end_matches('\0').to_owned().into()),
         (text, false) => Ok(text),
-        _ => malformed(format!("its XML is not {}, as it says", encoding.name())),
+        _ => malformed(format!("its XML is not valid in its declared encoding {}", encoding.name())),
     }
 }
 
 fn declared(body: &[u8]) -> Result<&'static Encoding, Unread> {
-    // A declaration is short, and plain in all encodings that are left.
+    // The declaration is short, and ASCII in all remaining encodings.
     let head: String = body.iter().take(200).map(|byte| char::from(*byte)).collect();
     let Some(name) = encoding_name(&head).map(|range| &head[range]) else { return Ok(UTF_8) };
     match Encoding::for_label(name.as_bytes()) {
-        // It was written as text, and its declaration read as if it were so, before somebody chose the bytes.
+        // The bytes are not UTF-16, so the XML was declared as a string and encoded as UTF-8 later.
         Some(encoding) if encoding == UTF_16LE || encoding == UTF_16BE => Ok(UTF_8),
         Some(encoding) => Ok(encoding),
         None => unsupported(format!("its XML has the encoding {name:?}, which is unknown")),
     }
 }
 
-/// Where the declaration names the encoding.
+/// Returns the range of the encoding name in the XML declaration.
 fn encoding_name(text: &str) -> Option<Range<usize>> {
     let declaration = text.strip_prefix("<?xml").and_then(|_| text.split_once("?>")).map(|(head, _)| head)?;
     let start = declaration.find("encoding")? + "encoding".len();
@@ -52,7 +52,7 @@ fn encoding_name(text: &str) -> Option<Range<usize>> {
     Some(start..start + length)
 }
 
-/// The same XML, declared to be what it is now.
+/// Returns the XML with its declared encoding changed to UTF-8.
 pub(crate) fn declared_as_utf8(text: &str) -> Cow<'_, str> {
     match encoding_name(text) {
         Some(range) if !text[range.clone()].eq_ignore_ascii_case("utf-8") => {

@@ -1,4 +1,4 @@
-//! XML: what `XmlMessageFormatter` writes, and any other.
+//! Converts XML bodies, from `XmlMessageFormatter` or any other source.
 
 mod document;
 mod encoding;
@@ -16,7 +16,7 @@ pub(crate) use encoding::{declared_as_utf8, decode, is_xml};
 pub(crate) use render::soap_body;
 pub(crate) use write::{is_name, push_attribute, push_text, write, write_text};
 
-/// What became of XML.
+/// The result of converting an XML body.
 pub(crate) enum Converted {
     /// The text of a simple value.
     Text(String),

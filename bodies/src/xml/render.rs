@@ -1,4 +1,4 @@
-//! XML as JSON by the rule of Python's `xmltodict`.
+//! Converts XML to JSON by the conventions of Python's `xmltodict`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,18 +14,18 @@ pub(super) fn json(document: &Document, limit: usize) -> Result<Vec<u8>, Unread>
     Render::new(document, limit).document(Document::ROOT)
 }
 
-/// The elements in the body of a SOAP envelope; `null` when it has none.
+/// Converts the elements in a SOAP envelope's body to JSON; `null` if it has none.
 pub(crate) fn soap_body(document: &Document, limit: usize) -> Result<Vec<u8>, Unread> {
     let local = |element: usize| document.name(element).rsplit(':').next();
     let body = document.elements(Document::ROOT).find(|element| local(*element) == Some("Body"));
     let (Some("Envelope"), Some(body)) = (local(Document::ROOT), body) else {
-        return malformed("its XML is no SOAP envelope with a body");
+        return malformed("its XML is not a SOAP envelope with a body");
     };
     let mut render = Render::new(document, limit);
-    // What these two declare counts in the elements, too.
+    // Namespaces declared on the envelope and the body apply to the elements inside.
     render.declare(&document.tag(Document::ROOT))?;
     render.declare(&document.tag(body))?;
-    // The body's own attributes belong to SOAP.
+    // Omit the body's own attributes, which belong to SOAP.
     render.value(body, &BytesStart::new("Body"))?;
     Ok(render.json.into_text())
 }
@@ -42,7 +42,9 @@ impl<'d, 'a> Render<'d, 'a> {
     }
 
     fn declare(&mut self, tag: &BytesStart) -> Result<(), Unread> {
-        self.namespaces.push(tag).or_else(|_| malformed("its XML declares a reserved namespace, or too many"))
+        self.namespaces
+            .push(tag)
+            .or_else(|_| malformed("its XML declares a reserved namespace, or too many namespaces"))
     }
 
     fn document(mut self, root: usize) -> Result<Vec<u8>, Unread> {
@@ -88,7 +90,8 @@ impl<'d, 'a> Render<'d, 'a> {
         self.json.close('}')
     }
 
-    /// An element without any value: `nil`, and at most what belongs to the schema or declares names besides.
+    /// Returns whether the element is empty and `nil`, with no attributes other than schema ones and namespace
+    /// declarations.
     fn is_nil(&self, tag: &BytesStart, text: &str) -> bool {
         text.is_empty()
             && tag.attributes().with_checks(false).has_nil(&self.namespaces)
@@ -102,11 +105,11 @@ impl<'d, 'a> Render<'d, 'a> {
 
     fn attributes(&mut self, tag: &BytesStart) -> Result<(), Unread> {
         let mut names = HashSet::new();
-        // The library's own check compares each attribute with each other.
+        // The library's own duplicate check is quadratic.
         for attribute in tag.attributes().with_checks(false) {
             let attribute = attribute.or_else(|error| malformed(format!("its XML is not well-formed: {error}")))?;
             if !names.insert(attribute.key.0) {
-                return malformed("its XML has an element with two attributes of one name");
+                return malformed("its XML has an element with a duplicate attribute");
             }
             let value = attribute
                 .normalized_value(XmlVersion::Implicit1_0)
@@ -117,7 +120,8 @@ impl<'d, 'a> Render<'d, 'a> {
         Ok(())
     }
 
-    /// Elements by name, where each name stands first. Those that have a name in common are an array.
+    /// Writes the child elements grouped by name, in order of first occurrence. Elements that share a name become an
+    /// array.
     fn elements(&mut self, parent: usize) -> Result<(), Unread> {
         let mut first = HashMap::new();
         let mut elements = Vec::new();

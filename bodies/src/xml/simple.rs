@@ -3,16 +3,16 @@ use crate::json::{Json, not_finite};
 use crate::unread::Unread;
 use crate::values;
 
-/// What `XmlSerializer` makes of a value that is no object: `<int>5</int>`.
+/// A scalar as `XmlSerializer` writes it, such as `<int>5</int>`.
 pub(super) enum Simple {
     Null,
     Text(String),
-    /// Its text, and the same in JSON, which is a number or boolean.
+    /// A number or boolean, as XML text and as JSON.
     Plain {
         text: String,
         json: String,
     },
-    /// A floating-point number that is none, in the words of XML.
+    /// NaN or an infinity, with its XML text.
     NotFinite {
         text: String,
         number: f64,
@@ -39,7 +39,8 @@ impl Simple {
     }
 }
 
-/// None when the XML is anything else, or has not the value that its element names.
+/// Reads a document that is a single scalar. Returns `None` for other XML, or if the value does not match the element's
+/// type.
 pub(super) fn read(document: &Document) -> Option<Simple> {
     let root = Document::ROOT;
     let name = document.name(root);
@@ -91,7 +92,7 @@ pub(super) fn read(document: &Document) -> Option<Simple> {
     Some(Simple::Plain { text, json })
 }
 
-/// XML allows `+1`, `01`, `.5` and `1.`, too.
+/// Normalizes a number for JSON. XML also allows `+1`, `01`, `.5` and `1.`.
 fn number(text: String) -> Option<Simple> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),

@@ -1,4 +1,4 @@
-//! JSON as XML, by the rule of `render` backwards, and text as `XmlMessageFormatter` reads it.
+//! Converts JSON to XML (the inverse of `render`), and text to the form that `XmlMessageFormatter` reads.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use crate::unwritten::Unwritten;
 const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
 const NIL: &str = " xsi:nil=\"true\" xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\"/>";
 
-/// What `new XmlMessageFormatter(new[] { typeof(string) })` reads.
+/// Wraps text in the XML that `new XmlMessageFormatter(new[] { typeof(string) })` reads.
 pub(crate) fn write_text(text: &str) -> String {
     let mut xml = format!("{DECLARATION}<string>");
     push_text(&mut xml, text);
@@ -26,24 +26,27 @@ pub(crate) fn write(json: &str) -> Result<String, Unwritten> {
             let [(name, value)] = &members[..] else {
                 let count = members.len();
                 return Err(Unwritten::new(format!(
-                    "XML has one outermost element, but the object has {count} members"
+                    "XML needs exactly one root element, but the JSON object has {count} members"
                 )));
             };
             if name.starts_with(['@', '#']) || tape.value(*value) == Value::Array {
-                return Err(Unwritten::new("XML has one outermost element, but the object's member is none"));
+                return Err(Unwritten::new(
+                    "XML needs exactly one root element, but the JSON object's member is an attribute, text or \
+                     array",
+                ));
             }
             write.element(name, *value)?;
         }
-        Value::Array => return Err(Unwritten::new("XML has one outermost element, but an array has no name")),
+        Value::Array => return Err(Unwritten::new("XML needs exactly one root element, but the JSON is an array")),
         value => write.element(simple_name(value)?, 0)?,
     }
     Ok(write.xml)
 }
 
-/// The element that `XmlSerializer` has for a value that is no object.
+/// Returns the element name that `XmlSerializer` uses for a scalar.
 fn simple_name(value: Value) -> Result<&'static str, Unwritten> {
     Ok(match value {
-        Value::Word("null") => return Err(Unwritten::new("null alone has no XML")),
+        Value::Word("null") => return Err(Unwritten::new("a top-level null can't be converted to XML")),
         Value::Word("true" | "false") => "boolean",
         Value::Word(number) if number.parse::<i32>().is_ok() => "int",
         Value::Word(number) if number.parse::<i64>().is_ok() => "long",
@@ -59,14 +62,14 @@ struct Write<'t, 'a> {
 }
 
 impl Write<'_, '_> {
-    /// An array is as many elements of the same name.
+    /// Writes an object member. An array becomes repeated elements of the same name.
     fn member(&mut self, name: &str, value: usize) -> Result<(), Unwritten> {
         if self.tape.value(value) != Value::Array {
             return self.element(name, value);
         }
         for value in self.tape.children(value) {
             if self.tape.value(value) == Value::Array {
-                return Err(Unwritten::new(format!("{name} has an array in an array, which XML has not")));
+                return Err(Unwritten::new(format!("{name} has a nested array, which XML can't represent")));
             }
             self.element(name, value)?;
         }
@@ -109,7 +112,7 @@ impl Write<'_, '_> {
             if let Some(attribute) = name.strip_prefix('@') {
                 check_name(attribute)?;
                 if !names.insert(attribute) {
-                    return Err(Unwritten::new(format!("the attribute {name} is there twice")));
+                    return Err(Unwritten::new(format!("the attribute {name} occurs twice")));
                 }
                 let text = self.word(name, *value)?;
                 push_attribute(&mut self.xml, attribute, &text);
@@ -127,18 +130,18 @@ impl Write<'_, '_> {
         Ok(())
     }
 
-    /// The text of an attribute or of an element.
+    /// Returns a scalar as the text of an attribute or element.
     fn word(&self, name: &str, value: usize) -> Result<String, Unwritten> {
         match self.tape.value(value) {
             Value::String(text) => unescaped(text),
             Value::Word("null") => Ok(String::new()),
             Value::Word(word) => Ok(word.to_owned()),
-            _ => Err(Unwritten::new(format!("{name} is no text"))),
+            _ => Err(Unwritten::new(format!("{name} must be a string, number, boolean or null"))),
         }
     }
 }
 
-/// The production `Name` of XML 1.0.
+/// Returns whether `name` matches the `Name` production of XML 1.0.
 pub(crate) fn is_name(name: &str) -> bool {
     let begins = |letter: char| {
         matches!(letter, 'A'..='Z' | 'a'..='z' | '_' | '\u{c0}'..='\u{d6}' | '\u{d8}'..='\u{f6}' | '\u{f8}'..='\u{2ff}'
@@ -157,10 +160,10 @@ fn check_name(name: &str) -> Result<(), Unwritten> {
     if is_name(name) {
         return Ok(());
     }
-    Err(Unwritten::new(format!("{name:?} can't be a name in XML")))
+    Err(Unwritten::new(format!("{name:?} is not a valid XML name")))
 }
 
-/// Characters that XML would change or forbid are written by their numbers, as .NET does.
+/// Appends escaped text. Characters that XML would normalize or forbid become numeric references, as in .NET.
 pub(crate) fn push_text(xml: &mut String, text: &str) {
     for letter in text.chars() {
         match letter {
