@@ -40,7 +40,7 @@ pub async fn run(args: &ReloadArgs, surroundings: &mut Surroundings<'_>) -> Exit
         show(&problems, surroundings.err);
         let _ = writeln!(
             surroundings.err,
-            "mqbridge: cannot determine the control socket from {}; nothing was reloaded",
+            "mqbridge: cannot determine the control socket from {}; nothing was applied",
             path.display()
         );
         return Exit::Configuration;
