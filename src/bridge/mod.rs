@@ -4,59 +4,59 @@
 //! order, [`translate`]s and hands over to the connector (`forwarding`). From the foreign system: an intake for each route stores
 //! deliveries (`returning`), and a courier for each destination sends them (`outgoing`).
 
-mod acknowledging;
-mod arriving;
-mod bodies;
-mod dead_letters;
+mod acks;
+mod amqp_in;
+mod amqp_out;
 mod deliveries;
-mod explaining;
-mod forwarding;
-mod internal;
-mod outgoing;
-mod queue_names;
-mod returning;
-mod rollback;
+mod encryption;
+mod explain;
+mod ids;
+mod msmq_in;
+mod msmq_out;
+mod peers;
+mod queue_admin;
+mod queues;
 mod routes;
-mod running;
+mod runtime;
+mod services;
 #[cfg(test)]
 mod simulation;
-mod stored;
-mod tapping;
+mod status;
+mod tap;
 pub mod translate;
-mod watching;
 
 pub use crate::config::own_names::{OwnName, OwnNames};
-pub use acknowledging::Acknowledger;
-pub(crate) use acknowledging::consumed::ConsumedAcks;
-pub use acknowledging::ordinals::Ordinals;
-pub use arriving::admission::Admission;
-pub use arriving::desk::Desk;
-pub use arriving::marks::Marks;
-pub use arriving::rejection::{Rejection, SendersList, Terms};
-pub use bodies::opener::{Opener, OpenerFigures};
-pub use bodies::resealer::Resealer;
-pub use bodies::sealer::{Credentials, Sealer};
-pub(crate) use explaining::StoredNames;
-pub use explaining::{Cannot, Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, Verdict};
-pub(crate) use internal::ReadableBody;
-pub use internal::{
+pub use acks::Acknowledger;
+pub(crate) use acks::consumed::ConsumedAcks;
+pub use encryption::opener::{Opener, OpenerFigures};
+pub use encryption::resealer::Resealer;
+pub use encryption::sealer::{Credentials, Sealer};
+pub(crate) use explain::StoredNames;
+pub use explain::{Cannot, Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, Verdict};
+pub use ids::ordinals::Ordinals;
+pub use msmq_in::ingress::Desk;
+pub use msmq_out::{Outgoing, OutgoingState};
+pub(crate) use queue_admin::ReadableBody;
+pub use queue_admin::{
     AsideMessage, AsideQueue, BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, Imported,
     InternalQueues, Move, MoveOrder, Peek, Purge, QueueError, Record, RecordReason, Tally,
 };
-pub use outgoing::{Outgoing, OutgoingState};
+pub use routes::admission::Admission;
+pub use routes::marks::Marks;
 pub use routes::registered::QueueObject;
+pub use routes::rejection::{Rejection, SendersList, Terms};
 pub use routes::replies::{OwnQueues, ReplyAddresses};
 pub use routes::{FIRST_PRIVATE_ID, Foundation, Handling, Listed, RouteEntry, RouteTable, RouteTableError};
-pub use running::live::Live;
-pub use running::operations::Stopping;
-pub use running::refit::{Changes, Differences, Plan, Refit, Renewal};
-pub use running::{Bridge, KeySlots, Parts, StartError};
-pub use watching::figures::{ConnectorFigures, DirectoryFigures, Figures, QueueFigures, RouteFigures, SessionFigures};
-pub(crate) use watching::problems::{FullStatus, Problem};
-pub(crate) use watching::refusals::{RecentRefusal, explain_refusal};
-pub use watching::state::{RouteState, StateBoard};
-pub use watching::status::{
+pub use runtime::operations::Stopping;
+pub use runtime::reload::{Changes, Differences, Plan, Refit, Renewal};
+pub use runtime::{Bridge, KeySlots, Parts, StartError};
+pub use services::live::Live;
+pub use services::route_state::{RouteState, StateBoard};
+pub use status::figures::{ConnectorFigures, DirectoryFigures, Figures, QueueFigures, RouteFigures, SessionFigures};
+pub(crate) use status::problems::{FullStatus, Problem};
+pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
+pub use status::report::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, PeekRow, PrivateKeyStatus, QueueManagerStatus,
     QueueStatus, RefusalStatus, ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
 };
-pub use watching::{Readiness, View};
+pub use status::{Readiness, View};

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 pub(super) use self::fingerprint::{Fingerprinter, Identity};
 use self::ledger::{Action, Ledger, Outcome};
-use super::stored::until_written;
+use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
 use crate::store::{DeliveryUpdate, Position, QueueId, Store, StoreError};

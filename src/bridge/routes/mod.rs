@@ -1,22 +1,33 @@
 //! Which queue has which route, and by which names.
 
-pub(super) mod floor;
+pub(super) mod admission;
 pub(super) mod foreign;
+pub(super) mod left_behind;
+pub(super) mod marks;
+pub(super) mod pace;
+pub(super) mod redaction;
 pub(super) mod registered;
+pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
+pub(super) mod roster;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::floor::{Floor, Floors};
 use self::foreign::{Computer, Computers, prefix_of};
-use self::registered::{Records, Source};
-use super::bodies::decrypted::DecryptedBodies;
-use super::forwarding::pace::Pace;
-use super::{Live, Opener, QueueObject, ReplyAddresses, Resealer, Sealer, SendersList};
-use crate::bridge::queue_names::JOURNAL;
+use self::pace::Pace;
+use self::registered::{QueueObject, Records, Source};
+use self::rejection::SendersList;
+use self::replies::ReplyAddresses;
+use crate::bridge::encryption::decrypted::DecryptedBodies;
+use crate::bridge::encryption::opener::Opener;
+use crate::bridge::encryption::resealer::Resealer;
+use crate::bridge::encryption::sealer::Sealer;
+use crate::bridge::services::live::Live;
+use crate::bridge::services::queue_names::JOURNAL;
+use crate::bridge::services::reader_lock::{Floor, Floors};
 use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, QueuePath, QueueSuffix};

@@ -9,13 +9,14 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::foreign::Computers;
-use crate::bridge::{Live, RouteEntry, RouteTable};
+use super::{RouteEntry, RouteTable};
+use crate::bridge::services::live::Live;
 use crate::directory::{Answer, Directory, PathName, Queue, Standing, Unavailable};
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Stop};
 
-pub(in crate::bridge) use records::Records;
-pub(super) use records::Shown;
+pub(in crate::bridge) use self::records::Records;
+pub(super) use self::records::Shown;
 
 /// The object of a route's public queue in a directory that is kept elsewhere.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use connector_api::{Incoming, Value};
 use msmq_bodies::{Form, Target, Wanted};
 
-use crate::bridge::bodies::processors::Processors;
+use crate::bridge::services::cpu_pool::Processors;
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// Up to this size a conversion takes about as long as handing it to another thread.

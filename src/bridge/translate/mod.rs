@@ -9,8 +9,8 @@ mod signed_headers;
 mod to_amqp;
 mod to_msmq;
 
-pub(super) use conversion::{Conversion, for_windows};
-pub(super) use signed_headers::why_invalidated;
-pub use to_amqp::{Contents, Found, Resealed, Untranslatable, to_amqp};
-pub(super) use to_amqp::{Stay, forwarded, time_left};
-pub use to_msmq::{Circumstances, LeadsTo, Translated, Unsendable, encode, to_msmq};
+pub(super) use self::conversion::{Conversion, for_windows};
+pub(super) use self::signed_headers::why_invalidated;
+pub use self::to_amqp::{Contents, Found, Resealed, Untranslatable, to_amqp};
+pub(super) use self::to_amqp::{Stay, forwarded, time_left};
+pub use self::to_msmq::{Circumstances, LeadsTo, Translated, Unsendable, encode, to_msmq};

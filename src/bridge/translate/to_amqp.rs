@@ -3,7 +3,8 @@ use std::time::Duration;
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
 use super::{Conversion, frameworks, signed_headers};
-use crate::bridge::{Marks, RouteEntry};
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::marks::Marks;
 use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
 use crate::mqqb::wire::{BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage};
 use crate::security::{BadSignature, ClearBody, Jwe, Provider};

@@ -4,7 +4,7 @@ use connector_api::DeliveryError;
 
 use super::Random;
 use super::audit::{Audit, Flaw, Id};
-use crate::bridge::forwarding::machine::Link;
+use crate::bridge::amqp_out::machine::Link;
 use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use connector_api::DeliveryError;
 
 use super::Environment;
 use super::audit::{Fate, Id};
-use crate::bridge::forwarding::machine::{
+use crate::bridge::amqp_out::machine::{
     Action, Event, Link, Machine, OnExpiry, OnUnroutable, Outcome, Queued, Settings,
 };
-use crate::bridge::routes::floor::Published;
+use crate::bridge::services::reader_lock::Published;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;

@@ -13,9 +13,9 @@ use std::collections::HashMap;
 
 use crate::config::{Framework, Unpack};
 
-pub(super) use packing::{intent, pack};
-pub(super) use unpacking::unpack;
-pub use unpacking::{OMITTED, UNPARSED};
+pub(super) use self::packing::{intent, pack};
+pub(super) use self::unpacking::unpack;
+pub use self::unpacking::{OMITTED, UNPARSED};
 
 /// More headers than any framework writes. An extension with more is not unpacked.
 pub const MAX_HEADERS: usize = 1024;

@@ -2,9 +2,9 @@
 
 use connector_api::{Incoming, Value};
 
-use super::super::carried::render;
 use super::unpacking::is_free;
 use super::{FrameworkHeaders, write};
+use crate::bridge::translate::carried::render;
 use crate::config::Framework;
 use crate::mqqb::wire::MessageId;
 

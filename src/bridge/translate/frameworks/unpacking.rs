@@ -2,8 +2,8 @@
 
 use connector_api::{Headers, Value};
 
-use super::super::to_msmq::correlation;
 use super::{FrameworkHeaders, recognise};
+use crate::bridge::translate::to_msmq::correlation;
 use crate::config::{AmqpTarget, Framework};
 use crate::mqqb::wire::UserMessage;
 

@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 
-use super::super::number;
-use super::super::windows::Answer;
 use super::{Io, Write};
 use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::outgoing::settlement::Fate;
-use crate::bridge::outgoing::transmitter::{Action, Context, Disposal, Transmission, Transmitter};
-use crate::bridge::stored::read_packet;
+use crate::bridge::msmq_out::settlement::Fate;
+use crate::bridge::msmq_out::transmitter::{Action, Context, Disposal, Transmission, Transmitter};
+use crate::bridge::services::stored::read_packet;
+use crate::bridge::simulation::to_msmq::number;
+use crate::bridge::simulation::to_msmq::windows::Answer;
 use crate::mqqb::sequence::{Lives, Numbering, OutgoingSequence};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId};

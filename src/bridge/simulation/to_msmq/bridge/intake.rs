@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::super::World;
-use super::super::broker::PREFETCH;
-use super::super::disk::Disk;
 use super::{Io, Write};
+use crate::bridge::amqp_in::consumer::{Action, Consumer, Event, Job, Options, Parcel};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, Ledger};
-use crate::bridge::returning::consumer::{Action, Consumer, Event, Job, Options, Parcel};
+use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::simulation::to_msmq::World;
+use crate::bridge::simulation::to_msmq::broker::PREFETCH;
+use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::translate::{Circumstances, encode, to_msmq};
-use crate::bridge::{Marks, OwnQueues};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};

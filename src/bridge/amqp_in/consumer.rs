@@ -1,0 +1,400 @@
+//! The decisions of an intake during the life of one channel. A state machine without I/O.
+//!
+//! A route never lowers its prefetch to save memory. A quorum queue puts returned messages behind those that were returned
+//! earlier, so taking only a part of them and returning it would change their order.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use connector_api::{Delivery, Incoming, Receipt};
+
+use crate::bridge::deliveries::Identity;
+use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, Ledger, Number};
+use crate::bridge::services::backoff::Backoff;
+use crate::mqqb::Moment;
+use crate::store::QueueId;
+
+/// Bytes on their way to the disk.
+const MAX_STORING_BYTES: usize = 8 << 20;
+/// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
+const MAX_BACKLOG_BYTES: usize = 32 << 20;
+/// If it stays blocked for so long, it drops the bodies and receives again. The broker has to deliver those messages again.
+const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
+/// A channel that has not failed for so long is healthy, even if nothing has arrived.
+const PROBATION: Duration = Duration::from_millis(500);
+/// The same after a full queue, which is full again as soon as it has had a little space.
+const PROBATION_AFTER_FULL: Duration = Duration::from_secs(5);
+/// A "confirmed" route returns its deliveries when none has completed for so long. Below RabbitMQ's consumer timeout.
+const STALL_TIMEOUT: Duration = Duration::from_mins(2);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Options {
+    pub(crate) channel: ChannelOptions,
+    /// How long a blocked route keeps its deliveries.
+    pub(crate) blocked_timeout: Duration,
+    /// How long to wait for the acknowledgment of sent messages before closing the channel.
+    pub(crate) drain_timeout: Duration,
+    /// Jitter for retries, from 0 to 1.
+    pub(crate) jitter: f64,
+}
+
+/// A new message, to be translated.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) number: Number,
+    pub(crate) message: Incoming,
+    since: Moment,
+}
+
+/// A translated message. The content is the caller's.
+#[derive(Debug)]
+pub(crate) struct Parcel<P> {
+    pub(crate) number: Number,
+    pub(crate) queue: QueueId,
+    pub(crate) bytes: usize,
+    pub(crate) content: P,
+}
+
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "the large variant is the common one")]
+pub(crate) enum Event<P> {
+    Delivered(Delivery, Identity),
+    Prepared(Parcel<P>),
+    /// The message can never be sent.
+    Invalid(Number),
+    /// The message can't be translated yet, for example without its destination's key.
+    Deferred(Box<Job>),
+    Stored {
+        bytes: usize,
+    },
+    StoreFailed(Parcel<P>),
+    ChannelLost(String),
+    /// The destination of a "confirmed" route can't be reached.
+    Unreachable(String),
+    Stop,
+}
+
+#[derive(Debug)]
+pub(crate) enum Action<P> {
+    /// Answer with `Prepared`, `Invalid` or `Deferred` before polling again.
+    Prepare(Box<Job>),
+    /// Answer with `Stored` or `StoreFailed`. After a failure, every later parcel must fail until the next `Retry`.
+    Store(Parcel<P>),
+    /// Like `Store`, for parcels that have failed.
+    Retry(Vec<Parcel<P>>),
+    /// A delivery was recognised as a repeat. Has its `message-id`.
+    ReportRepeat(Option<String>),
+    ReportHealthy,
+    /// Close the channel. This is the last action.
+    Close(End),
+}
+
+/// Why a channel ends.
+#[derive(Debug)]
+pub(crate) enum End {
+    Stopped,
+    Lost(String),
+    Unreachable(String),
+    /// The destination accepts sessions but acknowledges nothing.
+    Stalled,
+    /// Consume again once the obstacle is gone: each return counts against a quorum queue's delivery limit.
+    Blocked(Obstacle),
+    /// Deliveries did not fit into memory. Consume again once there is space for many of them.
+    Overflow(Shortfall),
+}
+
+#[derive(Debug)]
+pub(crate) enum Obstacle {
+    Deferred(Box<Job>),
+    /// The queue of the first parcel that could not be stored, and the bytes of all.
+    NoSpace(QueueId, u64),
+}
+
+/// The deliveries whose bodies were dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortfall {
+    /// The queue that was full; `None` if the route was blocked for another reason.
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) count: usize,
+    pub(crate) bytes: u64,
+}
+
+/// Once one body is dropped, so are all later ones of the channel: they must not overtake it.
+#[derive(Debug)]
+struct Overflow {
+    queue: Option<QueueId>,
+    deliveries: Vec<(Receipt, Identity)>,
+    bytes: u64,
+}
+
+impl Overflow {
+    fn push(&mut self, delivery: Delivery, identity: Identity) {
+        self.bytes += size(&delivery.message) as u64;
+        self.deliveries.push((delivery.receipt, identity));
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Consumer<P> {
+    options: Options,
+    channel: ChannelId,
+    backlog: VecDeque<(Delivery, Identity, Moment)>,
+    backlog_bytes: usize,
+    overflow: Option<Overflow>,
+    prepared: Option<Parcel<P>>,
+    deferred: Option<Box<Job>>,
+    failed: BTreeMap<Number, Parcel<P>>,
+    storing: usize,
+    storing_bytes: usize,
+    backoff: Backoff,
+    retry_at: Option<Moment>,
+    blocked_since: Option<Moment>,
+    /// When to report the route as healthy; `None` once reported.
+    healthy_at: Option<Moment>,
+    was_full: bool,
+    /// Set while draining, with the deadline.
+    end: Option<(End, Moment)>,
+}
+
+impl<P> Consumer<P> {
+    pub(crate) fn new(options: Options, ledger: &mut Ledger, now: Moment) -> Self {
+        Self {
+            options,
+            channel: ledger.open_channel(options.channel, now),
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+            overflow: None,
+            prepared: None,
+            deferred: None,
+            failed: BTreeMap::new(),
+            storing: 0,
+            storing_bytes: 0,
+            backoff: Backoff::new(),
+            retry_at: None,
+            blocked_since: None,
+            healthy_at: Some(now + PROBATION),
+            was_full: false,
+            end: None,
+        }
+    }
+
+    pub(crate) const fn channel(&self) -> ChannelId {
+        self.channel
+    }
+
+    pub(crate) const fn is_draining(&self) -> bool {
+        self.end.is_some()
+    }
+
+    /// Whether it waits for the ledger's `Wake`.
+    pub(crate) const fn waits_for_ledger(&self) -> bool {
+        self.end.is_some() || self.overflow.is_some()
+    }
+
+    /// A blocked or draining consumer keeps receiving: it notices a lost channel, and does not stall a shared connection.
+    pub(crate) fn wants_delivery(&self) -> bool {
+        match &self.end {
+            Some((end, _)) => !matches!(end, End::Lost(_)),
+            None => self.backlog.is_empty() || self.is_blocked() && self.backlog_bytes < MAX_BACKLOG_BYTES,
+        }
+    }
+
+    /// When to poll again at the latest.
+    pub(crate) fn deadline(&self, ledger: &Ledger) -> Option<Moment> {
+        if let Some((_, deadline)) = &self.end {
+            return (self.storing == 0).then_some(*deadline);
+        }
+        let is_flowing = !self.is_blocked() && self.blocked_since.is_none() && self.overflow.is_none();
+        let healthy_at = self.healthy_at.filter(|_| is_flowing);
+        [self.retry_at, healthy_at, self.stalled_at(ledger)].into_iter().flatten().min()
+    }
+
+    pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut Ledger, now: Moment) {
+        match event {
+            Event::Delivered(delivery, identity) => {
+                if let Some(overflow) = &mut self.overflow {
+                    overflow.push(delivery, identity);
+                } else {
+                    self.backlog_bytes += size(&delivery.message);
+                    self.backlog.push_back((delivery, identity, now));
+                }
+            }
+            Event::Prepared(parcel) => {
+                self.blocked_since = None;
+                self.prepared = Some(parcel);
+            }
+            Event::Invalid(number) => {
+                ledger.reject(number);
+                self.on_progress(now);
+            }
+            Event::Deferred(job) => {
+                self.deferred = Some(job);
+                self.healthy_at = Some(now + PROBATION);
+            }
+            Event::Stored { bytes } => {
+                self.end_storing(bytes);
+                self.on_progress(now);
+            }
+            Event::StoreFailed(parcel) => {
+                self.end_storing(parcel.bytes);
+                self.failed.insert(parcel.number, parcel);
+                (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
+            }
+            Event::ChannelLost(reason) => self.drain(End::Lost(reason), ledger, now),
+            Event::Unreachable(reason) => self.drain(End::Unreachable(reason), ledger, now),
+            Event::Stop => self.drain(End::Stopped, ledger, now),
+        }
+    }
+
+    pub(crate) fn poll(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
+        if let Some(parcel) = self.prepared.take() {
+            self.begin_storing(&parcel);
+            return Some(Action::Store(parcel));
+        }
+        if self.end.is_none()
+            && let Some(end) = self.reason_to_end(ledger, now)
+        {
+            self.drain(end, ledger, now);
+        }
+        if self.end.is_some() {
+            return self.poll_draining(ledger, now);
+        }
+        if self.is_blocked() {
+            return self.poll_retry(now);
+        }
+        if self.overflow.is_some() {
+            return None;
+        }
+        if self.blocked_since.is_none() && self.healthy_at.take_if(|at| *at <= now).is_some() {
+            self.was_full = false;
+            return Some(Action::ReportHealthy);
+        }
+        let is_retrying = self.blocked_since.is_some();
+        if is_retrying || self.storing_bytes >= MAX_STORING_BYTES {
+            return None;
+        }
+        let (Delivery { message, receipt }, identity, since) = self.backlog.pop_front()?;
+        self.backlog_bytes -= size(&message);
+        Some(match ledger.admit(self.channel, identity, receipt, now) {
+            Some(number) => prepare(Box::new(Job { number, message, since }), now),
+            None => Action::ReportRepeat(message.message_id),
+        })
+    }
+
+    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<End> {
+        if self.stalled_at(ledger).is_some_and(|at| at <= now) {
+            return Some(End::Stalled);
+        }
+        if !self.is_blocked() {
+            // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
+            let Overflow { queue, deliveries, bytes } = self.overflow.as_ref().filter(|_| self.storing == 0)?;
+            let shortfall = Shortfall { queue: *queue, count: deliveries.len(), bytes: *bytes };
+            return ledger.is_settled(self.channel).then_some(End::Overflow(shortfall));
+        }
+        let has_just_failed = self.storing == 0 && self.retry_at.is_none();
+        if !has_just_failed {
+            return None;
+        }
+        let blocked_for = now.saturating_since(*self.blocked_since.get_or_insert(now));
+        let queue = self.failed.values().next().map(|first| first.queue);
+        if blocked_for < self.options.blocked_timeout {
+            if blocked_for >= OVERFLOW_TIMEOUT && self.backlog_bytes >= MAX_BACKLOG_BYTES {
+                self.begin_overflow(queue);
+            }
+            return None;
+        }
+        // What is stored is due by now. Discarded, it would only make space to fetch it again.
+        ledger.on_tick(now);
+        let bytes = self.failed.values().map(|parcel| parcel.bytes as u64).sum();
+        let no_space = queue.map(|queue| Obstacle::NoSpace(queue, bytes));
+        no_space.or_else(|| self.deferred.take().map(Obstacle::Deferred)).map(End::Blocked)
+    }
+
+    fn begin_overflow(&mut self, queue: Option<QueueId>) {
+        let overflow = self.overflow.insert(Overflow { queue, deliveries: Vec::new(), bytes: 0 });
+        for (delivery, identity, _) in self.backlog.drain(..) {
+            overflow.push(delivery, identity);
+        }
+        self.backlog_bytes = 0;
+    }
+
+    fn poll_retry(&mut self, now: Moment) -> Option<Action<P>> {
+        if self.storing > 0 || now < *self.retry_at.get_or_insert_with(|| now + self.backoff.step(self.options.jitter))
+        {
+            return None;
+        }
+        self.retry_at = None;
+        if self.failed.is_empty() {
+            return self.deferred.take().map(|job| prepare(job, now));
+        }
+        let parcels: Vec<_> = std::mem::take(&mut self.failed).into_values().collect();
+        for parcel in &parcels {
+            self.begin_storing(parcel);
+        }
+        Some(Action::Retry(parcels))
+    }
+
+    fn drain(&mut self, end: End, ledger: &mut Ledger, now: Moment) {
+        let can_complete = matches!(end, End::Stopped | End::Blocked(_));
+        self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
+        ledger.drain_channel(self.channel);
+    }
+
+    fn poll_draining(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
+        // They go back to the broker, but the ledger must learn which of them equal earlier messages.
+        let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
+        let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
+        for (receipt, identity) in overflow.chain(backlog) {
+            ledger.admit(self.channel, identity, receipt, now);
+        }
+        if self.storing > 0 {
+            return None;
+        }
+        ledger.discard_unsent(self.channel);
+        let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || ledger.is_drained(self.channel))?;
+        ledger.close_channel(self.channel, now);
+        Some(Action::Close(end))
+    }
+
+    fn on_progress(&mut self, now: Moment) {
+        self.blocked_since = None;
+        self.backoff.reset();
+        if !self.was_full {
+            self.healthy_at = self.healthy_at.map(|_| now);
+        }
+    }
+
+    fn stalled_at(&self, ledger: &Ledger) -> Option<Moment> {
+        let is_confirmed = self.options.channel.settle_after.is_none();
+        ledger.waiting_since(self.channel).filter(|_| is_confirmed).map(|since| since + STALL_TIMEOUT)
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.deferred.is_some() || !self.failed.is_empty()
+    }
+
+    const fn begin_storing(&mut self, parcel: &Parcel<P>) {
+        self.storing += 1;
+        self.storing_bytes += parcel.bytes;
+    }
+
+    const fn end_storing(&mut self, bytes: usize) {
+        self.storing -= 1;
+        self.storing_bytes -= bytes;
+    }
+}
+
+/// The broker does not count the time that a delivery waits here, so it is deducted from the expiration.
+fn prepare<P>(mut job: Box<Job>, now: Moment) -> Action<P> {
+    let waited = u64::try_from(now.saturating_since(job.since).as_millis()).unwrap_or(u64::MAX);
+    job.message.expiration = job.message.expiration.map(|left| left.saturating_sub(waited));
+    job.since = now;
+    Action::Prepare(job)
+}
+
+fn size(message: &Incoming) -> usize {
+    message.body.len() + message.headers.table_size()
+}

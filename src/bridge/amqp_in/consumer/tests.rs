@@ -1,0 +1,141 @@
+use bytes::Bytes;
+use connector_api::{Address, Receipt};
+
+use super::*;
+use crate::bridge::deliveries::ledger;
+use crate::bridge::deliveries::ledger::{Clearance, Outcome};
+use crate::mqqb::wire::{Guid, MessageId};
+use crate::store::Position;
+
+const QUEUE: QueueId = QueueId(1);
+
+struct Rig {
+    ledger: Ledger,
+    consumer: Consumer<()>,
+    now: Moment,
+}
+
+impl Rig {
+    fn new() -> Self {
+        let (mut ledger, now, minute) = (Ledger::default(), Moment::default(), Duration::from_mins(1));
+        let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch: 256 };
+        let options = Options { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        Self { consumer: Consumer::new(options, &mut ledger, now), ledger, now }
+    }
+
+    fn after(&mut self, event: Event<()>) -> Option<Action<()>> {
+        self.consumer.handle(event, &mut self.ledger, self.now);
+        self.consumer.poll(&mut self.ledger, self.now)
+    }
+
+    fn at_deadline(&mut self) -> Option<Action<()>> {
+        self.now = self.consumer.deadline(&self.ledger).unwrap();
+        self.consumer.poll(&mut self.ledger, self.now)
+    }
+
+    fn deliver(&mut self, bytes: usize) -> Option<Action<()>> {
+        assert!(self.consumer.wants_delivery());
+        let address = Address { exchange: String::new(), routing_key: String::new() };
+        let message = Incoming { expiration: Some(100_000), ..Incoming::new(address, Bytes::from(vec![0; bytes])) };
+        let identity =
+            Identity { fingerprint: [0; 16], priority: 0, has_id: false, redelivered: Some(false), republished: false };
+        self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
+    }
+
+    fn submit(&mut self, bytes: usize) -> Parcel<()> {
+        let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
+        let parcel = Parcel { number: job.number, queue: QUEUE, bytes, content: () };
+        let Some(Action::Store(parcel)) = self.after(Event::Prepared(parcel)) else { panic!("not stored") };
+        parcel
+    }
+}
+
+#[test]
+fn a_slow_disk_stops_receiving() {
+    let mut rig = Rig::new();
+    let bytes = rig.submit(MAX_STORING_BYTES).bytes;
+    assert!(rig.deliver(1).is_none() && !rig.consumer.wants_delivery());
+    assert!(matches!(rig.after(Event::Stored { bytes }), Some(Action::ReportHealthy)));
+    assert!(matches!(rig.consumer.poll(&mut rig.ledger, rig.now), Some(Action::Prepare(_))));
+}
+
+#[test]
+fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
+    let mut rig = Rig::new();
+    for parcel in [rig.submit(1), rig.submit(2)] {
+        assert!(rig.after(Event::StoreFailed(parcel)).is_none() && rig.deliver(3).is_none());
+    }
+    let Some(Action::Retry(parcels)) = rig.at_deadline() else { panic!("not retried") };
+    assert_eq!(parcels.iter().map(|parcel| parcel.bytes).collect::<Vec<_>>(), [1, 2]);
+    assert!(rig.consumer.poll(&mut rig.ledger, rig.now).is_none(), "the backlog waits for the result");
+}
+
+#[test]
+fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
+    let mut rig = Rig::new();
+    let mut action = rig.deliver(1);
+    while let Some(Action::Prepare(job)) = action {
+        assert_eq!(job.message.expiration, Some(100_000 - rig.now.since_start().as_millis() as u64));
+        action = rig.after(Event::Deferred(job)).or_else(|| rig.at_deadline());
+    }
+    assert!(matches!(action, Some(Action::Close(End::Blocked(Obstacle::Deferred(_))))));
+    assert!((60..=70).contains(&rig.now.since_start().as_secs()));
+}
+
+#[test]
+fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_settled() {
+    let mut rig = Rig::new();
+    let mut parcel = rig.submit(1);
+    rig.after(Event::StoreFailed(parcel));
+    for _ in 0..32 {
+        assert!(rig.deliver(1 << 20).is_none());
+    }
+    loop {
+        let is_paused = !rig.consumer.wants_delivery();
+        assert_eq!(is_paused, rig.now.since_start() < OVERFLOW_TIMEOUT);
+        let Some(Action::Retry(mut parcels)) = rig.at_deadline() else { panic!("not retried") };
+        parcel = parcels.remove(0);
+        if !is_paused {
+            break;
+        }
+        assert!(rig.after(Event::StoreFailed(parcel)).is_none());
+    }
+    let position = Position::of_lowest_priority(0);
+    rig.ledger.on_stored(parcel.number, (QUEUE, position));
+    assert!(rig.after(Event::Stored { bytes: 1 }).is_none(), "the stored message is still open");
+    assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
+    assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
+    rig.ledger.on_removed(QUEUE, &[position], Outcome::Delivered, rig.now);
+    let Some(Action::Close(End::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
+        panic!("not closed")
+    };
+    assert_eq!((shortfall.queue, shortfall.count, shortfall.bytes >> 20), (Some(QUEUE), 33, 33));
+}
+
+#[test]
+fn a_lost_channel_closes_after_the_disk_has_answered() {
+    let mut rig = Rig::new();
+    rig.submit(1);
+    assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
+    assert_eq!(rig.consumer.deadline(&rig.ledger), None);
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Lost(_)))));
+}
+
+#[test]
+fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
+    let mut rig = Rig::new();
+    let rows = [0, 1].map(|arrival| (QUEUE, Position::of_lowest_priority(arrival)));
+    let [first, second] = [rig.submit(1), rig.submit(1)];
+    rig.ledger.on_stored(first.number, rows[0]);
+    rig.consumer.handle(Event::Stop, &mut rig.ledger, rig.now);
+    let removals = |ledger: &mut Ledger| match ledger.poll() {
+        Some(ledger::Action::Commit(update)) => update.remove_rows,
+        _ => Vec::new(),
+    };
+    assert!(rig.after(Event::Stored { bytes: 1 }).is_none());
+    assert_eq!(removals(&mut rig.ledger), []);
+    assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), Clearance::Pending);
+    rig.ledger.on_stored(second.number, rows[1]);
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Stopped))));
+    assert_eq!(removals(&mut rig.ledger), rows);
+}

@@ -1,0 +1,93 @@
+//! Finds out when a blocked route can go on, without taking a delivery to try it with.
+
+use std::time::Duration;
+
+use super::RouteIntake;
+use crate::bridge::amqp_in::consumer::{Obstacle, Shortfall};
+use crate::bridge::encryption::sealer::Unsealed;
+use crate::bridge::services::backoff::Backoff;
+use crate::store::{QueueId, StoreCondition, StoreError, VolumeSpace};
+
+/// Messages that Windows never reads may keep a queue half full. RabbitMQ takes open deliveries back after the same time.
+const MAX_SPACE_WAIT: Duration = Duration::from_mins(30);
+
+impl RouteIntake {
+    /// Waits until many of the returned messages fit, so that each is returned only a few times.
+    pub(super) async fn wait_for_space(&self, Shortfall { queue, count, bytes }: Shortfall) {
+        tracing::warn!(
+            event = "deliveries_returned", route = %self.route.config.name, count, bytes,
+            "deliveries did not fit into memory while the route was blocked, and went back to the broker"
+        );
+        let Some(queue) = queue else { return };
+        let (clock, mut backoff) = (self.ground.clock, Backoff::new());
+        let deadline = clock.now() + MAX_SPACE_WAIT;
+        while self.check_quota(queue, bytes).is_err() && clock.now() < deadline {
+            clock.sleep(backoff.step((self.ground.chance)())).await;
+        }
+    }
+
+    pub(super) async fn wait_until_cleared(&self, obstacle: &Obstacle) {
+        let mut backoff = Backoff::new();
+        while let Some(reason) = self.check(obstacle).await {
+            self.fail(reason);
+            self.ground.clock.sleep(backoff.step((self.ground.chance)())).await;
+        }
+    }
+
+    /// Why the route is still blocked; `None` if it is not.
+    async fn check(&self, obstacle: &Obstacle) -> Option<String> {
+        let config = &self.route.config;
+        match obstacle {
+            Obstacle::Deferred(job) => {
+                if let Err(lack) = self.ground.sealer.check(&config.to.queue, config.protection).await {
+                    return Some(lack.into_reason());
+                }
+                let outcome = self.translate(job).await;
+                outcome.err().filter(|why| why.is_waited_for(&config.to.queue)).map(Unsealed::into_reason)
+            }
+            Obstacle::NoSpace(queue, bytes) => {
+                if let Err(error) = self.has_room(*queue, *bytes) {
+                    return Some(describe(&error));
+                }
+                // Only a write shows whether the disk works.
+                self.ground.store.take_ordinals(1).await.err().map(|error| describe(&error))
+            }
+        }
+    }
+
+    fn check_quota(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
+        let quota = self.route.config.to.quota;
+        let kept = self.outgoing.kept_until_final(queue).map_or(0, |kept| self.ground.store.depth(kept).bytes);
+        let used = self.ground.store.depth(queue).bytes + kept;
+        // What waited may be more than there ever is room for at once.
+        if used + bytes.min(quota / 2) > quota { Err(StoreError::QueueFull { used, quota }) } else { Ok(()) }
+    }
+
+    fn has_room(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
+        self.check_quota(queue, bytes)?;
+        let StoreCondition { used, quota, volume, .. } = self.ground.store.condition();
+        if used + bytes.min(quota / 2) > quota {
+            return Err(StoreError::Full { used, quota });
+        }
+        match volume {
+            Some(VolumeSpace { free, reserve, .. }) if free.saturating_sub(2 * bytes) < reserve => {
+                Err(StoreError::VolumeFull { free, reserve })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Describes an error without numbers that change with every attempt: each change would be logged.
+pub(super) fn describe(error: &StoreError) -> String {
+    match error {
+        StoreError::QueueFull { quota, .. } => {
+            format!("the outgoing queue is full: as many bytes wait for the destination as to.quota allows ({quota})")
+        }
+        StoreError::Full { quota, .. } => format!("the store is full: [store] quota allows {quota} bytes"),
+        StoreError::VolumeFull { reserve, .. } => {
+            format!("the volume of the store is nearly full: the last {reserve} bytes are kept for removals")
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,186 @@
+//! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
+
+use bytes::Bytes;
+use connector_api::Incoming;
+
+use super::{RouteIntake, jose};
+use crate::bridge::amqp_in::consumer::{Event, Job, Parcel};
+use crate::bridge::deliveries::ledger::Number;
+use crate::bridge::encryption::sealer::Unsealed;
+use crate::bridge::msmq_out::{InUse, NoQueue, Purpose};
+use crate::bridge::routes::rejection::Terms;
+use crate::bridge::tap;
+use crate::bridge::tap::Arrived;
+use crate::bridge::translate::{Circumstances, Translated, Unsendable, encode, for_windows, to_msmq, why_invalidated};
+use crate::config::{BodyPolicy, Destination, Protection};
+use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
+use crate::store::QueueId;
+use crate::telemetry::Kind;
+
+/// An encoded message for an outgoing queue.
+pub(super) struct Packet {
+    pub(super) id: MessageId,
+    pub(super) priority: u8,
+    pub(super) kind: Kind,
+    pub(super) frame: Bytes,
+    /// Keeps the queue from being dropped as idle while the packet waits for space.
+    _in_use: Option<InUse>,
+}
+
+/// A message as it goes out.
+pub(super) struct Prepared {
+    message: UserMessage,
+    packet: Bytes,
+    destination: FormatName,
+    queue: QueueId,
+    /// Why its body is not in the form that the route asks for.
+    unwritten: Option<String>,
+    /// Whether it was a JWE for this bridge.
+    is_opened: bool,
+}
+
+impl RouteIntake {
+    pub(super) async fn prepare(&self, job: Box<Job>) -> Event<Packet> {
+        let (config, incoming) = (&self.route.config, &job.message);
+        match self.translate(&job).await {
+            Ok(Prepared { message, packet, destination, queue, unwritten, is_opened }) => {
+                if let Some(reason) = unwritten {
+                    self.route.counters.unread_body();
+                    tracing::warn!(
+                        event = "body_unwritten", route = %config.name, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                        "a body can't be converted for Windows, and goes on as it came"
+                    );
+                }
+                if config.protection == Protection::Transparent
+                    && let Some(reason) = why_invalidated(&incoming.headers, &destination, &message)
+                {
+                    tracing::warn!(
+                        event = "signature_invalidated", route = %config.name, queue = %destination, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                        "a message is sent with a signature that its receiver will refuse"
+                    );
+                }
+                tracing::debug!(
+                    event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
+                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+                    "a message came from the foreign system"
+                );
+                let describe = || tap::taken(incoming, self.arrived(incoming, is_opened), &message);
+                self.ground.counters.taps.offer(&config.name, describe);
+                let kind = match message.delivery {
+                    DeliveryMode::Express => Kind::Express,
+                    DeliveryMode::Recoverable => Kind::Recoverable,
+                    DeliveryMode::Transactional(_) => Kind::Transactional,
+                };
+                let (id, priority, bytes) = (message.id(), message.base.priority(), packet.len());
+                let content = Packet { id, priority, kind, frame: packet, _in_use: self.outgoing.hold(queue) };
+                Event::Prepared(Parcel { number: job.number, queue, bytes, content })
+            }
+            Err(why) if why.is_waited_for(&config.to.queue) => {
+                self.route.counters.held();
+                self.fail(why.into_reason());
+                Event::Deferred(job)
+            }
+            Err(why) => {
+                let reason = why.into_reason();
+                let Terms { reason: word, class } = Terms::UNSENDABLE;
+                self.ground.counters.rejected(&config.name, word, class);
+                tracing::warn!(
+                    event = "delivery_refused", route = %config.name, queue = %config.from.queue,
+                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+                    exchange = exchange(incoming), routing_key = %incoming.address.routing_key, reason = %reason,
+                    "a message can't be sent: it goes to the dead-letter exchange of its queue, and is dropped by the broker where there is none"
+                );
+                self.ground.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, &reason));
+                Event::Invalid(job.number)
+            }
+        }
+    }
+
+    /// What is stored is what is sent: a body that is to be encrypted never reaches the disk in clear.
+    pub(super) async fn translate(&self, job: &Job) -> Result<Prepared, Unsealed> {
+        let (config, incoming) = (&self.route.config, &job.message);
+        let (now, own_queues) = (self.ground.clock.unix_now(), self.own_queues.now());
+        let world =
+            Circumstances { fresh: self.ordinals.next().await, now, acks: &self.acks, leads_to: own_queues.as_ref() };
+        let opened = match config.protection {
+            Protection::Own { .. } => jose::opened(incoming, &self.opener).await?,
+            Protection::Transparent => None,
+        };
+        let incoming = opened.as_ref().unwrap_or(incoming);
+        let (converted, unwritten) = self.convert(incoming).await?;
+        let incoming = converted.as_ref().unwrap_or(incoming);
+        let unsendable = |why| match why {
+            Unsendable::Destination(reason) => Unsealed::Lacking(reason),
+            why => Unsealed::Refused(why.to_string()),
+        };
+        let Translated { destination, mut message } = to_msmq(incoming, config, &world).map_err(unsendable)?;
+        // An id with the bridge's own GUID could collide with one that it assigns.
+        if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
+            renumber(&mut message, world.fresh);
+        }
+        let message = self.ground.sealer.seal(message, &destination, config.protection).await?;
+        let packet = encode(&message).map_err(unsendable)?;
+        let no_queue = |why| match why {
+            NoQueue::Never(reason) => Unsealed::Lacking(reason),
+            NoQueue::NotNow(reason) => Unsealed::Later(reason),
+        };
+        let queue = self.outgoing.queue(&destination, Purpose::Messages).map_err(no_queue)?;
+        if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
+            self.outgoing.keep_until_final(queue).map_err(no_queue)?;
+        }
+        Ok(Prepared { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
+    }
+
+    fn arrived(&self, incoming: &Incoming, is_opened: bool) -> Arrived {
+        match self.route.config.protection {
+            _ if incoming.content_type.as_deref().is_some_and(jose::is_jose) => Arrived::Jwe { is_opened },
+            Protection::Transparent => Arrived::Unchanged,
+            Protection::Own { .. } => Arrived::Clear,
+        }
+    }
+
+    /// The delivery with the body that `to.body` asks for, or why it passes as it came.
+    async fn convert(&self, incoming: &Incoming) -> Result<(Option<Incoming>, Option<String>), Unsealed> {
+        let Some(body) = self.route.config.to.body else { return Ok((None, None)) };
+        match (for_windows(incoming, body.form, &self.ground.processors).await, body.policy) {
+            (Ok(converted), _) => Ok((Some(converted), None)),
+            (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason))),
+            (Err(reason), BodyPolicy::SetAside) => {
+                self.route.counters.unread_body();
+                Err(Unsealed::Refused(format!("its body can't be converted: {reason}")))
+            }
+        }
+    }
+
+    /// Whether a message may keep the MSMQ id in its `message-id`.
+    async fn keep_id(&self, number: Number, id: MessageId, destination: &FormatName) -> bool {
+        if !self.route.options.keep_message_id {
+            return false;
+        }
+        let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
+            (None, Destination::Fixed(_)) => {
+                *self.first_machine.get_or_init(|| self.outgoing.identify(destination)).await
+            }
+            (machine, _) => machine,
+        };
+        self.deliveries.with(|ledger, _| ledger.keep_id(number, id, machine.unwrap_or_default()))
+    }
+}
+
+/// Gives a message another id. Queues that are numbers on its source machine stay on that machine.
+fn renumber(message: &mut UserMessage, id: MessageId) {
+    let user = &mut message.user;
+    for queue in [&mut user.admin, &mut user.response] {
+        if let QueueField::PrivateOnSource(number) = *queue {
+            *queue = QueueField::Private { machine: user.source_queue_manager, id: number };
+        }
+    }
+    (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
+}
+
+/// The exchange that it was published to; none for the default one, whose name is empty.
+fn exchange(incoming: &Incoming) -> Option<&str> {
+    Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty())
+}

@@ -1,0 +1,237 @@
+//! Connects the state machine to store, connector and clock.
+
+mod actions;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connector_api::{Connector, Outlet, OutletOptions, Status};
+use futures_util::future::{BoxFuture, OptionFuture};
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::time::Sleep;
+
+use super::in_flight::{InFlight, Ticket};
+use super::machine::{Event, Link, Machine, OnExpiry, OnUnroutable, Settings};
+use super::reading::{Cursors, Decoded};
+use super::refusal_exchange::RefusalExchanges;
+use super::set_aside::Siding;
+use crate::bridge::queues::removals::Removals;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::Ground;
+use crate::bridge::services::reader_lock::Published;
+use crate::bridge::services::route_state::RouteState;
+use crate::config::{Aside, Unroutable};
+use crate::net::Stop;
+
+/// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
+pub(crate) struct Forwarder {
+    pub(crate) route: Arc<RouteEntry>,
+    pub(crate) connector: Arc<dyn Connector>,
+    pub(crate) ground: Arc<Ground>,
+    pub(crate) siding: Siding,
+}
+
+/// Messages read at once where bodies are converted: the smallest one can become a mebibyte.
+const READ_TO_CONVERT: usize = 64;
+/// About 5 MiB for a route.
+const MAX_DEADLINES: usize = 65_536;
+/// From this many messages in its window on, a route counts as busy.
+const MANY: usize = 64;
+/// How long a busy route gathers a burst. Large bursts cost bridge and broker less.
+const GATHERING: Duration = Duration::from_millis(2);
+
+/// How a forwarder ends.
+pub(crate) struct Ending {
+    /// The route is to end; the bridge may go on without it.
+    pub(crate) stop: Stop,
+    /// So is the bridge.
+    pub(crate) drain: Stop,
+    /// How long what is in flight has to be settled then.
+    pub(crate) patience: Duration,
+}
+
+impl Forwarder {
+    /// Runs until it is stopped, then waits for outstanding confirms. Returns whether none is missing: then the next start
+    /// knows that no message was published before.
+    pub(crate) async fn run(self, ending: Ending) -> bool {
+        let Ending { stop, mut drain, patience } = ending;
+        let mut driver = Driver::new(&self);
+        // Only the end of the bridge does not wait for a disk that hangs.
+        let timeout = async {
+            drain.requested().await;
+            self.ground.clock.sleep(patience).await;
+        };
+        let is_settled = tokio::select! {
+            biased;
+            is_settled = driver.run(stop, patience) => is_settled,
+            () = timeout => false,
+        };
+        self.route.pace.stopped();
+        self.ground.states.set(&self.route.config.name, RouteState::Stopped);
+        let unconfirmed = driver.machine.into_unconfirmed();
+        let is_clean = is_settled && unconfirmed.is_empty() && driver.removals.is_clean();
+        if let Some(lock) = &mut driver.lock {
+            **lock = unconfirmed;
+        }
+        is_clean
+    }
+
+    fn settings(&self) -> Settings {
+        let (config, options) = (&self.route.config, &self.route.options);
+        Settings {
+            max_in_flight: if config.to.strict_order { 1 } else { config.to.max_in_flight.into() },
+            max_read: if config.to.body.is_some() { READ_TO_CONVERT } else { usize::MAX },
+            transactional_order: options.transactional_order,
+            unroutable: match config.unroutable {
+                _ if options.drop_unroutable => OnUnroutable::Drop,
+                Unroutable::Retry => OnUnroutable::Retry,
+                Unroutable::SetAside(_) => OnUnroutable::SetAside,
+            },
+            expiry: match config.dead_letters() {
+                _ if config.from.ignore_expiry => OnExpiry::Ignore,
+                Aside::Exchange(_) => OnExpiry::ToExchange,
+                Aside::DeadLetter | Aside::SubQueue(_) => OnExpiry::ToDisk,
+            },
+            max_deadlines: MAX_DEADLINES,
+            chance: self.ground.chance,
+        }
+    }
+}
+
+struct Driver<'a> {
+    route: &'a RouteEntry,
+    connector: &'a dyn Connector,
+    ground: &'a Ground,
+    siding: &'a Siding,
+    machine: Machine<Decoded, Ticket>,
+    cursors: Cursors,
+    in_flight: InFlight,
+    removals: Removals,
+    options: OutletOptions,
+    opening: Option<BoxFuture<'a, Box<dyn Outlet>>>,
+    outlet: Option<Box<dyn Outlet>>,
+    status: watch::Receiver<Status>,
+    lock: Option<OwnedMutexGuard<Published>>,
+    askers: watch::Receiver<usize>,
+    timer: Pin<Box<Sleep>>,
+    was_forwarding: bool,
+}
+
+impl<'a> Driver<'a> {
+    fn new(forwarder: &'a Forwarder) -> Self {
+        let Forwarder { route, connector, ground, siding } = forwarder;
+        let (name, store, clock) = (&route.config.name, &ground.store, ground.clock);
+        let options = OutletOptions { route: name.clone(), max_in_flight: route.config.to.max_in_flight.into() };
+        let mut status = connector.status();
+        Self {
+            route,
+            connector: connector.as_ref(),
+            ground,
+            siding,
+            machine: Machine::new(forwarder.settings(), link(&mut status)),
+            cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
+            in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),
+            removals: Removals::new(store.clone(), clock, route.queue, name.clone()).keeping(route.journal),
+            options,
+            opening: None,
+            outlet: None,
+            status,
+            lock: None,
+            askers: route.floor.askers(),
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            was_forwarding: false,
+        }
+    }
+
+    /// Returns whether nothing is left in flight.
+    async fn run(&mut self, mut stop: Stop, timeout: Duration) -> bool {
+        loop {
+            // Checked before each action, because the previous one may have taken long.
+            if stop.is_requested() && !self.machine.is_stopping() {
+                self.handle(Event::Stop { timeout });
+            }
+            if matches!(self.status.has_changed(), Ok(true)) {
+                self.update_link();
+            }
+            let is_wanted = *self.askers.borrow_and_update() > 0;
+            let now = self.ground.clock.now();
+            self.machine.handle(now, Event::LockWanted(is_wanted));
+            self.update_pace();
+            self.route.counters.in_flight(self.in_flight.len());
+            match self.machine.poll(now) {
+                Some(action) => {
+                    if let Some(is_settled) = self.perform(action).await {
+                        return is_settled;
+                    }
+                }
+                None => self.wait(&mut stop).await,
+            }
+        }
+    }
+
+    /// Waits for the next event and passes it to the machine.
+    async fn wait(&mut self, stop: &mut Stop) {
+        let (route, clock) = (self.route, self.ground.clock);
+        let deadline = self.machine.deadline().map(|deadline| clock.instant(deadline));
+        if let Some(deadline) = deadline.filter(|deadline| *deadline != self.timer.deadline()) {
+            self.timer.as_mut().reset(deadline);
+        }
+        let is_busy = self.in_flight.len() >= MANY;
+        let burst = async {
+            self.cursors.forwarding.wait().await;
+            if is_busy {
+                clock.sleep(GATHERING).await;
+            }
+        };
+        tokio::select! {
+            settled = self.in_flight.settled() => self.on_settled(settled).await,
+            positions = self.removals.next() => {
+                self.handle(if self.removals.is_empty() { Event::RemovalsEnded } else { Event::Removed(positions) });
+            }
+            () = burst, if self.machine.wants_read() => self.handle(Event::Readable),
+            () = self.cursors.expiry.wait(), if self.machine.wants_scan() => self.handle(Event::Scannable),
+            () = &mut self.timer, if deadline.is_some() => {
+                let depth = self.ground.store.depth(route.queue).messages;
+                self.handle(Event::Timer { depth, unix_now: clock.unix_now() });
+            }
+            Some(outlet) = OptionFuture::from(self.opening.as_mut()) => {
+                (self.opening, self.outlet) = (None, Some(outlet));
+                self.handle(Event::OutletOpened);
+            }
+            mut lock = route.floor.enter(), if self.machine.wants_lock() => {
+                self.handle(Event::Locked(std::mem::take(&mut *lock)));
+                self.lock = Some(lock);
+            }
+            Ok(()) = self.status.changed() => self.update_link(),
+            Ok(()) = self.askers.changed() => {}
+            () = stop.requested(), if !self.machine.is_stopping() => {}
+        }
+    }
+
+    fn handle(&mut self, event: Event<Decoded, Ticket>) {
+        self.machine.handle(self.ground.clock.now(), event);
+    }
+
+    fn update_link(&mut self) {
+        let link = link(&mut self.status);
+        self.handle(Event::Link(link));
+    }
+
+    fn update_pace(&mut self) {
+        let is_forwarding = self.machine.is_forwarding();
+        match (std::mem::replace(&mut self.was_forwarding, is_forwarding), is_forwarding) {
+            (false, true) => self.route.pace.started(self.ground.store.depth(self.route.queue).messages > 0),
+            (true, false) => self.route.pace.stopped(),
+            _ => {}
+        }
+    }
+}
+
+fn link(status: &mut watch::Receiver<Status>) -> Link {
+    match *status.borrow_and_update() {
+        Status::Up { .. } => Link::Up,
+        Status::Blocked { .. } => Link::Blocked,
+        Status::Connecting { .. } | Status::Closed => Link::Down,
+    }
+}

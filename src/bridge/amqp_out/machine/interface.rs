@@ -1,0 +1,148 @@
+//! Settings, events and actions of the state machine.
+//!
+//! `M` is a message before it is published and `T` its ticket afterwards. The machine only passes them on.
+
+use std::time::Duration;
+
+use connector_api::DeliveryError;
+
+use crate::bridge::services::reader_lock::Published;
+use crate::mqqb::wire::Guid;
+use crate::store::Position;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub(crate) max_in_flight: usize,
+    /// Messages read at once.
+    pub(crate) max_read: usize,
+    pub(crate) transactional_order: bool,
+    pub(crate) unroutable: OnUnroutable,
+    pub(crate) expiry: OnExpiry,
+    /// Deadlines kept in memory.
+    pub(crate) max_deadlines: usize,
+    /// Jitter for the back-off, from 0 to 1.
+    pub(crate) chance: fn() -> f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnUnroutable {
+    Retry,
+    SetAside,
+    Drop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnExpiry {
+    Ignore,
+    ToDisk,
+    /// Expired messages go to a refusal exchange, so they need the broker.
+    ToExchange,
+}
+
+/// State of the connection to the broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Link {
+    Down,
+    Up,
+    Blocked,
+}
+
+/// A message read from the route's queue.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Queued<M> {
+    pub(crate) position: Position,
+    pub(crate) size: usize,
+    /// The sending machine; `None` unless transactional.
+    pub(crate) sender: Option<Guid>,
+    /// Zero if it has expired; `None` if it never does.
+    pub(crate) time_left: Option<Duration>,
+    /// Whether the broker may already have a copy.
+    pub(crate) is_repeat: bool,
+    pub(crate) message: M,
+}
+
+/// Result for a message that left the window without the broker's answer to its publish.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// It is in another queue of the store.
+    Moved,
+    /// A refusal exchange has it, and its removal has started.
+    Diverted,
+    /// It is still in its queue.
+    Failed(String),
+}
+
+#[derive(Debug)]
+pub(crate) enum Event<M, T> {
+    Link(Link),
+    OutletOpened,
+    /// The queue's lock is held. Carries the messages published without a confirm under earlier holders.
+    Locked(Published),
+    /// Whether an operator holds the lock or waits for it.
+    LockWanted(bool),
+    /// The forwarding cursor may have more messages.
+    Readable,
+    /// The expiry cursor may have more messages.
+    Scannable,
+    Read(Result<Vec<Queued<M>>, String>),
+    Scanned {
+        messages: Vec<Queued<M>>,
+        is_end: bool,
+    },
+    /// The requested messages that are still in the queue.
+    Loaded(Vec<Queued<M>>),
+    /// An [`Action::Scan`] or [`Action::Load`] failed.
+    ScanFailed,
+    /// Carries the size after conversion.
+    Published(Position, usize),
+    Answered(Vec<(Position, T, Result<(), DeliveryError>)>),
+    Finished(Position, Outcome),
+    Removed(Vec<Position>),
+    /// No removal is pending any more.
+    RemovalsEnded,
+    /// The machine's deadline has passed. `depth` counts the messages in the queue.
+    Timer {
+        depth: u64,
+        unix_now: u64,
+    },
+    Stop {
+        timeout: Duration,
+    },
+}
+
+/// `Read`, `Scan` and `Load` must be answered before the next event or poll.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action<M, T> {
+    /// Replaces the outlet.
+    OpenOutlet,
+    Unlock(Published),
+    /// Reads at the forwarding cursor.
+    Read {
+        rewind: bool,
+        limit: usize,
+        bytes: usize,
+    },
+    /// Reads at the expiry cursor.
+    Scan {
+        rewind: bool,
+    },
+    Load(Vec<Position>),
+    /// Each message is answered by [`Event::Published`] or [`Event::Finished`].
+    Publish(Vec<Queued<M>>),
+    /// Removes confirmed messages.
+    Remove(Vec<T>),
+    /// Removes unroutable messages.
+    Drop(Vec<T>),
+    /// Each message is answered by [`Event::Finished`].
+    SetAside(Vec<(T, DeliveryError)>),
+    /// Each message is answered by [`Event::Finished`].
+    Expire(Vec<Queued<M>>),
+    ReportRetry(T, DeliveryError),
+    ReportWaiting,
+    ReportForwarding,
+    ReportFailing(String),
+    /// The last action. `is_settled` is false if messages were still in flight.
+    Exit {
+        is_settled: bool,
+    },
+}

@@ -1,0 +1,457 @@
+//! The forwarder's decisions, without I/O or clock.
+//!
+//! The driver passes events to [`Machine::handle`] and performs the actions from [`Machine::poll`] until there is none.
+
+mod expiry;
+mod interface;
+mod lookahead;
+mod positions;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use connector_api::DeliveryError;
+
+use self::expiry::Expiry;
+pub(crate) use self::interface::{Action, Event, Link, OnExpiry, OnUnroutable, Outcome, Queued, Settings};
+use self::lookahead::Lookahead;
+use self::positions::{PositionMap, PositionSet};
+use self::window::Window;
+use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::reader_lock::Published;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::Guid;
+use crate::store::Position;
+
+/// Bytes of messages that a route holds in memory.
+const MAX_BYTES: usize = 32 * 1024 * 1024;
+/// Bytes read from the store at once.
+pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
+/// Messages expired at once.
+const EXPIRY_BATCH: usize = 256;
+
+#[derive(Debug)]
+pub(crate) struct Machine<M, T> {
+    settings: Settings,
+    phase: Phase,
+    link: Link,
+    lock: Lock,
+    cursor: Cursor,
+    is_failing: bool,
+    window: Window,
+    backoff: Backoff,
+    lookahead: Lookahead<M>,
+    /// Messages that are being published or set aside.
+    active: PositionMap<Active>,
+    active_bytes: usize,
+    /// Finished messages that the store still has. They must be neither published nor expired.
+    removing: PositionSet,
+    /// Messages whose publish failed, and which the broker may have nevertheless.
+    in_doubt: Published,
+    expiry: Expiry,
+    actions: VecDeque<Action<M, T>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Opening,
+    Forwarding,
+    /// After a failure the window empties first, so that retries come behind everything published before.
+    Draining,
+    BackingOff(Moment),
+    /// The deadline for outstanding confirms; `None` once it has passed.
+    Stopping(Option<Moment>),
+}
+
+/// The lock that keeps operators from moving messages that are in flight.
+#[derive(Debug, Default)]
+struct Lock {
+    is_held: bool,
+    is_wanted: bool,
+}
+
+#[derive(Debug, Default)]
+struct Cursor {
+    is_readable: bool,
+    needs_rewind: bool,
+}
+
+#[derive(Debug)]
+struct Active {
+    size: usize,
+    sender: Option<Guid>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Preparing,
+    Published,
+    Expiring,
+}
+
+impl<M, T> Machine<M, T> {
+    pub(crate) fn new(settings: Settings, link: Link) -> Self {
+        let mut machine = Self {
+            settings,
+            phase: Phase::Opening,
+            link,
+            lock: Lock::default(),
+            cursor: Cursor::default(),
+            is_failing: false,
+            window: Window::new(settings.max_in_flight),
+            backoff: Backoff::new(),
+            lookahead: Lookahead::new([]),
+            active: PositionMap::default(),
+            active_bytes: 0,
+            removing: PositionSet::default(),
+            in_doubt: Published::new(),
+            expiry: Expiry::new(settings.max_deadlines),
+            actions: VecDeque::new(),
+        };
+        machine.open();
+        machine
+    }
+
+    pub(crate) fn handle(&mut self, now: Moment, event: Event<M, T>) {
+        match event {
+            Event::Link(link) => {
+                self.link = link;
+                self.report_if_waiting();
+            }
+            Event::OutletOpened => self.on_opened(),
+            Event::Locked(in_doubt) => (self.lock.is_held, self.in_doubt) = (true, in_doubt),
+            Event::LockWanted(is_wanted) => self.lock.is_wanted = is_wanted,
+            Event::Readable => self.cursor.is_readable = true,
+            Event::Scannable => self.expiry.start(now),
+            Event::Read(Ok(messages)) => self.on_read(messages),
+            Event::Read(Err(reason)) => self.fail(reason),
+            Event::Scanned { messages, is_end } => {
+                self.note_deadlines(now, &messages);
+                self.expiry.scanned(now, messages.len(), is_end);
+            }
+            Event::Loaded(messages) => self.on_loaded(now, messages),
+            Event::ScanFailed => self.expiry.scan_failed(now),
+            Event::Published(position, size) => {
+                if let Some(active) = self.active.get_mut(&position) {
+                    self.active_bytes = self.active_bytes - active.size + size;
+                    (active.size, active.stage) = (size, Stage::Published);
+                }
+            }
+            Event::Answered(answers) => self.on_answered(now, answers),
+            Event::Finished(position, Outcome::Moved) => self.complete(now, position),
+            Event::Finished(position, Outcome::Diverted) => self.start_removal(now, position),
+            Event::Finished(position, Outcome::Failed(reason)) => self.retry(now, position, reason),
+            Event::Removed(positions) => {
+                for position in &positions {
+                    self.removing.remove(position);
+                }
+            }
+            Event::RemovalsEnded => self.removing.clear(),
+            Event::Timer { depth, unix_now } => self.on_timer(now, unix_now, depth),
+            Event::Stop { timeout } => self.phase = Phase::Stopping(Some(now + timeout)),
+        }
+    }
+
+    pub(crate) fn poll(&mut self, now: Moment) -> Option<Action<M, T>> {
+        if let Some(action) = self.actions.pop_front() {
+            return Some(action);
+        }
+        let is_settled = self.active.is_empty();
+        if let Phase::Stopping(deadline) = self.phase {
+            // Removals have no deadline: the queue's next reader must not find confirmed messages.
+            let is_done = self.removing.is_empty() && (is_settled || deadline.is_none());
+            return is_done.then_some(Action::Exit { is_settled });
+        }
+        if is_settled && (self.phase == Phase::Draining || self.phase == Phase::Forwarding && self.link == Link::Down) {
+            self.discard_lookahead();
+            self.phase = Phase::BackingOff(now + self.backoff.step((self.settings.chance)()));
+        }
+        if self.lock.is_held && self.lock.is_wanted && is_settled && self.removing.is_empty() {
+            self.discard_lookahead();
+            self.lock.is_held = false;
+            return Some(Action::Unlock(std::mem::take(&mut self.in_doubt)));
+        }
+        self.publish().or_else(|| self.read())
+    }
+
+    /// When [`Event::Timer`] is due.
+    pub(crate) fn deadline(&self) -> Option<Moment> {
+        match self.phase {
+            Phase::Stopping(deadline) => deadline,
+            Phase::BackingOff(until) => Some(self.expiry.deadline().map_or(until, |expiry| expiry.min(until))),
+            _ => self.expiry.deadline(),
+        }
+    }
+
+    /// Whether it waits for [`Event::Readable`]. A few large bursts cost the connector less than many small ones.
+    pub(crate) fn wants_read(&self) -> bool {
+        let (messages, bytes) = self.free_space();
+        self.is_forwarding()
+            && !self.lookahead.has_ready()
+            && messages > self.window.size() / 4
+            && bytes > MAX_BYTES / 4
+    }
+
+    /// Whether it waits for [`Event::Scannable`].
+    pub(crate) fn wants_scan(&self) -> bool {
+        self.settings.expiry != OnExpiry::Ignore && self.expiry.deadline().is_none()
+    }
+
+    /// Whether it waits for [`Event::Locked`].
+    pub(crate) const fn wants_lock(&self) -> bool {
+        !self.lock.is_held && !self.lock.is_wanted
+    }
+
+    pub(crate) fn is_forwarding(&self) -> bool {
+        self.phase == Phase::Forwarding && self.link != Link::Down && self.owns_queue()
+    }
+
+    pub(crate) const fn is_stopping(&self) -> bool {
+        matches!(self.phase, Phase::Stopping(_))
+    }
+
+    pub(crate) fn is_in_doubt(&self, position: Position) -> bool {
+        self.in_doubt.contains(&position)
+    }
+
+    /// Messages in the window: in flight, or waiting for their turn.
+    pub(crate) fn pending(&self) -> usize {
+        self.active.len() + self.lookahead.len()
+    }
+
+    /// The messages that the lock's next holder must mark as repeats.
+    pub(crate) fn into_unconfirmed(mut self) -> Published {
+        let in_flight = self.active.into_iter().filter(|(_, active)| active.stage == Stage::Published);
+        self.in_doubt.extend(in_flight.map(|(position, _)| position));
+        self.in_doubt
+    }
+
+    const fn owns_queue(&self) -> bool {
+        self.lock.is_held && !self.lock.is_wanted
+    }
+
+    /// In messages and in bytes.
+    fn free_space(&self) -> (usize, usize) {
+        let bytes = self.active_bytes + self.lookahead.bytes();
+        (self.window.size().saturating_sub(self.pending()), MAX_BYTES.saturating_sub(bytes))
+    }
+
+    fn open(&mut self) {
+        self.phase = Phase::Opening;
+        self.report_if_waiting();
+        self.actions.push_back(Action::OpenOutlet);
+    }
+
+    fn on_opened(&mut self) {
+        if self.phase == Phase::Opening {
+            self.phase = Phase::Forwarding;
+            self.cursor.is_readable = true;
+            // A failing route stays so until a message goes through.
+            if !self.is_failing {
+                self.actions.push_back(Action::ReportForwarding);
+            }
+        }
+    }
+
+    fn report_if_waiting(&mut self) {
+        if self.phase == Phase::Opening && self.link == Link::Down {
+            self.is_failing = false;
+            self.actions.push_back(Action::ReportWaiting);
+        }
+    }
+
+    fn report_recovery(&mut self) {
+        if std::mem::take(&mut self.is_failing) {
+            self.actions.push_back(Action::ReportForwarding);
+        }
+    }
+
+    fn read(&mut self) -> Option<Action<M, T>> {
+        if !(self.cursor.is_readable || self.cursor.needs_rewind) || !self.wants_read() {
+            return None;
+        }
+        let (messages, bytes) = self.free_space();
+        let rewind = std::mem::take(&mut self.cursor).needs_rewind;
+        Some(Action::Read { rewind, limit: messages.min(self.settings.max_read), bytes: bytes.min(READ_BYTES) })
+    }
+
+    fn on_read(&mut self, messages: Vec<Queued<M>>) {
+        if messages.is_empty() && self.pending() == 0 {
+            // The message that failed has left the queue.
+            self.report_recovery();
+        }
+        for mut message in messages {
+            // A rewind finds these again.
+            if self.active.contains_key(&message.position) || self.removing.contains(&message.position) {
+                self.cursor.is_readable = true;
+            } else {
+                message.sender = message.sender.filter(|_| self.settings.transactional_order);
+                self.lookahead.push(message);
+            }
+        }
+    }
+
+    fn publish(&mut self) -> Option<Action<M, T>> {
+        if !self.is_forwarding() {
+            return None;
+        }
+        // A message in a blocked connection can't be taken back when it expires.
+        let mut burst = self.lookahead.take_while(|message| self.link == Link::Up || message.time_left.is_none());
+        for message in &mut burst {
+            message.is_repeat |= self.is_in_doubt(message.position);
+            self.activate(message, message.sender, Stage::Preparing);
+        }
+        (!burst.is_empty()).then_some(Action::Publish(burst))
+    }
+
+    fn on_answered(&mut self, now: Moment, answers: Vec<(Position, T, Result<(), DeliveryError>)>) {
+        let (mut confirmed, mut dropped, mut refused) = (Vec::with_capacity(answers.len()), Vec::new(), Vec::new());
+        for (position, ticket, answer) in answers {
+            match (answer, self.settings.unroutable) {
+                (Ok(()), _) => {
+                    self.start_removal(now, position);
+                    confirmed.push(ticket);
+                }
+                (Err(DeliveryError::Unroutable { .. }), OnUnroutable::Drop) => {
+                    self.start_removal(now, position);
+                    dropped.push(ticket);
+                }
+                // It stays active: if it can't be set aside it is retried, and must not be overtaken.
+                (Err(error @ DeliveryError::Refused { .. }), _)
+                | (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::SetAside) => {
+                    refused.push((ticket, error));
+                }
+                (Err(error), _) => {
+                    if matches!(error, DeliveryError::Retry { .. }) {
+                        self.in_doubt.insert(position);
+                    }
+                    let reason = error.to_string();
+                    self.actions.push_back(Action::ReportRetry(ticket, error));
+                    self.retry(now, position, reason);
+                }
+            }
+        }
+        self.actions.extend((!confirmed.is_empty()).then_some(Action::Remove(confirmed)));
+        self.actions.extend((!dropped.is_empty()).then_some(Action::Drop(dropped)));
+        self.actions.extend((!refused.is_empty()).then_some(Action::SetAside(refused)));
+        // Senders may be waiting for the next confirm, so no burst is gathered.
+        self.cursor.is_readable = true;
+    }
+
+    fn activate(&mut self, message: &Queued<M>, sender: Option<Guid>, stage: Stage) {
+        self.active_bytes += message.size;
+        self.active.insert(message.position, Active { size: message.size, sender, stage });
+    }
+
+    fn deactivate(&mut self, position: Position) -> Option<Active> {
+        let active = self.active.remove(&position)?;
+        self.active_bytes -= active.size;
+        if let Some(sender) = active.sender {
+            self.lookahead.release(sender);
+        }
+        Some(active)
+    }
+
+    fn start_removal(&mut self, now: Moment, position: Position) {
+        self.removing.insert(position);
+        self.complete(now, position);
+    }
+
+    fn complete(&mut self, now: Moment, position: Position) {
+        if !self.in_doubt.is_empty() {
+            self.in_doubt.remove(&position);
+        }
+        match self.deactivate(position).map(|active| active.stage) {
+            Some(Stage::Published) if self.phase == Phase::Forwarding => {
+                self.window.confirmed();
+                self.backoff.reset();
+                self.expiry.forwarded();
+                self.report_recovery();
+            }
+            Some(Stage::Expiring) => self.expiry.resume(now),
+            _ => {}
+        }
+    }
+
+    fn retry(&mut self, now: Moment, position: Position, reason: String) {
+        if let Some(Active { stage: Stage::Expiring, size, .. }) = self.deactivate(position) {
+            self.expiry.insert(now, Duration::ZERO, position, size);
+            self.expiry.pause(now);
+        }
+        self.fail(reason);
+    }
+
+    fn fail(&mut self, reason: String) {
+        self.cursor.needs_rewind = true;
+        // Only the first reason is reported.
+        if self.phase == Phase::Forwarding {
+            (self.phase, self.is_failing) = (Phase::Draining, true);
+            self.window.failed();
+            self.expiry.route_failed();
+            self.actions.push_back(Action::ReportFailing(reason));
+        }
+    }
+
+    fn discard_lookahead(&mut self) {
+        self.cursor.needs_rewind |= self.lookahead.len() > 0;
+        self.lookahead = Lookahead::new(self.active.values().filter_map(|active| active.sender));
+    }
+
+    fn on_timer(&mut self, now: Moment, unix_now: u64, depth: u64) {
+        match self.phase {
+            Phase::Stopping(deadline) => {
+                self.phase = Phase::Stopping(deadline.filter(|deadline| now < *deadline));
+                return;
+            }
+            Phase::BackingOff(until) if until <= now => self.open(),
+            _ => {}
+        }
+        if !self.expiry.on_timer(now, unix_now, depth) {
+            return;
+        }
+        let limit = self.expiry_limit();
+        let is_busy = |position| self.active.contains_key(&position) || self.removing.contains(&position);
+        let due = self.expiry.take_due(now, limit, is_busy);
+        if due.is_empty() {
+            self.actions.extend(self.expiry.take_scan().map(|rewind| Action::Scan { rewind }));
+        } else {
+            self.actions.push_back(Action::Load(due));
+        }
+    }
+
+    /// How many messages may be expired now.
+    fn expiry_limit(&self) -> usize {
+        match self.settings.expiry {
+            OnExpiry::ToDisk if self.owns_queue() => EXPIRY_BATCH,
+            OnExpiry::ToExchange if self.owns_queue() && self.link == Link::Up && self.active_bytes < MAX_BYTES => {
+                EXPIRY_BATCH.min(self.settings.max_in_flight.saturating_sub(self.active.len()))
+            }
+            _ => 0,
+        }
+    }
+
+    fn note_deadlines(&mut self, now: Moment, messages: &[Queued<M>]) {
+        for message in messages {
+            if let Some(time_left) = message.time_left {
+                self.expiry.insert(now, time_left, message.position, message.size);
+            }
+        }
+    }
+
+    fn on_loaded(&mut self, now: Moment, messages: Vec<Queued<M>>) {
+        // The wall clock may have been set back since the scan.
+        let (expired, valid): (Vec<_>, _) = messages.into_iter().partition(|it| it.time_left == Some(Duration::ZERO));
+        self.note_deadlines(now, &valid);
+        for message in &expired {
+            self.activate(message, None, Stage::Expiring);
+        }
+        if self.lookahead.positions().any(|position| self.active.contains_key(&position)) {
+            self.discard_lookahead();
+        }
+        self.actions.extend((!expired.is_empty()).then_some(Action::Expire(expired)));
+    }
+}

@@ -1,0 +1,117 @@
+//! Writes the rows of messages that the broker has not confirmed in time. The store has no clock to do that itself.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::bridge::routes::pace::Pace;
+use crate::bridge::routes::{RouteEntry, RouteTable};
+use crate::bridge::services::live::Live;
+use crate::config::Acknowledge;
+use crate::net::{Clock, Stop};
+use crate::store::{HeadState, QueueId, Store, StoreError};
+
+/// How often the heads are looked at, while they have messages.
+const TICK: Duration = Pace::SOON;
+/// A message that is still there so many ticks after it was seen first has waited for 100 ms.
+const PATIENCE: usize = 4;
+/// Half a session's window: with so many messages in a head that does not move, a sender is about to wait.
+const CROWD: usize = 32;
+/// How soon the disk knows what was confirmed without a row. After a crash, repeats of what it does not know are published.
+const CHECKPOINT: Duration = Duration::from_secs(1);
+/// After rows could not be written.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A head as it was at the last ticks, the latest first.
+type Sightings = VecDeque<HeadState>;
+
+/// Runs until `stop`.
+pub(crate) async fn write_overdue(store: Store, routes: Live<RouteTable>, clock: Clock, mut stop: Stop) {
+    tokio::select! {
+        () = watch(&store, &routes, clock) => {}
+        () = stop.requested() => {}
+    }
+}
+
+async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
+    let mut seen: HashMap<QueueId, Sightings> = HashMap::new();
+    let mut checkpoint = None;
+    loop {
+        if seen.is_empty() {
+            tokio::select! {
+                biased;
+                () = store.head_filled() => {}
+                () = clock.sleep_until(checkpoint.unwrap_or_default()), if checkpoint.is_some() => {}
+            }
+        }
+        let due = *checkpoint.get_or_insert(clock.now() + CHECKPOINT);
+        clock.sleep(TICK).await;
+        let (table, mut before) = (routes.now(), std::mem::take(&mut seen));
+        let mut writes = Vec::new();
+        for head in store.heads() {
+            let sightings = seen.entry(head.queue).or_insert(before.remove(&head.queue).unwrap_or_default());
+            // A queue whose route is gone keeps its messages on disk, whatever the route was.
+            let route = table.by_queue(head.queue);
+            if is_overdue(head, sightings)
+                && route.is_none_or(|route| route.config.from.acknowledge != Acknowledge::Confirmed)
+            {
+                writes.push(write(store, head, route));
+            }
+            sightings.push_front(head);
+            sightings.truncate(PATIENCE);
+        }
+        let mut has_failed = join_all(writes).await.iter().any(Result::is_err);
+        if clock.now() >= due {
+            checkpoint = None;
+            // The store says what is the matter with it.
+            has_failed |= store.checkpoint().await.is_err();
+        }
+        if has_failed {
+            clock.sleep(PAUSE).await;
+        }
+    }
+}
+
+fn is_overdue(head: HeadState, sightings: &Sightings) -> bool {
+    let is_old = sightings.get(PATIENCE - 1).is_some_and(|then| head.oldest <= then.newest);
+    is_old || head.messages >= CROWD && sightings.front().is_some_and(|then| head.oldest == then.oldest)
+}
+
+async fn write(store: &Store, head: HeadState, route: Option<&Arc<RouteEntry>>) -> Result<(), StoreError> {
+    store.write_head(head.queue).await.inspect_err(|error| {
+        tracing::warn!(
+            event = "messages_not_written", route = route.map(|route| route.config.name.as_str()), count = head.messages,
+            reason = %error, "messages are neither confirmed nor on disk; their senders keep them and wait"
+        );
+    })?;
+    if let Some(route) = route {
+        route.pace.missed();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tick at which a head is written that has these oldest and newest messages at each.
+    fn written_at(spans: impl IntoIterator<Item = (u64, u64)>) -> Option<usize> {
+        let mut sightings = Sightings::new();
+        spans.into_iter().position(|(oldest, newest)| {
+            let head = HeadState { queue: QueueId(1), messages: (newest - oldest + 1) as usize, oldest, newest };
+            let is_overdue = is_overdue(head, &sightings);
+            sightings.push_front(head);
+            is_overdue
+        })
+    }
+
+    #[test]
+    fn a_head_is_written_after_100_ms_or_when_a_sender_waits_and_nothing_moves() {
+        assert_eq!(written_at([(1, 1); 10]), Some(4));
+        assert_eq!(written_at([(1, 32); 10]), Some(1));
+        assert_eq!(written_at((1..10).map(|tick| (tick, tick + 63))), Some(4), "it moves, but too slowly");
+        assert_eq!(written_at((1..100).map(|tick| (tick * 20, tick * 20 + 63))), None);
+    }
+}

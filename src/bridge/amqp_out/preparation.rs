@@ -1,0 +1,230 @@
+//! Turns a stored message into one that can be published: opens, converts, reseals and translates it.
+
+use std::time::Duration;
+
+use connector_api::{Message, Value};
+
+use super::in_flight::Ticket;
+use super::reading::Decoded;
+use super::set_aside::Misfit;
+use crate::bridge::encryption::opener::Asker;
+use crate::bridge::encryption::resealer::{NotResealed, ResealKey, Resealer};
+use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::{Handling, RouteEntry};
+use crate::bridge::services::cpu_pool::Processors;
+use crate::bridge::translate::frameworks::UNPARSED;
+use crate::bridge::translate::{Contents, Conversion, Found, Stay, Untranslatable, forwarded};
+use crate::config::{Aside, BodyPolicy};
+use crate::mqqb::Moment;
+use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
+use crate::net::Clock;
+use crate::security::{Authenticity, Unopened};
+use crate::store::{Position, StoredMessage};
+
+/// What the messages of one burst share.
+pub(super) struct Preparation<'a> {
+    route: &'a RouteEntry,
+    clock: Clock,
+    processors: &'a Processors,
+    reseal: Option<(&'a Resealer, ResealKey)>,
+    /// Seconds since 1970 (UTC).
+    now: u64,
+    handed_over: Moment,
+}
+
+/// Why a message is not published.
+pub(super) enum Unprepared<'a> {
+    /// It never will be, and belongs in this place.
+    Misfit(Misfit, &'a Aside),
+    /// Not its fault: it stays, and so do those behind it.
+    NotResealed(NotResealed),
+}
+
+impl<'a> Preparation<'a> {
+    pub(super) async fn begin(
+        route: &'a RouteEntry,
+        clock: Clock,
+        processors: &'a Processors,
+    ) -> Result<Self, NotResealed> {
+        let reseal = match &route.handling {
+            Handling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
+            _ => None,
+        };
+        Ok(Self { route, clock, processors, reseal, now: clock.unix_now(), handed_over: clock.now() })
+    }
+
+    /// `repeated`: it may have been published before.
+    pub(super) async fn prepare(
+        &self,
+        Decoded { stored, message }: Decoded,
+        repeated: bool,
+    ) -> Result<(Message, Ticket), Unprepared<'a>> {
+        let (position, config) = (stored.position, &self.route.config);
+        let misfit = |message: Option<Box<UserMessage>>, class, reason, place| {
+            let (id, packet) = (message.as_deref().map(UserMessage::id), stored.frame.clone());
+            Unprepared::Misfit(Misfit { position, id, packet, message, class, reason, is_repeat: false }, place)
+        };
+        let message = message.map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
+        let contents = match self.open(position, &message).await {
+            Ok(contents) => contents,
+            // It opened when it came: the key has been taken away since.
+            Err(why) => {
+                return Err(misfit(Some(message), MessageClass::NACK_BAD_ENCRYPTION, why.to_string(), &config.refused));
+            }
+        };
+        let conversion = self.convert(&contents, message.properties.body_type).await;
+        let contents = match (contents, &self.reseal) {
+            (Contents::Clear(body), Some((resealer, key))) => {
+                let resealed = resealer.seal(key, &message, &body, &conversion).await;
+                Contents::Resealed(resealed.map_err(Unprepared::NotResealed)?)
+            }
+            (contents, _) => contents,
+        };
+        let found = Found { contents, marks: Marks::from_bits(stored.marks) };
+        let stay = stay(self.route, self.clock, self.now, &stored, &message);
+        let translated = match forwarded(&message, self.route, stay, repeated, found, &conversion) {
+            Ok(translated) => translated,
+            Err(why) => {
+                let (class, place) = match why {
+                    Untranslatable::Expired { .. } => (MessageClass::NACK_RECEIVE_TIMEOUT, config.dead_letters()),
+                    // So says to.extension_policy.
+                    Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
+                    Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
+                };
+                return Err(misfit(Some(message), class, why.to_string(), place));
+            }
+        };
+        let id = message.id();
+        if let Conversion::Unread { reason } = &conversion {
+            let sets_aside = config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
+            if sets_aside || !repeated {
+                self.mention_unread(reason, id);
+            }
+            if sets_aside {
+                let reason = format!("its body can't be converted: {reason}");
+                return Err(misfit(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
+            }
+        }
+        if !repeated {
+            self.mention_unparsed(&translated, id);
+        }
+        let asks = wants_answers(&message).then_some(message);
+        let StoredMessage { frame: packet, received_at, .. } = stored;
+        let size = packet.len().max(translated.body.bytes().len());
+        Ok((translated, Ticket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
+    }
+
+    async fn convert(&self, contents: &Contents, body_type: u32) -> Conversion {
+        let (Contents::Clear(clear), Some(body)) = (contents, self.route.config.to.body) else {
+            return Conversion::AsIs;
+        };
+        Conversion::run(clear.plaintext().clone(), body_type, body.form, self.processors).await
+    }
+
+    fn mention_unread(&self, reason: &str, id: MessageId) {
+        self.route.counters.unread_body();
+        tracing::warn!(
+            event = "body_unread", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
+            reason = %reason,
+            "a body can't be converted: its message goes on as it came, or is set aside if to.body_policy says so"
+        );
+    }
+
+    /// The message goes on as it is: nobody has to act, unless the receivers need those headers.
+    fn mention_unparsed(&self, translated: &Message, id: MessageId) {
+        if let Some(Value::Text(reason)) = translated.headers.get(UNPARSED) {
+            self.route.counters.unparsed();
+            tracing::warn!(
+                event = "headers_unparsed", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
+                reason = %reason,
+                "the extension of a message holds no headers that can be read: they were not unpacked, and the message \
+                 went on with the extension as it is"
+            );
+        }
+    }
+
+    /// What the route may see of a body.
+    async fn open(&self, position: Position, message: &UserMessage) -> Result<Contents, Unopened> {
+        let Handling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
+            return Ok(Contents::AsItCame);
+        };
+        if message.is_encrypted()
+            && let Some(body) = self.route.decrypted.take(position)
+        {
+            return Ok(Contents::Clear(body));
+        }
+        let mut body = opener.open(message, ciphers, Asker::Route).await?;
+        if message.is_encrypted() && message.is_signed() {
+            // It was verified when it came. Where two plaintexts are possible, the signature says again which it is.
+            let _ = Authenticity::of(message, &mut body, &self.route.signatures);
+        }
+        Ok(Contents::Clear(body))
+    }
+}
+
+/// How long a message has been here. It matters only where there is a limit.
+pub(super) fn stay(
+    route: &RouteEntry,
+    clock: Clock,
+    unix_now: u64,
+    stored: &StoredMessage,
+    message: &UserMessage,
+) -> Stay {
+    let has_limit = message.user.time_to_be_received != BaseHeader::INFINITE;
+    let steady = has_limit.then(|| route.counters.latency.at_least(stored.position.arrival(), clock.now())).flatten();
+    let by_wall = Duration::from_secs(unix_now.saturating_sub(stored.received_at));
+    Stay { since: stored.received_at, waited: waited(by_wall, steady) }
+}
+
+/// Describes a message that expired before its turn.
+pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Misfit {
+    let reason = message.as_ref().map_or_else(String::clone, |message| {
+        let limit = message.user.time_to_be_received;
+        // The sender's clock may be ahead of ours.
+        let age = unix_now.saturating_sub(message.user.sent_time.into()).max(u64::from(limit) + 1);
+        Untranslatable::Expired { age, limit }.to_string()
+    });
+    let message = message.ok();
+    let (id, class) = (message.as_deref().map(UserMessage::id), MessageClass::NACK_RECEIVE_TIMEOUT);
+    Misfit { position: stored.position, id, packet: stored.frame, message, class, reason, is_repeat: false }
+}
+
+/// Whether its sender may be told what becomes of it.
+fn wants_answers(message: &UserMessage) -> bool {
+    message.properties.ack_request != AckRequest::default() || message.transaction().is_some()
+}
+
+/// How long a message has waited, by the clock on the wall and by one that nobody sets. That on the wall counts whole seconds, and
+/// those before the last start too; but it may have been set back meanwhile.
+fn waited(by_wall: Duration, steady: Option<Duration>) -> Duration {
+    const SECOND: Duration = Duration::from_secs(1);
+    match steady {
+        Some(steady) if steady.abs_diff(by_wall) < SECOND => steady,
+        Some(steady) => steady.max(by_wall),
+        // So new that it is not put down yet: only the second has changed.
+        None if by_wall <= SECOND => Duration::ZERO,
+        None => by_wall,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longer_wait_counts_and_the_change_of_a_second_does_not() {
+        let millis = Duration::from_millis;
+        for (by_wall, steady, expected) in [
+            (1000, Some(3), 3),
+            (0, Some(900), 900),
+            (11_000, Some(11_400), 11_400),
+            // Set back; set forward; from before the last start.
+            (0, Some(11_400), 11_400),
+            (3_600_000, Some(5), 3_600_000),
+            (60_000, None, 60_000),
+            (1000, None, 0),
+        ] {
+            assert_eq!(waited(millis(by_wall), steady.map(millis)), millis(expected), "{by_wall} {steady:?}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use connector_api::DeliveryError;
+use tracing::field::DisplayValue;
+
+use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::Ground;
+use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
+use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
+
+/// Puts messages of one route aside that can't be forwarded.
+pub(crate) struct Siding {
+    pub(crate) route: Arc<RouteEntry>,
+    pub(crate) ground: Arc<Ground>,
+    /// Tells senders what was read, when they asked.
+    pub(crate) acknowledger: AcknowledgerCell,
+}
+
+/// A message that can't be forwarded.
+pub(crate) struct Misfit {
+    pub(crate) position: Position,
+    pub(crate) id: Option<MessageId>,
+    pub(crate) packet: Bytes,
+    /// When it can be read and its sender may be told.
+    pub(crate) message: Option<Box<UserMessage>>,
+    /// What its sender would be told.
+    pub(crate) class: MessageClass,
+    pub(crate) reason: String,
+    /// Whether the broker may have a copy from an earlier attempt.
+    pub(crate) is_repeat: bool,
+}
+
+impl Siding {
+    /// What the sender of `message` is told with this class.
+    pub(crate) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
+        // Names of ours that are addresses were compared when the message came.
+        const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let acknowledger = message.zip(self.acknowledger.get());
+        acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
+    }
+
+    /// Moves each message to its sub-queue, or to the dead letters if it has none. An error says why the message stays.
+    pub(crate) async fn move_all(&self, misfits: Vec<(Misfit, Option<&str>)>) -> Vec<(Position, Result<(), String>)> {
+        // All are submitted before any is awaited, so that they keep their order and share a sync.
+        let mut moves = Vec::with_capacity(misfits.len());
+        for (misfit, sub_queue) in misfits {
+            let (to, name, answers) = if let Some(sub_queue) = sub_queue {
+                // A sub-queue is part of its queue, so the sender is told nothing.
+                let name = self.route.sub_queue(sub_queue);
+                (self.ground.store.queue_when_made(&name).await, name, Vec::new())
+            } else {
+                let (queue, name) = self.ground.dead_letters.of(misfit.message.as_deref());
+                (Ok(queue), name.to_owned(), self.answers(misfit.message.as_deref(), misfit.class))
+            };
+            moves.push((to.map(|to| self.submit(&misfit, to, answers)), misfit, name, sub_queue.is_some()));
+        }
+        let mut results = Vec::with_capacity(moves.len());
+        for (submitted, misfit, name, is_sub_queue) in moves {
+            let result = async { submitted?.await }.await.map_err(|error| self.note_failure(&misfit, &name, &error));
+            match result {
+                Ok(()) if is_sub_queue => self.note_set_aside(&misfit, &name),
+                Ok(()) => self.note_dead_letter(&misfit, &name),
+                Err(_) => {}
+            }
+            results.push((misfit.position, result));
+        }
+        results
+    }
+
+    /// Counts and logs that a message is in this queue or exchange.
+    pub(crate) fn note_dead_letter(&self, misfit: &Misfit, name: &str) {
+        if misfit.class == MessageClass::NACK_RECEIVE_TIMEOUT {
+            self.route.counters.expired();
+        }
+        self.route.counters.dead_lettered();
+        tracing::warn!(
+            event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
+            source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
+            "a message can't be forwarded and was moved to the dead letters"
+        );
+    }
+
+    /// Logs that the refusal exchange does not take a message either, and adds that to its reason.
+    pub(crate) fn note_untaken(&self, misfit: &mut Misfit, exchange: &str, why: &DeliveryError) {
+        tracing::error!(
+            event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
+            source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %why,
+            "the exchange for refused messages does not take a message; it is kept on this disk only"
+        );
+        misfit.reason = format!("{}; exchange {exchange:?} did not take it: {why}", misfit.reason);
+    }
+
+    fn note_set_aside(&self, misfit: &Misfit, name: &str) {
+        self.route.counters.set_aside();
+        tracing::warn!(
+            event = "message_set_aside", route = %self.route.config.name, queue = %name,
+            source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
+            "a message can't be forwarded and was set aside"
+        );
+    }
+
+    fn submit(
+        &self,
+        misfit: &Misfit,
+        to: QueueId,
+        answers: Vec<NewMessage>,
+    ) -> impl Future<Output = Result<(), StoreError>> + use<> {
+        let why = SetAside {
+            origin: self.route.queue_name.clone(),
+            class: misfit.class.0,
+            reason: misfit.reason.clone(),
+            at: self.ground.clock.unix_now(),
+        };
+        let item = TransferItem { position: misfit.position, is_repeat: misfit.is_repeat, companions: answers };
+        self.ground.store.move_one(self.route.queue, to, item, Reason::Set(why))
+    }
+
+    /// Logs a failed move, and returns the reason for the route's state.
+    fn note_failure(&self, misfit: &Misfit, name: &str, error: &StoreError) -> String {
+        tracing::warn!(
+            event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
+            source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %error,
+            "a message that can't be forwarded could not be set aside either; it stays where it is and holds its route"
+        );
+        format!("a message can't be forwarded ({}), and {name} does not take it: {error}", misfit.reason)
+    }
+}
+
+/// The queue manager that sent it.
+fn machine(id: Option<MessageId>) -> Option<DisplayValue<Guid>> {
+    id.map(|id| tracing::field::display(id.source))
+}
+
+fn shown(id: Option<MessageId>) -> Option<DisplayValue<MessageId>> {
+    id.map(tracing::field::display)
+}

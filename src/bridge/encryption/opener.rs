@@ -1,0 +1,458 @@
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+use super::allowance::{Allowances, Grant};
+use super::attempts::{Attempt, Attempts};
+use super::misses::Misses;
+use crate::bridge::services::cpu_pool::Processors;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::UserMessage;
+use crate::net::Clock;
+use crate::security::{
+    BadJwe, CacheFigures, CipherPolicy, ClearBody, Holding, KeyCache, Keyring, Lookup, OpenedJwe, ProvenKey,
+    ReceivedJwe, SealedBody, Unopened, UnwrappedKeys,
+};
+
+/// Opens encrypted bodies: with a cached key where there is one, else with RSA, where blocking is allowed. Routes that
+/// pass bodies on as they came have none of these. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Opener(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    /// Held for writing while private keys are replaced, and for reading while the cache is asked or added to: what a key
+    /// opened that has gone does not come into the cache behind it. Never held while anybody waits.
+    keyring: RwLock<Arc<Keyring>>,
+    cache: KeyCache,
+    misses: Misses,
+    /// Nanoseconds of RSA.
+    rsa_time: AtomicU64,
+    /// RSA operations are given these in turn, so that a session full of new keys waits behind all others.
+    processors: Processors,
+    /// One of the suspects at a time.
+    suspects: Semaphore,
+    allowances: Allowances,
+    attempts: Attempts,
+    clock: Clock,
+}
+
+/// What an opener did and holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenerFigures {
+    /// The cache of keys of bodies.
+    pub cache: CacheFigures,
+    /// How long RSA operations took, together.
+    pub rsa_time: Duration,
+    /// The private keys.
+    pub private_keys: Vec<Holding>,
+}
+
+/// Who asks for a body, and so for the RSA operation that it may cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asker {
+    /// The bridge itself, for a message that was admitted.
+    Route,
+    /// A sender at an address.
+    Sender { address: IpAddr, repute: Repute },
+}
+
+/// Whether a sender's encrypted keys have been worth the RSA operation that each of them costs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repute {
+    /// As far as is known.
+    Good,
+    /// Its last bodies could not be opened. All such senders together, and those at addresses that bring more new keys than
+    /// they are [allowed](Allowances), get a fifth of one processor: whoever makes keys up must not take RSA away from the
+    /// others.
+    Suspect,
+}
+
+/// A suspect's operation is followed by a rest of so many times its length, during which no other suspect has a turn.
+const REST: u32 = 4;
+
+/// How often somebody who waits for another one's RSA operation looks again when that one gave up.
+const TRIES: usize = 16;
+
+impl Opener {
+    /// With these keys.
+    pub(crate) fn new(keyring: Keyring, cache: KeyCache, processors: Processors, clock: Clock) -> Self {
+        let inner = Inner {
+            keyring: RwLock::new(Arc::new(keyring)),
+            cache,
+            misses: Misses::new(),
+            rsa_time: AtomicU64::new(0),
+            processors,
+            suspects: Semaphore::new(1),
+            allowances: Allowances::new(),
+            attempts: Attempts::new(clock),
+            clock,
+        };
+        Self(Arc::new(inner))
+    }
+
+    /// Those that RSA has here, for others whose work takes long.
+    pub(crate) fn processors(&self) -> Processors {
+        self.0.processors.clone()
+    }
+
+    /// The body of a message, opened when it is encrypted.
+    ///
+    /// # Errors
+    /// One and the same for everything that depends on the key.
+    pub(crate) async fn open(
+        &self,
+        message: &UserMessage,
+        policy: &CipherPolicy,
+        asker: Asker,
+    ) -> Result<ClearBody, Unopened> {
+        if let Some(body) = ClearBody::of(message) {
+            return Ok(body);
+        }
+        self.open_sealed(&SealedBody::of(message, policy)?, policy, asker).await
+    }
+
+    /// An encrypted body, opened.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub(crate) async fn open_sealed(
+        &self,
+        sealed: &SealedBody,
+        policy: &CipherPolicy,
+        asker: Asker,
+    ) -> Result<ClearBody, Unopened> {
+        let Inner { suspects, clock, .. } = &*self.0;
+        let mut standing = None;
+        let mut turn = None;
+        for attempt in 0..TRIES {
+            let (keyring, found) = match asker {
+                Asker::Sender { address, .. } if attempt == 0 => self.look_up_on_arrival(sealed, address),
+                _ => self.look_up(sealed, KeyCache::look_up_again),
+            };
+            let (keys, flight, began) = match found {
+                Lookup::Hit(keys) => return sealed.open(&keys, policy).map(|(body, _)| body),
+                Lookup::Joined(landing) => match landing.await {
+                    Some(keys) => (keys, None, None),
+                    None => continue,
+                },
+                Lookup::Miss(flight) => {
+                    let is_suspect = *standing.get_or_insert_with(|| self.is_suspect(asker));
+                    if is_suspect && turn.is_none() {
+                        // Others would wait in the line of suspects together with it: whoever has the same key does the
+                        // operation himself meanwhile.
+                        drop(flight);
+                        // Semaphores are never closed.
+                        turn = Some(suspects.acquire().await.map_err(|_| Unopened::Closed)?);
+                        continue;
+                    }
+                    let (keys, began) = self.unwrap(&keyring, sealed).await?;
+                    flight.land(&keys);
+                    (keys, Some(flight), Some(began))
+                }
+            };
+            let opened = sealed.open(&keys, policy);
+            if let Ok((_, proven)) = &opened {
+                self.keep(&keyring, proven);
+            }
+            drop(flight);
+            if let (Some(_), Some(began)) = (&turn, began) {
+                clock.sleep((clock.now() - began) * REST).await;
+            }
+            return opened.map(|(body, _)| body);
+        }
+        Err(Unopened::Closed)
+    }
+
+    /// What is in a text that says that it is a JWE: `Ok(None)` when it is none, or is for somebody else, and `None` when the
+    /// bridge is stopping. No key of it is kept, for each has its own.
+    pub(crate) async fn open_jwe(&self, text: &Bytes) -> Option<Result<Option<OpenedJwe>, BadJwe>> {
+        let Inner { keyring, processors, clock, rsa_time, .. } = &*self.0;
+        let keyring = Arc::clone(&keyring.read().unwrap_or_else(PoisonError::into_inner));
+        let (text, clock) = (text.clone(), *clock);
+        let opening = processors.run(move || {
+            let Some(jwe) = ReceivedJwe::read(&text) else { return (Ok(None), Duration::ZERO) };
+            let began = clock.now();
+            (jwe.open(&keyring, &mut rand::rng()), clock.now() - began)
+        });
+        let (opened, took) = opening.await?;
+        rsa_time.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        Some(opened)
+    }
+
+    /// Waits until it is the turn of an encrypted body; a route's always is.
+    pub(crate) async fn attempt(&self, asker: Asker) -> Option<Attempt> {
+        match asker {
+            Asker::Route => None,
+            Asker::Sender { address, .. } => Some(self.0.attempts.begin(address).await),
+        }
+    }
+
+    /// What the cache knows, and the private keys that there are at the same moment.
+    fn look_up(
+        &self,
+        sealed: &SealedBody,
+        search: fn(&KeyCache, &SealedBody, Moment) -> Lookup,
+    ) -> (Arc<Keyring>, Lookup) {
+        let Inner { keyring, cache, clock, .. } = &*self.0;
+        let keyring = keyring.read().unwrap_or_else(PoisonError::into_inner);
+        (Arc::clone(&keyring), search(cache, sealed, clock.now()))
+    }
+
+    /// The one lookup of a message that counts as a hit or a miss.
+    fn look_up_on_arrival(&self, sealed: &SealedBody, address: IpAddr) -> (Arc<Keyring>, Lookup) {
+        let (keyring, found) = self.look_up(sealed, KeyCache::look_up);
+        if matches!(found, Lookup::Miss(_)) {
+            self.0.misses.count(sealed.source(), address);
+            tracing::debug!(
+                event = "key_cache_miss", source_machine = %sealed.source(), address = %address, cipher = %sealed.cipher(),
+                "the symmetric key of a message is not cached and needs an RSA operation"
+            );
+        }
+        (keyring, found)
+    }
+
+    /// The machines with the most misses, for the log.
+    pub(crate) fn most_misses(&self) -> Option<String> {
+        self.0.misses.most()
+    }
+
+    /// Keeps a key that `used` has opened, unless other private keys have come in the meantime.
+    fn keep(&self, used: &Arc<Keyring>, proven: &ProvenKey) {
+        let Inner { keyring, cache, clock, .. } = &*self.0;
+        let current = keyring.read().unwrap_or_else(PoisonError::into_inner);
+        if Arc::ptr_eq(&current, used) {
+            cache.put(proven, clock.now());
+        }
+    }
+
+    /// Opens with these private keys from now on. When one has gone, so has all that it opened.
+    pub(crate) fn replace(&self, keyring: Keyring) {
+        let mut current = self.0.keyring.write().unwrap_or_else(PoisonError::into_inner);
+        let is_all_kept = keyring.opens_all_of(&current);
+        *current = Arc::new(keyring);
+        if !is_all_kept {
+            self.0.cache.clear();
+        }
+    }
+
+    /// Does the RSA operation, and says when it began.
+    async fn unwrap(&self, keyring: &Arc<Keyring>, sealed: &SealedBody) -> Result<(UnwrappedKeys, Moment), Unopened> {
+        let Inner { processors, clock, .. } = &*self.0;
+        let (keyring, body) = (Arc::clone(keyring), sealed.clone());
+        let of_thread = *clock;
+        let unwrapped = processors.run(move || {
+            let began = of_thread.now();
+            let keys = keyring.unwrap(&body, &mut rand::rng());
+            (keys, began, of_thread.now() - began)
+        });
+        let (keys, began, took) = unwrapped.await.ok_or(Unopened::Closed)?;
+        self.0.rsa_time.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        Ok((keys, began))
+    }
+
+    /// Whether the asker has to wait among the suspects. Each operation is taken from what its address is allowed.
+    fn is_suspect(&self, asker: Asker) -> bool {
+        match asker {
+            Asker::Route => false,
+            Asker::Sender { address, repute } => {
+                let grant = self.0.allowances.take(address, self.0.clock.now());
+                if grant == (Grant::Spent { is_news: true }) {
+                    tracing::warn!(
+                        event = "keys_slowed", address = %address,
+                        "messages from an address bring a new key too often: each costs an RSA operation, and theirs have \
+                         to wait"
+                    );
+                }
+                repute == Repute::Suspect || grant != Grant::Given
+            }
+        }
+    }
+
+    /// What it did and holds.
+    pub fn figures(&self) -> OpenerFigures {
+        let Inner { keyring, cache, rsa_time, .. } = &*self.0;
+        OpenerFigures {
+            cache: cache.figures(),
+            rsa_time: Duration::from_nanos(rsa_time.load(Ordering::Relaxed)),
+            private_keys: keyring.read().unwrap_or_else(PoisonError::into_inner).holdings(),
+        }
+    }
+
+    /// Forgets keys whose time is up.
+    pub(crate) fn sweep(&self) {
+        self.0.cache.sweep(self.0.clock.now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::net::Ipv4Addr;
+    use std::num::NonZeroUsize;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::mqqb::wire::{Guid, MessageId, QueueField};
+    use crate::security::{CacheLimits, Cipher, PrivateKey, Provider, SealingKey};
+
+    fn limits(machines: usize, keys_per_machine: usize) -> CacheLimits {
+        let some = |count| NonZeroUsize::new(count).unwrap();
+        CacheLimits {
+            machines: some(machines),
+            keys_per_machine: some(keys_per_machine),
+            lifetime: Duration::from_hours(1),
+        }
+    }
+
+    /// From a machine of that number.
+    fn sealed(machine: u32, sealing: &SealingKey) -> UserMessage {
+        let id = MessageId { source: Guid::derived(Guid::NULL, &machine.to_string()), ordinal: 1 };
+        let mut message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));
+        message.properties.set_body(Bytes::from_static(b"x"), 8);
+        sealing.seal(&mut message).unwrap();
+        message
+    }
+
+    fn sealing_key(key: &PrivateKey) -> SealingKey {
+        SealingKey::generate(Provider::Aes, Cipher::Aes128, key.public(), &mut rand::rng()).unwrap()
+    }
+
+    const fn sender(last: u8, repute: Repute) -> Asker {
+        Asker::Sender { address: IpAddr::V4(Ipv4Addr::new(192, 0, 2, last)), repute }
+    }
+
+    fn opener(key: &PrivateKey) -> Opener {
+        Opener::new(Keyring::new(key), KeyCache::new(limits(100, 100)), Processors::new(1), Clock::start())
+    }
+
+    /// Also when the RSA operation began before it went: nobody joins it, and nothing of it is kept.
+    #[tokio::test]
+    async fn what_a_retired_key_has_opened_goes_with_it() {
+        let (old, new) =
+            (PrivateKey::generate(&mut rand::rng()).unwrap(), PrivateKey::generate(&mut rand::rng()).unwrap());
+        let opener = opener(&old);
+        let message = sealed(1, &sealing_key(&old));
+        let policy = CipherPolicy::default();
+        let body = SealedBody::of(&message, &policy).unwrap();
+        let (used, found) = opener.look_up(&body, KeyCache::look_up);
+        let Lookup::Miss(flight) = found else { unreachable!("nothing was opened yet") };
+        let keys = used.unwrap(&body, &mut rand::rng());
+        let (_, proven) = body.open(&keys, &policy).unwrap();
+
+        let mut both = Keyring::new(&old);
+        for provider in Provider::ALL {
+            both.put(provider, new.clone());
+        }
+        opener.replace(both.clone());
+        assert!(matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Joined(_)), "no key has gone");
+        opener.keep(&opener.look_up(&body, KeyCache::look_up).0, &proven);
+        assert!(matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Hit(_)));
+
+        opener.replace(Keyring::new(&new));
+        opener.keep(&used, &proven);
+        let (_, found) = opener.look_up(&body, KeyCache::look_up);
+        let Lookup::Miss(next) = found else { unreachable!("{found:?}") };
+        flight.land(&keys);
+        drop(flight);
+        assert!(
+            matches!(opener.look_up(&body, KeyCache::look_up).1, Lookup::Joined(_)),
+            "the old flight's end is not the new one's"
+        );
+        drop(next);
+        assert_eq!(opener.open(&message, &policy, Asker::Route).await, Err(Unopened::Closed));
+        assert_eq!(opener.figures().cache.keys, 0);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn suspects_share_a_fifth_of_a_processor_and_keep_nobody_else_waiting() {
+        let key = PrivateKey::generate(&mut rand::rng()).unwrap();
+        let (clock, opener) = (Clock::start(), opener(&key));
+        let open = async |asker| {
+            opener.open(&sealed(1, &sealing_key(&key)), &CipherPolicy::default(), asker).await.unwrap();
+        };
+        // Whoever has brought too many keys is one of them, whether or not they were good. In an hour: none that is used up
+        // comes back while this takes its time.
+        let (address, in_an_hour) = (IpAddr::from([192, 0, 2, 2]), clock.now() + Duration::from_hours(1));
+        while opener.0.allowances.take(address, in_an_hour) == Grant::Given {}
+        let (greedy, bad, good) = (sender(2, Repute::Good), sender(3, Repute::Suspect), sender(1, Repute::Good));
+
+        let (began, before) = (clock.now(), opener.figures().rsa_time);
+        tokio::join!(open(bad), open(greedy), open(greedy));
+        let (took, worked) = (clock.now() - began, opener.figures().rsa_time - before);
+        assert!(took >= worked * (1 + REST), "{took:?} for {worked:?} of RSA");
+
+        let suspects = async { tokio::join!(open(bad), open(greedy), open(greedy)) };
+        let honest = async {
+            open(good).await;
+            open(Asker::Route).await;
+        };
+        tokio::pin!(suspects);
+        // In order, whatever the time: the last of the suspects has its turn behind both of the others.
+        tokio::select! {
+            biased;
+            _ = &mut suspects => unreachable!("they were through first"),
+            () = honest => {}
+        }
+        suspects.await;
+    }
+
+    /// However long the line of suspects is, and whoever has used the key first.
+    #[tokio::test]
+    async fn nobody_waits_for_a_suspect_that_has_the_same_key() {
+        let key = PrivateKey::generate(&mut rand::rng()).unwrap();
+        let opener = opener(&key);
+        let message = sealed(1, &sealing_key(&key));
+        let policy = CipherPolicy::default();
+        let line = opener.0.suspects.acquire().await.unwrap();
+        let suspect = opener.open(&message, &policy, sender(1, Repute::Suspect));
+        let honest = opener.open(&message, &policy, sender(2, Repute::Good));
+        let honest = tokio::time::timeout(Duration::from_secs(120), honest);
+        tokio::pin!(suspect);
+        tokio::select! {
+            biased;
+            _ = &mut suspect => unreachable!("it has no turn"),
+            opened = honest => assert!(opened.is_ok_and(|opened| opened.is_ok())),
+        }
+        drop(line);
+        assert!(suspect.await.is_ok());
+        let cache = opener.figures().cache;
+        assert_eq!((cache.rsa_operations, cache.hits + cache.joined + cache.misses), (1, 2), "each counts once");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn a_thousand_machines_cost_one_rsa_operation_for_each_of_their_keys() {
+        const MACHINES: u32 = 1000;
+        const KEYS: usize = 4;
+        const MESSAGES: usize = 4;
+        // The shortest key: its operations take the least time.
+        let file = format!("{}/tests/fixtures/vectors/keys/qm-local-512.pem", env!("CARGO_MANIFEST_DIR"));
+        let key = PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
+        let policy = CipherPolicy { min_key_bits: 512, ..CipherPolicy::default() };
+        let cache = KeyCache::new(limits(MACHINES as usize, KEYS));
+        let opener = Opener::new(Keyring::new(&key), cache, Processors::new(2), Clock::start());
+        let mut tasks = tokio::task::JoinSet::new();
+        for machine in 0..MACHINES {
+            for _ in 0..KEYS {
+                let message = Arc::new(sealed(machine, &sealing_key(&key)));
+                for _ in 0..MESSAGES {
+                    let (opener, policy, message) = (opener.clone(), policy.clone(), Arc::clone(&message));
+                    let address = IpAddr::V4(Ipv4Addr::from_bits(0x0A00_0000 + machine));
+                    let asker = Asker::Sender { address, repute: Repute::Good };
+                    tasks.spawn(async move { opener.open(&message, &policy, asker).await.is_ok() });
+                }
+            }
+        }
+        assert!(tasks.join_all().await.into_iter().all(|opened| opened));
+        let figures = opener.figures().cache;
+        assert_eq!((figures.rsa_operations, figures.misses), (4000, 4000));
+        assert_eq!(figures.hits + figures.joined, 4000 * (MESSAGES as u64 - 1));
+        assert!(figures.joined > 0, "none came at the same time");
+        assert_eq!((figures.machines, figures.keys, figures.evictions), (1000, 4000, 0));
+    }
+}

@@ -1,0 +1,255 @@
+use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::bridge::peers::locator::Locator;
+use crate::bridge::services::cpu_pool::Processors;
+use crate::config::{Destination, Protection};
+use crate::directory::{Machine, NoKey, Unavailable};
+use crate::mqqb::wire::{FormatName, Guid, SecurityHeader, SecurityItem, UserMessage};
+use crate::net::Clock;
+use crate::security::{
+    CannotSeal, CannotSign, Certificate, Cipher, HashAlgorithm, PrivateKey, Provider, PublicKey, SendKeyCache,
+    SignatureForm, SignatureVersion, Signer,
+};
+
+/// What this queue manager signs with.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    /// Its key.
+    pub key: PrivateKey,
+    /// The certificate with the public half.
+    pub certificate: Certificate,
+}
+
+/// Signs and encrypts what is sent from here (MS-MQQB 3.1.7.1.4, 3.1.7.1.5). Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Sealer(Arc<Inner>);
+
+/// What a sealer does where blocking is allowed.
+#[derive(Debug)]
+pub(crate) struct Inner {
+    own: Guid,
+    credentials: RwLock<Option<Arc<Credentials>>>,
+    locator: Locator,
+    keys: SendKeyCache,
+    processors: Processors,
+    clock: Clock,
+}
+
+/// Why a message does not go out as its route wants it.
+#[derive(Debug)]
+pub(crate) enum Unsealed {
+    /// It never will, and the fault is its own.
+    Refused(String),
+    /// Its destination lacks something that the configuration or the directory can give it.
+    Lacking(String),
+    /// Nobody can say now, or the bridge itself lacks something.
+    Later(String),
+}
+
+impl Unsealed {
+    /// Whether the message waits. What its destination lacks is waited for where a route has no other one; where each message
+    /// names its own, it would keep back those for all others.
+    pub(crate) const fn is_waited_for(&self, destination: &Destination) -> bool {
+        match self {
+            Self::Refused(_) => false,
+            Self::Lacking(_) => matches!(destination, Destination::Fixed(_)),
+            Self::Later(_) => true,
+        }
+    }
+
+    /// In words.
+    pub(crate) fn into_reason(self) -> String {
+        match self {
+            Self::Refused(reason) | Self::Lacking(reason) | Self::Later(reason) => reason,
+        }
+    }
+}
+
+/// Whom a body is encrypted for.
+#[derive(Clone, Debug)]
+pub(crate) struct Receiver {
+    pub(crate) machine: Guid,
+    pub(crate) key: PublicKey,
+    pub(crate) provider: Provider,
+    pub(crate) cipher: Cipher,
+}
+
+impl From<Unavailable> for Unsealed {
+    fn from(unavailable: Unavailable) -> Self {
+        Self::Later(unavailable.to_string())
+    }
+}
+
+impl Sealer {
+    pub(crate) fn new(
+        own: Guid,
+        credentials: Option<Credentials>,
+        locator: Locator,
+        keys: SendKeyCache,
+        processors: Processors,
+        clock: Clock,
+    ) -> Self {
+        let credentials = RwLock::new(credentials.map(Arc::new));
+        Self(Arc::new(Inner { own, credentials, locator, keys, processors, clock }))
+    }
+
+    /// Signs with these from now on.
+    pub(crate) fn replace(&self, credentials: Option<Credentials>) {
+        *self.0.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials.map(Arc::new);
+    }
+
+    /// The message as its route wants it: signed by this queue manager, then encrypted for the machine of
+    /// `destination`. Everything else of it must be complete.
+    pub(crate) async fn seal(
+        &self,
+        mut message: UserMessage,
+        destination: &FormatName,
+        protection: Protection,
+    ) -> Result<UserMessage, Unsealed> {
+        let Protection::Own { sign, encrypt } = protection else { return Ok(message) };
+        let receiver = match encrypt {
+            Some(cipher) => Some(self.receiver(destination, cipher).await?),
+            None if sign.is_none() => return Ok(message),
+            None => None,
+        };
+        let sealed = self.blocking(move |inner| {
+            if let Some(form) = sign {
+                inner.sign(&mut message, form)?;
+            }
+            if let Some(receiver) = receiver {
+                inner.encrypt(&mut message, &receiver).map_err(|why| match why {
+                    CannotSeal::Failed => Unsealed::Later(why.to_string()),
+                    CannotSeal::NoSuchCipher { .. } => Unsealed::Lacking(format!("it can't be encrypted: {why}")),
+                    CannotSeal::Encrypted => Unsealed::Refused(format!("it can't be encrypted: {why}")),
+                })?;
+            }
+            Ok(message)
+        });
+        sealed.await.unwrap_or_else(|| Err(Unsealed::Later("the bridge is stopping".to_owned())))
+    }
+
+    /// Whether there is what any message of a route takes, wherever its route says where it goes.
+    pub(crate) async fn check(&self, destination: &Destination, protection: Protection) -> Result<(), Unsealed> {
+        let Protection::Own { sign, encrypt } = protection else { return Ok(()) };
+        if let (Some(cipher), Destination::Fixed(name)) = (encrypt, destination) {
+            self.receiver(name, cipher).await?;
+        }
+        if sign.is_some() {
+            self.0.credentials()?;
+        }
+        Ok(())
+    }
+
+    /// Does `work` where blocking is allowed, as soon as it is its turn. `None` only when the runtime ends.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Inner) -> T + Send + 'static,
+    ) -> Option<T> {
+        let inner = Arc::clone(&self.0);
+        self.0.processors.run(move || work(&inner)).await
+    }
+
+    pub(crate) fn locator(&self) -> &Locator {
+        &self.0.locator
+    }
+
+    async fn receiver(&self, destination: &FormatName, cipher: Cipher) -> Result<Receiver, Unsealed> {
+        let machine = self.0.locator.machine(destination).await?.ok_or_else(|| {
+            Unsealed::Lacking(format!(
+                "it can't be encrypted: the directory has no machine of {destination} (by its name, not by an address), \
+                 and so no key for it"
+            ))
+        })?;
+        Receiver::of(&machine, cipher).map_err(|why| no_key(&machine, &why))
+    }
+}
+
+/// Of a machine whose published keys are damaged nobody knows whether it has one.
+fn no_key(machine: &Machine, why: &NoKey) -> Unsealed {
+    let why = format!("it can't be encrypted: {why}");
+    if machine.has_damaged_keys { Unsealed::Later(why) } else { Unsealed::Lacking(why) }
+}
+
+impl Inner {
+    fn credentials(&self) -> Result<Arc<Credentials>, Unsealed> {
+        let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
+        credentials
+            .ok_or_else(|| Unsealed::Later("it can't be signed: there is no certificate to sign with".to_owned()))
+    }
+
+    fn sign(&self, message: &mut UserMessage, form: SignatureForm) -> Result<(), Unsealed> {
+        const QUEUE_MANAGER: u16 = 2;
+        let credentials = self.credentials()?;
+        let Credentials { key, certificate } = &*credentials;
+        message.security = Some(SecurityHeader {
+            flags: QUEUE_MANAGER | SecurityHeader::DATA_PRESENT,
+            sender_id: SecurityItem::new(self.own.to_wire().to_vec().into()),
+            ..SecurityHeader::default()
+        });
+        let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
+        signer.sign(message, SignatureVersion::V2, &mut rand::rng()).map_err(|why| match why {
+            CannotSign::Failed(_) => Unsealed::Later(why.to_string()),
+            // The bridge's own, and no message's.
+            CannotSign::OtherKey => Unsealed::Later(format!("it can't be signed: {why}")),
+            why => Unsealed::Refused(format!("it can't be signed: {why}")),
+        })
+    }
+
+    /// Encrypts the body for `receiver`, with a key that was made for it lately or now.
+    pub(crate) fn encrypt(&self, message: &mut UserMessage, receiver: &Receiver) -> Result<(), CannotSeal> {
+        let Receiver { machine, key, provider, cipher } = receiver;
+        let key = self.keys.key_for(*machine, key, *provider, *cipher, self.clock.now(), &mut rand::rng());
+        key?.seal(message)
+    }
+}
+
+impl Receiver {
+    /// The machine, with its key for a cipher.
+    pub(crate) fn of(machine: &Machine, cipher: Cipher) -> Result<Self, NoKey> {
+        let (provider, key) = machine.key_for(cipher)?;
+        Ok(Self { machine: machine.guid, key: key.clone(), provider, cipher })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+    use crate::directory::PublicKeys;
+
+    /// Somebody reads it at three in the morning.
+    #[test]
+    fn a_machine_without_the_key_is_named() {
+        let key = |bits| {
+            let file = format!("{}/tests/fixtures/vectors/keys/qm-local-{bits}.pem", env!("CARGO_MANIFEST_DIR"));
+            PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
+        };
+        let machine = |keys| Machine {
+            guid: Guid::NULL,
+            name: "win01".to_owned(),
+            addresses: Vec::new(),
+            keys,
+            has_damaged_keys: false,
+            certificates: Vec::new(),
+            has_damaged_certificates: false,
+        };
+        let why = |keys, cipher| Receiver::of(&machine(keys), cipher).unwrap_err().to_string();
+        let old = PublicKeys { base: Some(key(512)), enhanced: Some(key(1024)), aes: None };
+        assert_eq!(why(old.clone(), Cipher::Aes256), "machine win01 has no key for aes256 in the directory");
+        assert_eq!(why(PublicKeys::default(), Cipher::Rc2), "machine win01 has no key for rc2 in the directory");
+        assert_eq!(
+            why(PublicKeys::all(key(512)), Cipher::Aes128),
+            "the key of machine win01 for aes128 has 512 bits, and 1024 is the least"
+        );
+        assert_eq!(Receiver::of(&machine(old), Cipher::Rc4).unwrap().provider, Provider::Enhanced);
+        let damaged = Machine { has_damaged_keys: true, ..machine(PublicKeys::default()) };
+        let missing = Receiver::of(&damaged, Cipher::Rc2).unwrap_err();
+        assert!(missing.to_string().ends_with("in the directory; what is published there is damaged"), "{missing}");
+        assert!(matches!(no_key(&damaged, &missing), Unsealed::Later(_)));
+        let none = machine(PublicKeys::default());
+        assert!(matches!(no_key(&none, &Receiver::of(&none, Cipher::Rc2).unwrap_err()), Unsealed::Lacking(_)));
+        let base = PublicKeys { base: Some(key(512)), ..PublicKeys::default() };
+        assert_eq!(Receiver::of(&machine(base), Cipher::Rc4).unwrap().provider, Provider::Base);
+    }
+}

@@ -1,0 +1,630 @@
+//! `mqbridge route explain`: reports where a message to a queue would go and why, using the bridge's own routing code.
+//!
+//! An [`Explainer`] builds the same state from a configuration as a bridge does, but opens no ports or connections. It
+//! passes an example message through admission and translation, without storing or publishing it.
+
+mod memory;
+mod stored;
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use self::memory::Memory;
+pub(crate) use self::stored::StoredNames;
+use crate::bridge::encryption::opener::{Asker, Repute};
+use crate::bridge::encryption::sealer::Sealer;
+use crate::bridge::msmq_in::examination::{Examiner, NotAdmitted, Session};
+use crate::bridge::peers::locator::Locator;
+use crate::bridge::peers::return_addresses::ReturnAddresses;
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::registered::{Records, take_over};
+use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::routes::{FIRST_PRIVATE_ID, RouteEntry, RouteTable, RouteTableError, listed_access, private_id};
+use crate::bridge::runtime::{admission, foundation, opener};
+use crate::bridge::services::live::Live;
+use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::translate::{Contents, Found, to_amqp};
+use crate::config::{Accepts, BodyConversion, BodyPolicy, Config, Destination, ReturnRoute, Settings, check_sendable};
+use crate::directory::{Directory, PathName, Unavailable};
+use crate::mqqb::wire::{
+    BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
+    TxSequenceId, UserMessage, WideText,
+};
+use crate::net::Clock;
+use crate::security::{ClearBody, Keyring, SendKeyCache};
+use crate::store::{Store, StoreError, StoreOptions};
+
+/// Explains how messages would be routed under a configuration.
+pub struct Explainer {
+    admission: Admission,
+    examiner: Examiner,
+    locator: Locator,
+    return_routes: Vec<ReturnRoute>,
+    /// The names of the routes whose queues have no number yet.
+    unnumbered: BTreeSet<String>,
+    /// The names of the routes that have `from.private_id` in their files.
+    fixed: BTreeSet<String>,
+    own: Guid,
+    clock: Clock,
+}
+
+/// The properties of the example message whose routing is explained.
+#[derive(Clone, Debug, Default)]
+pub struct Example {
+    /// The message label.
+    pub label: Option<String>,
+    /// The application-specific number (`AppSpecific`).
+    pub app_specific: u32,
+    /// The MSMQ body type.
+    pub body_type: u32,
+    /// The SID that the message claims as its sender.
+    pub sender: Option<Sid>,
+    /// The response queue.
+    pub response_queue: Option<FormatName>,
+    /// The delivery mode; defaults to one that the route accepts.
+    pub delivery: Option<ExampleDelivery>,
+    /// The GUID of the sending queue manager.
+    pub machine: Option<Guid>,
+    /// The local address that the sender connects to.
+    pub called: Option<IpAddr>,
+}
+
+/// The delivery mode of an example message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExampleDelivery {
+    /// Express delivery: the sender keeps the message in memory.
+    Express,
+    /// Recoverable delivery: the sender keeps the message on disk.
+    Recoverable,
+    /// Recoverable delivery within a transaction.
+    Transactional,
+}
+
+/// The explanation for one format name.
+#[derive(Clone, Debug, Serialize)]
+pub struct Element {
+    /// The format name in its canonical spelling.
+    pub format_name: String,
+    /// What happens to a message sent to this name.
+    pub verdict: Verdict,
+    /// The reason for the verdict, as a sentence.
+    pub because: String,
+    /// The route that accepts the message.
+    pub route: Option<RouteShown>,
+    /// The queue's admission rules, each with the class used to refuse a violation.
+    pub admits: Vec<Line>,
+    /// The result for the example message.
+    pub example: Option<Outcome>,
+    /// How each kind of response queue maps to `reply-to`.
+    pub replies: Vec<Line>,
+    /// What happens when a message cannot be forwarded.
+    pub failures: Vec<Line>,
+    /// How the queue is reached, if it is on another machine.
+    pub way: Option<Way>,
+    /// Caveats, such as behaviour that cannot be determined offline.
+    pub notes: Vec<String>,
+}
+
+/// How the bridge treats a message sent to a format name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// A route accepts the message and forwards it to the broker.
+    Taken,
+    /// The queue is on another machine, and a route from a broker sends to it.
+    LeadsElsewhere,
+    /// The bridge refuses the message.
+    Refused,
+}
+
+/// A description of the route that serves a queue.
+#[derive(Clone, Debug, Serialize)]
+pub struct RouteShown {
+    /// The route name.
+    pub name: String,
+    /// The MSMQ queue name.
+    pub queue: String,
+    /// The format names that senders can use besides the direct one.
+    pub format_names: Vec<String>,
+    /// The connector that the route publishes to.
+    pub connector: String,
+    /// The exchange that the route publishes to.
+    pub exchange: String,
+    /// The routing key template.
+    pub routing_key: String,
+    /// Whether the routing key is an address of AMQP 1.0.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_address: bool,
+    /// The meaning of each placeholder in the routing key.
+    pub placeholders: Vec<Line>,
+    /// `transparent` or `non-transparent`.
+    pub mode: &'static str,
+}
+
+/// One row of an explanation: a subject and its description.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Line {
+    /// The subject of the row.
+    pub what: String,
+    /// The description of the subject.
+    pub is: String,
+    /// The acknowledgment class sent for a message that violates this rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    /// The `outcome` value that logs and metrics use for such a refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<String>,
+}
+
+/// An AMQP property or header of the example message, and the source of its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Origin {
+    /// The property or header name.
+    pub name: String,
+    /// The value in the example message.
+    pub value: String,
+    /// The source of the value.
+    pub from: String,
+}
+
+/// The result of routing the example message.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "kebab-case", tag = "becomes")]
+pub enum Outcome {
+    /// The message is published.
+    Published {
+        /// The target exchange.
+        exchange: String,
+        /// The routing key.
+        routing_key: String,
+        /// The AMQP properties.
+        properties: Vec<Origin>,
+        /// The AMQP headers.
+        headers: Vec<Origin>,
+    },
+    /// The message is refused.
+    Refused {
+        /// The class of the negative acknowledgment.
+        class: String,
+        /// The `outcome` value in logs and metrics.
+        outcome: String,
+        /// The reason, as it would be logged.
+        why: String,
+    },
+    /// The message is stored but cannot be translated to AMQP, so it is set aside.
+    SetAside {
+        /// Why the translation fails.
+        why: String,
+    },
+    /// Admission cannot be decided now, so the message would stay with its sender.
+    Held {
+        /// Why no decision is possible.
+        why: String,
+    },
+}
+
+/// How the bridge reaches a queue on another machine.
+#[derive(Clone, Debug, Serialize)]
+pub struct Way {
+    /// The routes that send to the queue.
+    pub routes: Vec<WayRoute>,
+    /// How the machine's address is resolved.
+    pub found_by: String,
+    /// The machine's addresses, as far as they are known without a DNS query.
+    pub addresses: Vec<String>,
+}
+
+/// A route to a queue of another machine.
+#[derive(Clone, Debug, Serialize)]
+pub struct WayRoute {
+    /// The route name.
+    pub name: String,
+    /// The connector that the route consumes from.
+    pub connector: String,
+    /// The broker queue that the route consumes.
+    pub queue: String,
+    /// Why the route matches the format name.
+    pub because: String,
+    /// The outgoing queue in which the route's messages wait.
+    pub outgoing_queue: String,
+    /// Whether messages are signed and encrypted.
+    pub protection: String,
+    /// What becomes of bodies, when they are converted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+}
+
+/// Returns a typical body for a body type, and the type of that body. An empty body would not be converted.
+fn sample_body(body_type: u32) -> (&'static [u8], u32) {
+    /// An empty string in .NET's binary form.
+    const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\0\x0b";
+    match body_type {
+        0 => (b"<string/>", 0),
+        768 => (BINARY, 768),
+        _ => (b"a\0", 8),
+    }
+}
+
+/// An error that prevents an explanation.
+#[derive(Debug, thiserror::Error)]
+pub enum Cannot {
+    /// The routes contradict each other.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Routes(Vec<RouteTableError>),
+    /// The in-memory store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The directory is unavailable.
+    #[error(transparent)]
+    Directory(#[from] Unavailable),
+}
+
+impl From<Vec<RouteTableError>> for Cannot {
+    fn from(errors: Vec<RouteTableError>) -> Self {
+        Self::Routes(errors)
+    }
+}
+
+impl Explainer {
+    /// Creates an explainer for a configuration. `numbers` holds the known private queue numbers, by lower-case queue
+    /// path.
+    ///
+    /// # Errors
+    /// Fails if a bridge could not start with this configuration either.
+    pub async fn new(
+        config: Config,
+        own: Guid,
+        numbers: &BTreeMap<String, u32>,
+        directory: Option<Arc<dyn Directory>>,
+        clock: Clock,
+    ) -> Result<Self, Cannot> {
+        Self::with_settings(config.into(), own, &StoredNames::of_numbers(numbers.clone()), directory, clock).await
+    }
+
+    /// Like [`Self::new`], but with route options and the directory records that the bridge has stored.
+    pub(crate) async fn with_settings(
+        Settings { mut config, options }: Settings,
+        own: Guid,
+        stored: &StoredNames,
+        directory: Option<Arc<dyn Directory>>,
+        clock: Clock,
+    ) -> Result<Self, Cannot> {
+        /// This store never holds a message, so minimal limits suffice.
+        const OPTIONS: StoreOptions =
+            StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
+        let store = Store::open_on(Arc::new(Memory::default()), OPTIONS)?;
+        stored.copy_records(&store).await?;
+        let records = Records::load(&store)?;
+        let mut unnumbered = BTreeSet::new();
+        let fixed: BTreeSet<String> = config
+            .routes
+            .iter()
+            .filter(|route| route.from.private_id.is_some())
+            .map(|route| route.name.clone())
+            .collect();
+        let of_file = directory.as_ref().filter(|directory| !directory.is_kept_elsewhere());
+        for (index, route) in config.routes.iter_mut().enumerate() {
+            let queue = options.foreign.queue_name(route).to_lowercase();
+            let mut known = stored.numbers.get(&queue).map(|&id| private_id(id, &queue, &records));
+            if let (None, Some(directory)) = (known, of_file) {
+                let machine = options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+                let path = PathName { machine, queue: route.from.queue.clone() };
+                known = directory.queue_by_path(&path).await?.and_then(|queue| queue.private_id);
+            }
+            if route.from.private_id.is_none() && known.is_none() {
+                unnumbered.insert(route.name.clone());
+            }
+            // If the number is unknown, use a placeholder that no real queue gets.
+            let unknown = u32::MAX.saturating_sub(u32::try_from(index).unwrap_or(FIRST_PRIVATE_ID));
+            route.from.private_id = route.from.private_id.or(known).or(Some(unknown));
+        }
+        let manager = &config.queue_manager;
+        let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
+        let opener = opener(&config, Keyring::default(), clock);
+        let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::default());
+        let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
+        let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
+        let sealer = Sealer::new(own, None, locator.clone(), keys, opener.processors(), clock);
+        let foundation = foundation(&config, own, &store, (&opener, &sealer), &locator).await;
+        let routes =
+            RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
+        match &directory {
+            Some(directory) if directory.is_kept_elsewhere() => {
+                routes.foreign().learn_guids(directory.as_ref()).await;
+                for route in routes.entries() {
+                    // A failed lookup is reported later, when a message is explained.
+                    let _ = route.ask(directory.as_ref(), false).await;
+                }
+            }
+            Some(directory) => {
+                take_over(&routes, directory.as_ref(), &manager.name, |route| fixed.contains(&route.config.name));
+            }
+            None => {}
+        }
+        let admission = admission(manager, own, &Live::new(routes));
+        let return_routes = config.return_routes;
+        Ok(Self { admission, examiner, locator, return_routes, unnumbered, fixed, own, clock })
+    }
+
+    /// Explains what happens to the example message if it is sent to `name`.
+    ///
+    /// # Errors
+    /// Fails if the directory is unavailable.
+    pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<Element, Cannot> {
+        let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        let rejection = match self.admission.find(name, called) {
+            Ok(route) => return Ok(self.taken(name, &route, example, called).await),
+            Err(rejection) => rejection,
+        };
+        let undecided = self.admission.undecided_name(name, &rejection);
+        match (self.way(name).await, undecided) {
+            (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
+            (_, Some(why)) => {
+                Ok(Element { because: why.clone(), example: Some(Outcome::Held { why }), ..refused(name, &rejection) })
+            }
+            (way, None) => way.map(|_| refused(name, &rejection)),
+        }
+    }
+
+    async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> Element {
+        let config = &route.config;
+        let mut notes = words::notes(config);
+        let mut format_names = route.format_names(self.own);
+        // Every route has a `from.private_id` here, which would hide the directory's number.
+        let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));
+        for name in &mut format_names {
+            if let (FormatName::Private { id, .. }, Some(registered)) = (name, registered) {
+                *id = registered;
+            }
+        }
+        if self.unnumbered.contains(&config.name) {
+            notes.push("the queue gets its PRIVATE= number when the bridge first runs with this route".to_owned());
+            format_names.retain(|name| !matches!(name, FormatName::Private { .. }));
+        }
+        let message = self.message(name, route, example);
+        Element {
+            format_name: name.to_string(),
+            verdict: Verdict::Taken,
+            because: match &route.computer {
+                Some(computer) => format!(
+                    "the bridge stands in for foreign computer {}, and a route has the queue",
+                    computer.config.name
+                ),
+                None => self.because(name, called),
+            },
+            route: Some(RouteShown {
+                name: config.name.clone(),
+                queue: route.queue_name.clone(),
+                format_names: format_names.iter().map(ToString::to_string).collect(),
+                connector: config.to.connector.clone(),
+                exchange: config.to.exchange.clone(),
+                routing_key: config.to.routing_key.to_string(),
+                is_address: config.to.is_address,
+                placeholders: words::placeholders(&config.to.routing_key),
+                mode: words::mode(config.mode),
+            }),
+            admits: words::admits(route, self.admission.max_message()),
+            example: Some(self.outcome(message, called).await),
+            replies: words::replies(&self.return_routes),
+            failures: words::failures(route),
+            way: None,
+            notes,
+        }
+    }
+
+    /// Describes the rule by which the name refers to this machine.
+    fn because(&self, name: &FormatName, called: IpAddr) -> String {
+        match name {
+            FormatName::Direct(direct) => match self.admission.names().why(direct, called) {
+                Some(why) => format!("\"{}\" is {why}, and a route has the queue", direct.address),
+                None => String::new(),
+            },
+            FormatName::Private { machine, id, .. } if machine.is_null() => {
+                format!("a null GUID means this machine, and {id:08X} is the number of the queue")
+            }
+            FormatName::Private { machine, id, .. } => {
+                format!("{machine} is this queue manager, and {id:08X} is the number of the queue")
+            }
+            _ => "the GUID is that of the queue".to_owned(),
+        }
+    }
+
+    /// Builds the MSMQ message that a sender would send for the example.
+    fn message(&self, name: &FormatName, route: &RouteEntry, example: &Example) -> UserMessage {
+        const ANOTHER_MACHINE: &str = "the machine of an example";
+        let now = u32::try_from(self.clock.unix_now()).unwrap_or(BaseHeader::INFINITE);
+        let source = example.machine.unwrap_or_else(|| Guid::derived(self.own, ANOTHER_MACHINE));
+        let machine = route.queue_manager(self.own);
+        let destination = match name {
+            FormatName::Private { id, .. } => QueueField::PrivateOnDestination(*id),
+            name => QueueField::naming(name, machine).unwrap_or(QueueField::None),
+        };
+        let id = MessageId { source, ordinal: 1 };
+        let mut message = UserMessage::new(id, now, machine, destination);
+        let wanted = match route.config.from.accepts {
+            Accepts::Transactional => ExampleDelivery::Transactional,
+            Accepts::NonTransactional | Accepts::Both => ExampleDelivery::Recoverable,
+        };
+        message.delivery = match example.delivery.unwrap_or(wanted) {
+            ExampleDelivery::Express => DeliveryMode::Express,
+            ExampleDelivery::Recoverable => DeliveryMode::Recoverable,
+            ExampleDelivery::Transactional => DeliveryMode::Transactional(TransactionHeader {
+                flags: TransactionHeader::FIRST | TransactionHeader::LAST | 1 << 4,
+                sequence_id: TxSequenceId { timestamp: now, ordinal: 1 },
+                sequence_number: 1,
+                previous_sequence_number: 0,
+                connector_queue_manager: None,
+            }),
+        };
+        let response = example.response_queue.as_ref().and_then(|queue| QueueField::naming(queue, machine));
+        message.user.response = response.unwrap_or(QueueField::None);
+        message.properties.label = example.label.as_deref().map(WideText::from_text);
+        message.properties.app_specific = example.app_specific;
+        message.properties.set_body(bytes::Bytes::new(), example.body_type);
+        if let Some(sid) = &example.sender {
+            message.security.get_or_insert_default().set_user(sid);
+        }
+        message
+    }
+
+    /// Passes a message through encoding, admission, the security checks and translation, like a real one.
+    async fn outcome(&self, message: UserMessage, called: IpAddr) -> Outcome {
+        let (mut message, size) = match over_the_wire(&message) {
+            Ok(arrived) => arrived,
+            Err(why) => return Outcome::Held { why },
+        };
+        let now = self.clock.unix_now();
+        let route = match self.admission.judge(&message, size, called, now) {
+            Ok(route) => route,
+            Err(rejection) => return Outcome::refused(&rejection),
+        };
+        let marks = if Examiner::is_needed(&message, &route) {
+            let (_open, mut session) = Session::begin();
+            let asker = Asker::Sender { address: called, repute: Repute::Good };
+            match self.examiner.examine(&message, &route, asker, &mut session).await {
+                Ok(examined) => examined.marks,
+                Err(NotAdmitted::Refused(rejection)) => return Outcome::refused(&rejection),
+                Err(NotAdmitted::Later(why)) => return Outcome::Held { why },
+            }
+        } else {
+            Marks::default()
+        };
+        if let Some(body) = route.config.to.body {
+            let (sample, body_type) = sample_body(message.properties.body_type);
+            if body.policy == BodyPolicy::SetAside
+                && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
+            {
+                return Outcome::SetAside { why: format!("the body cannot be converted: {why}") };
+            }
+            message.properties.set_body(sample.into(), body_type);
+        }
+        let contents = match (&route.handling, ClearBody::of(&message)) {
+            (super::Handling::NonTransparent { .. }, Some(body)) => Contents::Clear(body),
+            _ => Contents::AsItCame,
+        };
+        match to_amqp(&message, &route, now, false, Found { contents, marks }) {
+            Ok(published) => words::published(&published, route.config.to.is_address),
+            Err(untranslatable) => Outcome::SetAside { why: untranslatable.to_string() },
+        }
+    }
+
+    /// Returns how a queue on another machine is reached, or `None` if no route can send to it.
+    async fn way(&self, name: &FormatName) -> Result<Option<Way>, Cannot> {
+        if check_sendable(name).is_err() {
+            return Ok(None);
+        }
+        let mut routes = Vec::new();
+        let mut called = None;
+        for route in &self.return_routes {
+            let (to, because) = match &route.to.queue {
+                Destination::Fixed(to) if is_same(to, name) => (to, "its to.queue is this name".to_owned()),
+                Destination::Fixed(to) => {
+                    let spellings = self.locator.spellings(to).await?;
+                    if !spellings.iter().any(|spelling| is_same(spelling, name)) {
+                        continue;
+                    }
+                    (to, format!("its to.queue is {to}, which is the same queue according to the directory"))
+                }
+                Destination::ReplyTo => (name, "it sends each message to the queue named in reply-to".to_owned()),
+            };
+            called.get_or_insert(to);
+            routes.push(WayRoute {
+                name: route.name.clone(),
+                connector: route.from.connector.clone(),
+                queue: route.from.queue.clone(),
+                because,
+                outgoing_queue: format!("{PREFIX}{to}"),
+                protection: words::protection(route.protection),
+                body: route.to.body.map(BodyConversion::<msmq_bodies::Target>::describe),
+            });
+        }
+        // Resolve the machine by the name configured in the route, as the route itself does.
+        let Some(called) = called else { return Ok(None) };
+        if let Some((name, addresses)) = self.locator.configured(called).await? {
+            let found_by = format!("[addresses] lists the machine {name}");
+            return Ok(Some(Way { routes, found_by, addresses: addresses.iter().map(ToString::to_string).collect() }));
+        }
+        let machine = self.locator.machine(called).await?;
+        let found_by = match (&machine, called) {
+            (Some(machine), _) => format!("the directory has the machine {}, {}", machine.name, machine.guid),
+            (None, FormatName::Direct(direct)) => {
+                format!(
+                    "the machine is in neither [addresses] nor the directory; \"{}\" is resolved through DNS \
+                     when connecting",
+                    direct.address
+                )
+            }
+            (None, FormatName::Private { machine, .. }) => format!(
+                "queue manager {machine} is not in the directory; it can be reached only after it has sent a \
+                 message to this bridge"
+            ),
+            (None, _) => "the queue is not in the directory, so its machine is unknown".to_owned(),
+        };
+        let addresses = machine.map(|machine| machine.addresses.iter().map(ToString::to_string).collect());
+        Ok(Some(Way { routes, found_by, addresses: addresses.unwrap_or_default() }))
+    }
+}
+
+impl Outcome {
+    fn refused(rejection: &Rejection) -> Self {
+        let terms = rejection.terms();
+        Self::Refused { class: terms.class.to_string(), outcome: terms.reason.to_owned(), why: rejection.to_string() }
+    }
+}
+
+fn elsewhere(name: &FormatName, way: Way, rejection: &Rejection) -> Element {
+    Element {
+        verdict: Verdict::LeadsElsewhere,
+        because: "the queue is on another machine, and a route from a broker sends to it".to_owned(),
+        way: Some(way),
+        example: None,
+        notes: std::iter::once(format!(
+            "a message sent to this bridge under this name is refused as {}: {rejection}",
+            rejection.terms().class
+        ))
+        .chain(left_with_sender(rejection))
+        .collect(),
+        ..refused(name, rejection)
+    }
+}
+
+fn refused(name: &FormatName, rejection: &Rejection) -> Element {
+    Element {
+        format_name: name.to_string(),
+        verdict: Verdict::Refused,
+        because: rejection.to_string(),
+        route: None,
+        admits: Vec::new(),
+        example: Some(Outcome::refused(rejection)),
+        replies: Vec::new(),
+        failures: Vec::new(),
+        way: None,
+        notes: left_with_sender(rejection).into_iter().collect(),
+    }
+}
+
+fn left_with_sender(rejection: &Rejection) -> Option<String> {
+    rejection.is_for_others().then(|| "a transactional message is not refused: it stays with its sender".to_owned())
+}
+
+/// MSMQ compares names without regard to case.
+fn is_same(a: &FormatName, b: &FormatName) -> bool {
+    a.to_string().eq_ignore_ascii_case(&b.to_string())
+}
+
+/// Encodes and decodes a message. Returns the decoded message and its size on the wire.
+fn over_the_wire(message: &UserMessage) -> Result<(UserMessage, usize), String> {
+    let packet = message.to_packet().map_err(|error| error.to_string())?;
+    let size = packet.len();
+    let frame = Frame::new(packet).map_err(|error| error.to_string())?;
+    match Packet::decode(&frame).map_err(|error| error.to_string())? {
+        Packet::User(message) => Ok((*message, size)),
+        other => Err(format!("the example message was decoded as {}", other.name())),
+    }
+}

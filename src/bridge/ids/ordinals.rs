@@ -1,0 +1,203 @@
+//! Ids for the bridge's own messages.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::mqqb::wire::{Guid, MessageId};
+use crate::net::Clock;
+use crate::store::{Store, StoreError};
+
+/// Identifiers for messages of our own: none is given out twice, whatever happens to the process. They are taken from
+/// the store in blocks, so that none costs a commit.
+#[derive(Clone, Debug)]
+pub struct Ordinals {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    own: Guid,
+    store: Store,
+    state: Mutex<State>,
+    filled: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    blocks: VecDeque<Range<u32>>,
+    /// Where the last block ends.
+    end: u32,
+    filling: bool,
+    /// Absent if the store alone decides where blocks begin.
+    gaps: Option<GapWatch>,
+}
+
+/// Detects that the wall clock has moved on without the process.
+pub(crate) struct GapWatch {
+    clock: Clock,
+    last_seen: Duration,
+    /// The gaps since the last id.
+    missed: Duration,
+    on_gap: Box<dyn Fn() + Send>,
+}
+
+/// Numbers taken at once; what is left of them at a stop is never used.
+/// Taken anew when half are left: far more than can wait for the store at a time.
+const BLOCK: u32 = 65_536;
+/// More ids than a bridge uses in a second, on average.
+const MAX_RATE: u128 = 65_536;
+/// A shorter gap is a busy machine.
+const MIN_GAP: Duration = Duration::from_secs(10);
+
+/// At least as many ids as can be used in this time, up to 2^30. A skip never comes round to the ids that were used last,
+/// and two that differ by less than four hours end at different ids.
+pub(crate) fn ids_to_skip(elapsed: Duration) -> u32 {
+    let ids = elapsed.as_micros() * MAX_RATE / 1_000_000;
+    (if ids < 1 << 31 { ids } else { (1 << 30) + ids % (1 << 30) }) as u32
+}
+
+impl Ordinals {
+    /// Of the queue manager `own`, beginning with a first block.
+    pub async fn new(own: Guid, store: Store) -> Result<Self, StoreError> {
+        let first = store.take_ordinals(BLOCK).await?;
+        Ok(Self::with_block(own, store, first, None))
+    }
+
+    /// Begins at `first`, and skips ids after each gap. Call [`Self::observe_clock`] about once a second.
+    pub(crate) async fn starting_at(own: Guid, store: Store, first: u32, gaps: GapWatch) -> Result<Self, StoreError> {
+        let first = store.take_ordinals_from(Some(first), BLOCK).await?;
+        Ok(Self::with_block(own, store, first, Some(gaps)))
+    }
+
+    fn with_block(own: Guid, store: Store, first: u32, gaps: Option<GapWatch>) -> Self {
+        let mut state = State { blocks: VecDeque::new(), end: first, filling: false, gaps };
+        state.add_block(first);
+        Self { shared: Arc::new(Shared { own, store, state: Mutex::new(state), filled: Notify::new() }) }
+    }
+
+    /// The next identifier; `None` when there is none at hand because the store does not write.
+    pub fn try_next(&self) -> Option<MessageId> {
+        let mut state = self.state();
+        let mut ordinal = None;
+        while let Some(block) = state.blocks.front_mut() {
+            ordinal = block.next();
+            if ordinal.is_some() {
+                break;
+            }
+            state.blocks.pop_front();
+        }
+        let left: usize = state.blocks.iter().map(ExactSizeIterator::len).sum();
+        if left < BLOCK as usize / 2 && !state.filling {
+            state.filling = true;
+            self.fill(state.gaps.is_some().then_some(state.end));
+        }
+        drop(state);
+        ordinal.map(|ordinal| MessageId { source: self.shared.own, ordinal })
+    }
+
+    /// The next identifier, once there is one. Cancel safe.
+    pub async fn next(&self) -> MessageId {
+        loop {
+            let mut filled = std::pin::pin!(self.shared.filled.notified());
+            filled.as_mut().enable();
+            if let Some(id) = self.try_next() {
+                return id;
+            }
+            filled.await;
+        }
+    }
+
+    /// Keeps idle time from looking like a gap.
+    pub(crate) fn observe_clock(&self) {
+        if let Some(gaps) = &mut self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).gaps {
+            gaps.observe();
+        }
+    }
+
+    /// The next number, without taking it.
+    pub(crate) fn peek(&self) -> u32 {
+        self.state().next()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::take_gap) {
+            // This block needs no reservation: a start after a crash would skip it because of the time.
+            let first = state.next().wrapping_add(ids_to_skip(gap));
+            state.blocks.clear();
+            state.add_block(first.max(1));
+        }
+        state
+    }
+
+    fn fill(&self, from: Option<u32>) {
+        let shared = Arc::clone(&self.shared);
+        tokio::spawn(async move {
+            let taken = shared.store.take_ordinals_from(from, BLOCK).await;
+            let mut state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+            state.filling = false;
+            match taken {
+                // A gap has made it obsolete.
+                Ok(_) if from.is_some_and(|from| from != state.end) => {}
+                Ok(first) => state.add_block(first),
+                // Whoever wants a number asks again; the store says what is the matter with it.
+                Err(error) => {
+                    tracing::debug!(event = "ordinals_not_taken", reason = %error, "no numbers for messages of our own");
+                }
+            }
+            drop(state);
+            shared.filled.notify_waiters();
+        });
+    }
+}
+
+impl State {
+    fn add_block(&mut self, first: u32) {
+        self.end = first.saturating_add(BLOCK);
+        self.blocks.push_back(first..self.end);
+    }
+
+    fn next(&self) -> u32 {
+        self.blocks.front().map_or(self.end, |block| block.start)
+    }
+}
+
+impl GapWatch {
+    /// `on_gap` is called before the first id after a gap is given out.
+    pub(crate) fn new(clock: Clock, on_gap: impl Fn() + Send + 'static) -> Self {
+        Self { clock, last_seen: clock.since_epoch(), missed: Duration::ZERO, on_gap: Box::new(on_gap) }
+    }
+
+    fn observe(&mut self) {
+        let now = self.clock.since_epoch();
+        let before = std::mem::replace(&mut self.last_seen, now);
+        if now >= before + MIN_GAP {
+            self.missed += now - before;
+        }
+        // A step of the clock that is undone in time was no gap.
+        self.missed = self.missed.saturating_sub(before.saturating_sub(now));
+    }
+
+    fn take_gap(&mut self) -> Option<Duration> {
+        self.observe();
+        let gap = Some(std::mem::take(&mut self.missed)).filter(|gap| *gap >= MIN_GAP)?;
+        tracing::info!(
+            event = "time_gap",
+            gap_s = gap.as_secs(),
+            "the process was suspended or the clock was set forward; skipping message ids and starting new sequences"
+        );
+        (self.on_gap)();
+        Some(gap)
+    }
+}
+
+impl fmt::Debug for GapWatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GapWatch").field("last_seen", &self.last_seen).finish_non_exhaustive()
+    }
+}

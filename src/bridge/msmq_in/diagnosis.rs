@@ -1,0 +1,78 @@
+//! Names the setting behind a refusal, where a [`Rejection`] alone does not show it.
+
+use crate::bridge::routes::rejection::Rejection;
+use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
+use crate::mqqb::wire::UserMessage;
+use crate::security::{BadSignature, Unopened, WrongOwner};
+use crate::telemetry::Advice;
+
+/// A refusal as the operator reads it.
+pub(crate) struct Diagnosis {
+    /// For the log and for dead letters.
+    pub(crate) reason: String,
+    /// For `status` and the page, in place of the general text of the outcome. Contains no text from the message.
+    pub(crate) advice: Option<Advice>,
+}
+
+impl Diagnosis {
+    pub(crate) fn of(rejection: &Rejection, message: &UserMessage, route: Option<&Route>) -> Self {
+        let advice = route.and_then(|route| advise(rejection, message, route));
+        let reason = match (&advice, rejection) {
+            (None, _) => rejection.to_string(),
+            // Its own text names the certificate.
+            (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),
+            (Some(Advice { cause, remedy }), _) => format!("{cause}; {remedy}"),
+        };
+        Self { reason, advice }
+    }
+}
+
+fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<Advice> {
+    let allow = |choice| {
+        let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));
+        format!("to allow it, write {line} in route {}", route.name)
+    };
+    let lower = |key: &str, value: String| {
+        format!("change the sender's setting, or write from.{key} = \"{value}\" in route {}", route.name)
+    };
+    let remedy = match rejection {
+        Rejection::Unopened(Unopened::Cipher(cipher)) => allow(CipherChoice::of(*cipher)),
+        Rejection::Unopened(Unopened::ShortKey { found, .. })
+        | Rejection::BadSignature(BadSignature::ShortKey { found, .. })
+            if *found >= CipherChoice::SHORT_KEY_BITS =>
+        {
+            allow(CipherChoice::Rsa512)
+        }
+        Rejection::BadSignature(BadSignature::WeakHash { found, .. }) => {
+            lower("min_hash", found.to_string().to_lowercase().replace('-', ""))
+        }
+        Rejection::BadSignature(BadSignature::WeakVersion { found, .. }) => lower("min_signature", found.to_string()),
+        Rejection::BadSignature(BadSignature::ObsoleteHash(_)) => "let the sender sign with SHA-256".to_owned(),
+        Rejection::WrongOwner { wrong: WrongOwner::UnknownSender, has_directory: false, .. } => {
+            return Some(Advice {
+                cause: "the message is signed and names its sender, and there is no [directory] to look it up in"
+                    .into(),
+                remedy: "add [directory] to the main file, register the certificate (mqbridge directory add-cert) and \
+                         restart; or let the sender omit its SID (AttachSenderId = false)"
+                    .into(),
+            });
+        }
+        Rejection::Unproven { .. }
+            if route.mode == SecurityMode::Transparent && message.is_signed() && message.is_encrypted() =>
+        {
+            return Some(Advice {
+                cause:
+                    "the message is signed and encrypted, and a transparent route can't verify the signature without \
+                        decrypting the body"
+                        .into(),
+                remedy: format!(
+                    "in route {} write from.authenticate = \"optional\" (and clear mSMQAuthenticate in Active Directory) \
+                     and let the consumer verify, or write security.mode = \"non-transparent\"",
+                    route.name
+                ),
+            });
+        }
+        _ => return None,
+    };
+    Some(Advice { cause: rejection.to_string(), remedy })
+}

@@ -1,0 +1,478 @@
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::bridge::encryption::attempts::Attempt;
+use crate::bridge::encryption::opener::Asker;
+use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::rejection::{Rejection, SendersList};
+use crate::bridge::routes::{Handling, RouteEntry};
+use crate::bridge::services::cpu_pool::Processors;
+use crate::config::{Authenticate, Privacy};
+use crate::directory::{CertificateDigest, Directory, Machine, PrivacyLevel, Queue, Unavailable, User};
+use crate::mqqb::wire::{SecurityHeader, SenderId, UserMessage};
+use crate::net::Clock;
+use crate::security::{
+    AccessDenied, AccessList, Authenticity, Certificate, Claimant, ClearBody, DirectoryAnswer, Groups, OpenedSignature,
+    SealedBody, SignatureClaim, Unopened, WrongOwner,
+};
+use crate::telemetry::{Counters, GENUINE, OPENED, UNOPENED, UNREAD};
+
+/// Looks into messages before they are admitted: is it genuine, whose is it, may its sender write here, and can it be
+/// opened (MS-MQQB 3.1.5.8.3)?
+#[derive(Clone, Debug)]
+pub(crate) struct Examiner {
+    directory: Option<Arc<dyn Directory>>,
+    processors: Processors,
+    clock: Clock,
+    counters: Arc<Counters>,
+}
+
+/// An admitted message.
+#[derive(Debug, Default)]
+pub(crate) struct Examined {
+    pub(crate) marks: Marks,
+    /// The body, if it had to be decrypted.
+    pub(crate) decrypted: Option<ClearBody>,
+}
+
+/// Why a message was not admitted.
+#[derive(Debug)]
+pub(crate) enum NotAdmitted {
+    /// It never will be.
+    Refused(Rejection),
+    /// Nobody can say now: it stays with its sender.
+    Later(String),
+}
+
+/// Why a message is given up while it waits for its turn: nobody is left to be told, and its sender brings it again.
+const SESSION_ENDED: &str = "its session ended while it waited for its turn";
+
+/// The session that brings a message, as far as those know who look into it.
+#[derive(Clone, Debug)]
+pub(crate) struct Session(watch::Receiver<()>);
+
+impl Session {
+    /// A session that lasts as long as the sender is kept.
+    pub(crate) fn begin() -> (watch::Sender<()>, Self) {
+        let (sender, receiver) = watch::channel(());
+        (sender, Self(receiver))
+    }
+
+    /// Waits for its end. Cancel safe.
+    async fn ended(&mut self) {
+        while self.0.changed().await.is_ok() {}
+    }
+}
+
+impl From<Rejection> for NotAdmitted {
+    fn from(rejection: Rejection) -> Self {
+        Self::Refused(rejection)
+    }
+}
+
+impl From<Unavailable> for NotAdmitted {
+    fn from(unavailable: Unavailable) -> Self {
+        Self::Later(unavailable.to_string())
+    }
+}
+
+/// What the directory has for a sender.
+#[derive(Default)]
+enum Sender {
+    #[default]
+    Unknown,
+    User(Arc<User>),
+    Machine(Arc<Machine>),
+}
+
+impl Examiner {
+    pub(crate) const fn new(
+        directory: Option<Arc<dyn Directory>>,
+        processors: Processors,
+        clock: Clock,
+        counters: Arc<Counters>,
+    ) -> Self {
+        Self { directory, processors, clock, counters }
+    }
+
+    /// Whether there is anything to examine: most messages are neither signed nor encrypted, and most queues take those
+    /// from everyone.
+    pub(crate) fn is_needed(message: &UserMessage, route: &RouteEntry) -> bool {
+        let from = &route.config.from;
+        message.is_signed()
+            || message.is_encrypted()
+            || from.authenticate == Authenticate::Required
+            || from.privacy == Privacy::Required
+            || !route.access.now().is_empty()
+            || route.object.is_some()
+    }
+
+    /// Examines a message for the queue of `route`, and says what is proven of it.
+    pub(crate) async fn examine(
+        &self,
+        message: &UserMessage,
+        route: &RouteEntry,
+        asker: Asker,
+        session: &mut Session,
+    ) -> Result<Examined, NotAdmitted> {
+        let outcome = self.look_into(message, route, asker, session).await;
+        if let Err(NotAdmitted::Refused(rejection)) = &outcome {
+            match rejection {
+                Rejection::BadSignature(_) | Rejection::WrongOwner { .. } | Rejection::Untrusted { .. } => {
+                    self.counters.signatures.count(rejection.terms().reason);
+                }
+                Rejection::Unopened(_) => self.counters.bodies.count(UNOPENED),
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    async fn look_into(
+        &self,
+        message: &UserMessage,
+        route: &RouteEntry,
+        asker: Asker,
+        session: &mut Session,
+    ) -> Result<Examined, NotAdmitted> {
+        let from = &route.config.from;
+        if from.privacy == Privacy::Required && !message.is_encrypted() {
+            return Err(Rejection::NotEncrypted.into());
+        }
+        // A body that may not be opened can't be verified: its signature is passed on as evidence.
+        let is_opened = matches!(route.handling, Handling::NonTransparent { .. }) || !message.is_encrypted();
+        let claim = if is_opened { SignatureClaim::of(message, &route.signatures) } else { Ok(None) };
+        let claim = claim.map_err(Rejection::BadSignature)?;
+        let (claimant, demands) = self.admit(message, route, claim.as_ref()).await?;
+        let (signature, unread) = match claim {
+            Some(claim) => match self.open_signature(message, claim).await {
+                Err(NotAdmitted::Refused(Rejection::BadSignature(bad))) if bad.is_unread() && !demands.proof => {
+                    (None, Some(bad))
+                }
+                opened => (Some(opened?), None),
+            },
+            None => (None, None),
+        };
+        // Here at the earliest: with what comes out of decryption somebody who may try often finds out what is in a body.
+        let (body, attempt) = match (ClearBody::of(message), &route.handling) {
+            (Some(body), _) => (Some(body), None),
+            (None, Handling::Transparent) => (None, None),
+            (None, Handling::NonTransparent { opener, ciphers, .. }) => {
+                let sealed = SealedBody::of(message, ciphers).map_err(Rejection::Unopened)?;
+                let attempt = tokio::select! {
+                    biased;
+                    attempt = opener.attempt(asker) => attempt,
+                    () = session.ended() => return Err(NotAdmitted::Later(SESSION_ENDED.to_owned())),
+                };
+                match opener.open_sealed(&sealed, ciphers, asker).await {
+                    Ok(body) => {
+                        self.counters.bodies.count(OPENED);
+                        (Some(body), attempt)
+                    }
+                    Err(unopened) => {
+                        if let (Some(attempt), false) = (attempt, unopened == Unopened::Closed) {
+                            attempt.forgive();
+                        }
+                        return Err(Rejection::Unopened(unopened).into());
+                    }
+                }
+            }
+        };
+        // An attempt whose hash differs has failed, too.
+        let (authenticity, body) = match (signature, body) {
+            (Some(signature), Some(body)) => {
+                let (authenticity, body) = self.verify(message, signature, body).await?;
+                (authenticity, Some(body))
+            }
+            (_, body) => (Authenticity::Unsigned, body),
+        };
+        attempt.map(Attempt::forgive).unwrap_or_default();
+        let owner = claimant.owner(&authenticity);
+        if let Some(proof) = authenticity.proof() {
+            self.counters.signatures.count(GENUINE);
+            tracing::debug!(
+                event = "signature_verified", route = %route.config.name, source_machine = %message.id().source, message_id = %message.id(),
+                version = %proof.version(), hash = %proof.hash(), reading = %proof.described(), owner = owner.is_proven(),
+                "the signature of a message is genuine"
+            );
+        }
+        if let Some(unread) = &unread {
+            self.counters.signatures.count(UNREAD);
+            tracing::warn!(
+                event = "signature_unread", route = %route.config.name, source_machine = %message.id().source,
+                message_id = %message.id(), reason = %unread,
+                "the signature of a message can't be read; the message is delivered as not authenticated"
+            );
+        }
+        let marks = Marks { signature_unread: unread.is_some(), ..Marks::of(&authenticity, &owner) };
+        Ok(Examined { marks, decrypted: body.filter(|_| message.is_encrypted()) })
+    }
+
+    /// Everything that keeps a message out whatever is in its body, and whatever its signature is worth.
+    async fn admit(
+        &self,
+        message: &UserMessage,
+        route: &RouteEntry,
+        claim: Option<&SignatureClaim>,
+    ) -> Result<(Claimant, Demands), NotAdmitted> {
+        let admitted = self.admit_by(message, route, claim, Answers::Kept).await;
+        let is_by_directory = matches!(
+            admitted,
+            Err(NotAdmitted::Refused(
+                Rejection::WrongOwner { .. }
+                    | Rejection::Unproven { .. }
+                    | Rejection::AccessDenied { .. }
+                    | Rejection::NotEncrypted
+                    | Rejection::NotPrivate
+            ))
+        );
+        // A certificate may have been registered since the directory was asked, or a right given.
+        if is_by_directory { self.admit_by(message, route, claim, Answers::New).await } else { admitted }
+    }
+
+    async fn admit_by(
+        &self,
+        message: &UserMessage,
+        route: &RouteEntry,
+        claim: Option<&SignatureClaim>,
+        answers: Answers,
+    ) -> Result<(Claimant, Demands), NotAdmitted> {
+        let certificate = claim.map(SignatureClaim::certificate);
+        let claimed = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
+        let object = self.object(route, answers).await?;
+        let demands = Demands::of(route, object.as_deref());
+        demands.check_privacy(message)?;
+        let listed = object.as_ref().and_then(|object| object.access.as_ref());
+        let of_route = route.access.now();
+        let has_lists = !of_route.is_empty() || listed.is_some();
+        let sender = match (&claimed, claim.is_some() || has_lists) {
+            (Ok(claimed), true) => self.look_up(claimed, answers).await?,
+            _ => Sender::Unknown,
+        };
+        let claimant = Claimant::of(message, certificate, |_| sender.certificates());
+        let claimant = claimant.map_err(|wrong| match wrong {
+            WrongOwner::DirectoryUnavailable => NotAdmitted::Later(wrong.to_string()),
+            wrong => {
+                let certificate = certificate.map(described).unwrap_or_default();
+                Rejection::WrongOwner { wrong, certificate, has_directory: self.directory.is_some() }.into()
+            }
+        })?;
+        let trusted = match (certificate, &route.trust) {
+            (Some(certificate), Some(trust)) => {
+                let judged = trust.judge(certificate, &claimant, self.clock.unix_now());
+                Some(judged.map_err(|wrong| Rejection::Untrusted { wrong, certificate: described(certificate) })?)
+            }
+            _ => None,
+        };
+        if demands.proof && !claimant.is_registered() && trusted.is_none() {
+            return Err(Rejection::Unproven { signed: message.is_signed() }.into());
+        }
+        let of_route = of_route.iter().map(|(list, access)| (*list, access));
+        for (list, access) in of_route.chain(listed.map(|access| (SendersList::Descriptor, access))) {
+            let permitted = self.permit(access, claimant.sender(), &sender);
+            permitted.map_err(|denied| Rejection::AccessDenied { list, denied })?;
+        }
+        Ok((claimant, demands))
+    }
+
+    fn permit(&self, access: &AccessList, claimed: &SenderId, sender: &Sender) -> Result<(), AccessDenied> {
+        let (Sender::User(user), Some(directory)) = (sender, &self.directory) else {
+            return access.permit(claimed, Groups::default()).map(drop);
+        };
+        let groups = Groups { names: &directory.names_of_groups(user), sids: &user.group_sids };
+        access.permit_user(claimed, Some(&user.name), groups).map(drop)
+    }
+
+    /// What a directory that is kept elsewhere has of the route's queue. What it can't say now keeps the message with its sender.
+    async fn object(&self, route: &RouteEntry, answers: Answers) -> Result<Option<Arc<Queue>>, Unavailable> {
+        let Some(directory) = &self.directory else { return Ok(None) };
+        route.ask(directory.as_ref(), answers == Answers::New).await
+    }
+
+    /// Does the RSA of a signature.
+    async fn open_signature(
+        &self,
+        message: &UserMessage,
+        claim: SignatureClaim,
+    ) -> Result<OpenedSignature, NotAdmitted> {
+        let opened = if is_short(message, claim.certificate()) {
+            claim.open()
+        } else {
+            self.processors.run(move || claim.open()).await.ok_or_else(broken)?
+        };
+        opened.map_err(|bad| Rejection::BadSignature(bad).into())
+    }
+
+    /// Compares the hashes. Returns the body too: where two plaintexts are possible, the signature selects one.
+    async fn verify(
+        &self,
+        message: &UserMessage,
+        signature: OpenedSignature,
+        mut body: ClearBody,
+    ) -> Result<(Authenticity, ClearBody), NotAdmitted> {
+        let (verified, body) = if is_short(message, signature.certificate()) {
+            (signature.verify(message, &mut body), body)
+        } else {
+            let message = message.clone();
+            let verify = move || (signature.verify(&message, &mut body), body);
+            self.processors.run(verify).await.ok_or_else(broken)?
+        };
+        Ok((verified.map_err(Rejection::BadSignature)?, body))
+    }
+
+    async fn look_up(&self, sender: &SenderId, answers: Answers) -> Result<Sender, Unavailable> {
+        let Some(directory) = &self.directory else { return Ok(Sender::Unknown) };
+        Ok(match (sender, answers) {
+            (SenderId::None, _) => Sender::Unknown,
+            (SenderId::Sid(sid), Answers::Kept) => directory.user_by_sid(sid).await?.into(),
+            (SenderId::Sid(sid), Answers::New) => directory.user_by_sid_anew(sid).await?.into(),
+            (SenderId::QueueManager(guid), Answers::Kept) => directory.machine_by_guid(*guid).await?.into(),
+            (SenderId::QueueManager(guid), Answers::New) => directory.machine_by_guid_anew(*guid).await?.into(),
+        })
+    }
+}
+
+/// Which answers of the directory will do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Answers {
+    /// Those that are kept.
+    Kept,
+    /// New ones, as far as the directory may be asked for them.
+    New,
+}
+
+/// What a message has to be for a queue. The stricter of route and directory counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Demands {
+    /// Its sender has to be proven.
+    proof: bool,
+    /// Its body has to be encrypted.
+    encrypted: bool,
+    /// Its body has to be clear.
+    clear: bool,
+}
+
+impl Demands {
+    fn of(route: &RouteEntry, object: Option<&Queue>) -> Self {
+        let from = &route.config.from;
+        let privacy = object.and_then(|object| object.privacy);
+        Self {
+            proof: from.authenticate == Authenticate::Required
+                || object.is_some_and(|object| object.authenticate == Some(true)),
+            encrypted: from.privacy == Privacy::Required || privacy == Some(PrivacyLevel::Body),
+            clear: from.privacy == Privacy::None || privacy == Some(PrivacyLevel::None),
+        }
+    }
+
+    fn check_privacy(self, message: &UserMessage) -> Result<(), Rejection> {
+        match message.is_encrypted() {
+            false if self.encrypted => Err(Rejection::NotEncrypted),
+            true if self.clear => Err(Rejection::NotPrivate),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The longest key, body and rest of a signed message that are worked on at once, without waiting for a processor: that takes
+/// some tenths of a millisecond, and some milliseconds when every reading is tried in vain.
+const SHORT_KEY: usize = 2048;
+const SHORT_BODY: usize = 64 << 10;
+const SHORT_REST: usize = 8 << 10;
+
+/// Whether verifying the signature of a message keeps nobody waiting. The body is hashed once, what is behind it for every
+/// reading.
+fn is_short(message: &UserMessage, certificate: &Certificate) -> bool {
+    let lists = message.multi_queue.as_ref().map_or(0, |multi_queue| {
+        let lists = [&multi_queue.destination, &multi_queue.administration, &multi_queue.response];
+        lists.iter().map(|list| list.format_name_list.len() + list.padding.len()).sum()
+    });
+    certificate.key().bits() <= SHORT_KEY
+        && message.properties.body.len() <= SHORT_BODY
+        && message.properties.extension.len() + lists <= SHORT_REST
+}
+
+/// A defect, and no reason to lose a message.
+fn broken() -> NotAdmitted {
+    NotAdmitted::Later("its signature could not be looked into".to_owned())
+}
+
+/// Who is named in a certificate, and as what directories list it.
+fn described(certificate: &Certificate) -> String {
+    format!("{}, MD5 {}", certificate.names(), CertificateDigest(certificate.digest()))
+}
+
+impl Sender {
+    fn certificates(&self) -> DirectoryAnswer<'_> {
+        let (certificates, is_damaged) = match self {
+            Self::Unknown => return DirectoryAnswer::Unknown,
+            Self::User(user) => (&user.certificates, user.has_damaged_certificates),
+            Self::Machine(machine) => (&machine.certificates, machine.has_damaged_certificates),
+        };
+        if is_damaged { DirectoryAnswer::Damaged(certificates) } else { DirectoryAnswer::Certificates(certificates) }
+    }
+}
+
+impl From<Option<Arc<User>>> for Sender {
+    fn from(found: Option<Arc<User>>) -> Self {
+        found.map_or(Self::Unknown, Self::User)
+    }
+}
+
+impl From<Option<Arc<Machine>>> for Sender {
+    fn from(found: Option<Arc<Machine>>) -> Self {
+        found.map_or(Self::Unknown, Self::Machine)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::mqqb::wire::{Guid, MessageId, QueueField, WideText};
+    use crate::security::{HashAlgorithm, PrivateKey, SignatureForm, SignaturePolicy, SignatureVersion, Signer};
+
+    fn signed(bits: usize, body: usize, extension: usize) -> UserMessage {
+        let file = format!("{}/tests/fixtures/vectors/keys/qm-local-{bits}.pem", env!("CARGO_MANIFEST_DIR"));
+        let key = PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
+        let certificate = Certificate::internal(&key, "a", "b", 1_700_000_000, 365, &mut rand::rng()).unwrap();
+        let id = MessageId { source: Guid::derived(Guid::NULL, "x"), ordinal: 1 };
+        let mut message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));
+        message.properties.label = Some(WideText::from_text("label"));
+        message.properties.extension = vec![1; extension].into();
+        message.properties.set_body(vec![1; body].into(), 8);
+        let hash = HashAlgorithm::Sha256;
+        let signer = Signer { key: &key, certificate: &certificate, hash, form: SignatureForm::Property };
+        signer.sign(&mut message, SignatureVersion::V2, &mut rand::rng()).unwrap();
+        message
+    }
+
+    /// While all processors are at work, what is short goes on, and what is long waits and keeps nobody else.
+    #[tokio::test]
+    async fn what_takes_long_is_not_done_where_others_wait() {
+        let processors = Processors::new(2);
+        let examiner = Examiner::new(None, processors.clone(), Clock::start(), Arc::default());
+        for (bits, body, extension, is_short) in [
+            (2048, 64 << 10, 8 << 10, true),
+            (4096, 1, 0, false),
+            (1024, (64 << 10) + 1, 0, false),
+            (1024, 1, (8 << 10) + 1, false),
+        ] {
+            let message = signed(bits, body, extension);
+            let claim = SignatureClaim::of(&message, &SignaturePolicy::default()).unwrap().unwrap();
+            let body = ClearBody::of(&message).unwrap();
+            let stop = processors.stop().await;
+            let opened = claim.clone().open().unwrap();
+            let at_once = examiner.open_signature(&message, claim.clone()).now_or_never();
+            assert_eq!(at_once.is_some(), is_short, "{bits}");
+            let at_once = examiner.verify(&message, opened.clone(), body.clone()).now_or_never();
+            assert_eq!(at_once.is_some(), is_short, "{bits}");
+            drop(stop);
+            assert!(examiner.open_signature(&message, claim).await.is_ok());
+            assert!(examiner.verify(&message, opened, body).await.unwrap().0.proof().is_some());
+        }
+    }
+}

@@ -1,0 +1,282 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::future::BoxFuture;
+
+use super::duplicate_key::known_as;
+use super::examination::{Examined, Examiner};
+use super::outcome::{Offered, Particulars, Reply};
+use super::session::SessionDesk;
+use super::unreadable::Sightings;
+use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::acks::answers_first::{AnswersFirst, Hold};
+use crate::bridge::acks::delivery_wait::DeliveryWait;
+use crate::bridge::acks::ordered::{DestinationKeys, in_sequence};
+use crate::bridge::acks::trace_report::report_queue;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::runtime::SESSION_WINDOW;
+use crate::bridge::services::Ground;
+use crate::config::{Acknowledge, OnQuota};
+use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, UserMessage};
+use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
+use crate::store::{InSequence, Instead, NewMessage, Offer, SetAside, Stream, Writing};
+
+/// Where messages arrive: each one is judged, stored when it is admitted, and answered for.
+#[derive(Clone, Debug)]
+pub struct Desk {
+    pub(crate) ground: Arc<Ground>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) acknowledger: AcknowledgerCell,
+    pub(crate) examiner: Examiner,
+    pub(crate) unreadable: Sightings,
+    delivery_wait: Arc<DeliveryWait>,
+    /// Each session has its own.
+    answers_first: AnswersFirst,
+    /// Messages that the session has offered to the store.
+    offered: Arc<AtomicU64>,
+}
+
+impl Desk {
+    /// A desk before the store.
+    pub(crate) fn new(
+        ground: Arc<Ground>,
+        admission: Arc<Admission>,
+        acknowledger: AcknowledgerCell,
+        examiner: Examiner,
+    ) -> Self {
+        let unreadable = Sightings::default();
+        Self {
+            delivery_wait: Arc::new(DeliveryWait::new(ground.store.clone(), ground.clock)),
+            ground,
+            admission,
+            acknowledger,
+            examiner,
+            unreadable,
+            answers_first: AnswersFirst::default(),
+            offered: Arc::default(),
+        }
+    }
+}
+
+impl Reception for Desk {
+    fn ready(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.ground.store.ready())
+    }
+
+    fn stands_in_for(&self, server: Guid) -> bool {
+        self.admission.stands_in_for(server)
+    }
+
+    fn begin(&self) -> Box<dyn Intake> {
+        Box::new(SessionDesk::new(Self {
+            answers_first: AnswersFirst::default(),
+            offered: Arc::default(),
+            ..self.clone()
+        }))
+    }
+}
+
+/// Why a dead letter is one that a full queue has refused.
+pub(super) const QUEUE_WAS_FULL: &str = "its queue was full";
+
+/// A message of which the admission has said what it can.
+pub(crate) struct Judged {
+    pub(crate) arrival: Arrival,
+    /// The route that takes it, or why none does.
+    pub(crate) outcome: Result<Arc<RouteEntry>, Rejection>,
+    /// Why it can't be known yet whether the queue is one of this machine.
+    pub(crate) undecided: Option<String>,
+    /// Of a transactional one.
+    pub(crate) sequence: Option<InSequence>,
+    pub(crate) verdict: Verdict,
+    pub(crate) now: u64,
+}
+
+impl Desk {
+    /// What can be said of a message at once; `None` when that was all.
+    pub(crate) fn judge(
+        &self,
+        arrival: Arrival,
+        verdict: Verdict,
+        destinations: &mut DestinationKeys,
+    ) -> Option<Judged> {
+        let Arrival { message, frame, peer } = &arrival;
+        let peer = *peer;
+        if message.kind() != UserKind::Message {
+            match self.acknowledger.get() {
+                Some(acknowledger) => acknowledger.take(message, peer, verdict),
+                None => verdict.hold("the bridge starts".to_owned()),
+            }
+            return None;
+        }
+        destinations.note_machine(&self.ground.return_addresses, peer);
+        self.note_acknowledgment(message, peer);
+        self.note_asker(message, peer);
+        let now = self.ground.clock.unix_now();
+        let outcome = match self.admission.judge(message, frame.bytes().len(), peer.local.ip(), now) {
+            Ok(route) => Ok(route),
+            Err(_) if self.is_for_acks(message, peer) => {
+                verdict.rejected();
+                return None;
+            }
+            Err(rejection) => Err(rejection),
+        };
+        let undecided = outcome.as_ref().err().and_then(|rejection| self.admission.undecided(message, rejection));
+        let sequence = in_sequence(message, peer, destinations);
+        Some(Judged { arrival, outcome, undecided, sequence, verdict, now })
+    }
+
+    /// Leaves a message with its sender.
+    pub(crate) fn hold(judged: Judged, reason: &str) {
+        let Judged { arrival: Arrival { message, peer, .. }, outcome, verdict, .. } = judged;
+        if let Ok(route) = &outcome {
+            route.counters.held();
+        }
+        tracing::warn!(
+            event = "message_held", route = outcome.as_ref().ok().map(|route| route.config.name.as_str()),
+            queue = message.destination().map(tracing::field::display), peer = %peer, source_machine = %message.id().source,
+            message_id = %message.id(), reason = %reason,
+            "a message could not be judged; its session is closed and the sender keeps it"
+        );
+        verdict.hold(reason.to_owned());
+    }
+
+    /// Puts a message into its queue. Its session is told when it is safe.
+    pub(crate) fn store(&self, judged: Judged, route: Arc<RouteEntry>, examined: Examined, stream: &Stream) {
+        let Examined { marks, decrypted } = examined;
+        let Judged { arrival: Arrival { message, frame, peer }, sequence, verdict, now, .. } = judged;
+        let size = frame.bytes().len();
+        let mut new = NewMessage {
+            queue: route.queue,
+            // Those of one sequence keep their order whatever they say.
+            priority: if sequence.is_some() { 0 } else { message.base.priority() },
+            frame: frame.bytes().clone(),
+            received_at: now,
+            duplicate_key: sequence.is_none().then(|| known_as(&message, &route.path, marks)),
+            sequence,
+            foreign: None,
+            marks: marks.to_bits(),
+            companions: self.on_arrival(&message, peer),
+            queue_quota: route.config.from.quota,
+            counts_too: None,
+            stream: Some(stream.clone()),
+            if_full: None,
+        };
+        if route.config.from.on_quota == OnQuota::Refuse {
+            let class = MessageClass::NACK_Q_EXCEED_QUOTA;
+            let answers = self.everything(&message, class, peer);
+            let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
+            let why = SetAside { origin, class: class.0, reason, at: now };
+            let known_as = known_as(&message, &route.path, marks);
+            let dead_letter = self.ground.dead_letters.letter(&message, frame.bytes(), known_as, why);
+            new.if_full = Some(Instead { answers, dead_letter });
+        }
+        let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
+        let writing = writing(&route);
+        // Another bridge may have published what a sender brings first.
+        let is_early = self.offered.fetch_add(1, Ordering::Relaxed) < u64::from(SESSION_WINDOW);
+        let may_be_repeated = writing == Writing::Never && is_early;
+        let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
+        let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.ground.counters), self.ground.clock);
+        let decrypted = decrypted.filter(|_| writing != Writing::AtOnce);
+        let particulars =
+            Some(Particulars { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
+        self.ground.store.offer(Offer {
+            message: new,
+            id,
+            writing,
+            may_be_repeated,
+            waiter: Box::new(Offered { particulars, decrypted: None, reply }),
+        });
+    }
+
+    /// How the sender of the session's next message is told.
+    pub(super) fn reply(
+        &self,
+        route: Option<&Arc<RouteEntry>>,
+        message: &UserMessage,
+        peer: Peer,
+        sequence: Option<InSequence>,
+        verdict: Verdict,
+    ) -> Reply {
+        let is_confirmed = route.is_some_and(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
+        let acknowledger = self.acknowledger.get().filter(|_| is_confirmed);
+        let answers_in = acknowledger.and_then(|acknowledger| acknowledger.answers_queue(message, peer.local.ip()));
+        if answers_in.is_some() {
+            self.answers_first.begin(&self.delivery_wait, &verdict);
+        }
+        let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { Hold::default() };
+        let computer = sequence.and_then(|_| self.admission.addressed_computer(message));
+        Reply { verdict, sequence, computer, order_acks: self.ground.order_acks.clone(), hold, is_confirmed }
+    }
+}
+
+/// When the next message of a route gets its row. A journal needs the row in any case.
+fn writing(route: &RouteEntry) -> Writing {
+    match route.config.from.acknowledge {
+        Acknowledge::Confirmed => Writing::Never,
+        Acknowledge::Safe if route.journal.is_none() && route.pace.keeps_up() => Writing::Late,
+        Acknowledge::Safe | Acknowledge::Stored => Writing::AtOnce,
+    }
+}
+
+impl Desk {
+    /// The acknowledgment message of this class, when its sender wants one.
+    pub(crate) fn companions(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
+        let acknowledger = self.acknowledger.get();
+        acknowledger
+            .and_then(|acknowledger| acknowledger.companion(message, class, peer.local.ip()))
+            .into_iter()
+            .collect()
+    }
+
+    /// What is sent when a message has reached its queue.
+    fn on_arrival(&self, message: &UserMessage, peer: Peer) -> Vec<NewMessage> {
+        let mut sent = self.companions(message, MessageClass::ACK_REACH_QUEUE, peer);
+        sent.extend(self.acknowledger.get().and_then(|acknowledger| acknowledger.report(message)));
+        sent
+    }
+
+    /// Everything that the sender of a message is told with this class.
+    fn everything(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
+        let acknowledger = self.acknowledger.get();
+        acknowledger.map(|acknowledger| acknowledger.all(message, class, peer.local.ip())).unwrap_or_default()
+    }
+
+    /// Puts down who wants to be told something, now or later, and where: the destinations for that are shared out.
+    fn note_asker(&self, message: &UserMessage, peer: Peer) {
+        let Some(acknowledger) = self.acknowledger.get() else { return };
+        let asks = message.properties.ack_request != AckRequest::default();
+        let admin = if asks { message.admin_queue() } else { None };
+        for queue in admin.into_iter().chain(report_queue(message)) {
+            acknowledger.outgoing.note_asker(&queue, peer.address.ip());
+        }
+    }
+
+    /// Whether this is an acknowledgment for what was sent from here: when no route wants it, it is in the log.
+    fn is_for_acks(&self, message: &UserMessage, peer: Peer) -> bool {
+        message.properties.class.is_acknowledgment()
+            && message.destination().is_some_and(|name| self.admission.is_acks(&name, peer.local.ip()))
+    }
+
+    fn note_acknowledgment(&self, message: &UserMessage, peer: Peer) {
+        let class = message.properties.class;
+        if !self.is_for_acks(message, peer) {
+            return;
+        }
+        let about = MessageId::from_wire(message.properties.correlation_id);
+        if class.is_negative() {
+            tracing::warn!(
+                event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
+                source_machine = %message.id().source, "a message that was sent from here has come to nothing"
+            );
+        } else {
+            tracing::debug!(
+                event = "message_delivered", message_id = %about, class = %class, peer = %peer,
+                source_machine = %message.id().source, "a message that was sent from here has arrived or was read"
+            );
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! A message comes from another machine: it is judged, examined, and stored or refused.
+
+mod diagnosis;
+pub(super) mod duplicate_key;
+pub(super) mod examination;
+pub(super) mod ingress;
+mod outcome;
+pub(super) mod ports;
+pub(super) mod refusal;
+pub(super) mod session;
+pub(super) mod traces;
+pub(super) mod unreadable;

@@ -1,0 +1,167 @@
+//! What follows from the store's word about a message: counters, log, and what its sender is told.
+
+use std::sync::Arc;
+
+use super::diagnosis::Diagnosis;
+use super::ingress::QUEUE_WAS_FULL;
+use super::refusal::note_dead_letter;
+use super::traces::Traces;
+use crate::bridge::acks::answers_first::Hold;
+use crate::bridge::acks::ordered::OrderAcks;
+use crate::bridge::encryption::decrypted::HeldBody;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::rejection::Rejection;
+use crate::mqqb::sequence::{IncomingSequence, Turn};
+use crate::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
+use crate::net::{Clock, Peer, Verdict};
+use crate::security::ClearBody;
+use crate::store::{Enqueued, InSequence, Position, StoreError, Stream, Waiter};
+use crate::telemetry::{Counters, Kind};
+
+/// A message that was offered to the store.
+pub(super) struct Offered {
+    /// Until it is in its queue. A message that waits there keeps no route alive.
+    pub(super) particulars: Option<Particulars>,
+    /// From when it is in its queue until it is safe.
+    pub(super) decrypted: Option<HeldBody>,
+    pub(super) reply: Reply,
+}
+
+/// What counters and log need.
+pub(super) struct Particulars {
+    pub(super) route: Arc<RouteEntry>,
+    pub(super) message: Box<UserMessage>,
+    pub(super) decrypted: Option<ClearBody>,
+    pub(super) size: usize,
+    pub(super) peer: Peer,
+    pub(super) stream: Stream,
+    /// It becomes a dead letter if its queue refuses it.
+    pub(super) is_to_be_kept: bool,
+    pub(super) counters: Arc<Counters>,
+    pub(super) clock: Clock,
+}
+
+/// How a message's sender is told.
+pub(super) struct Reply {
+    pub(super) verdict: Verdict,
+    pub(super) sequence: Option<InSequence>,
+    /// The foreign computer in whose name the sequence is acknowledged.
+    pub(super) computer: Option<Guid>,
+    pub(super) order_acks: OrderAcks,
+    pub(super) hold: Hold,
+    /// Its route has `acknowledge = "confirmed"`.
+    pub(super) is_confirmed: bool,
+}
+
+impl Reply {
+    /// Lets the sender forget the message, and those before it in its sequence.
+    pub(super) fn done(self, say: fn(Verdict)) {
+        let last = self.sequence.map(|sequence| IncomingSequence::after(sequence.place));
+        self.up_to(last.unwrap_or_default(), say);
+    }
+
+    /// The same for a sequence that has come as far as `last`.
+    pub(super) fn up_to(self, mut last: IncomingSequence, say: fn(Verdict)) {
+        let Self { verdict, sequence, computer, order_acks, hold, is_confirmed } = self;
+        // A repeat acknowledges no later message: the answers to that one may still be here.
+        if let Some(own) = sequence.filter(|own| is_confirmed && own.place.id == last.id) {
+            last.number = last.number.min(own.place.number);
+        }
+        hold.then(move || {
+            if let Some(sequence) = &sequence {
+                order_acks.note(sequence, computer, last);
+            }
+            say(verdict);
+        });
+    }
+}
+
+impl Waiter for Offered {
+    fn taken(&mut self, position: Position) {
+        let Some(Particulars { route, message, decrypted, size, peer, stream, clock, .. }) = self.particulars.take()
+        else {
+            return;
+        };
+        self.decrypted = decrypted.map(|body| route.decrypted.hold(position, body));
+        let kind = match message.delivery {
+            DeliveryMode::Express => Kind::Express,
+            DeliveryMode::Recoverable => Kind::Recoverable,
+            DeliveryMode::Transactional(_) => Kind::Transactional,
+        };
+        route.counters.received(kind, size);
+        route.counters.latency.stored(position.arrival(), clock.now());
+        if tracing::enabled!(tracing::Level::DEBUG) {
+            Traces::of(&message, peer).stored(&route.config.name);
+        }
+        if let Some(sequence) = &self.reply.sequence
+            && let Some(last) = stream.began_late(sequence)
+        {
+            Traces::of(&message, peer).resumed(&route.config.name, sequence, last);
+        }
+    }
+
+    fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>) {
+        let Self { particulars, reply, .. } = *self;
+        if let Some(particulars) = &particulars {
+            particulars.not_taken(&outcome, reply.sequence.as_ref());
+        }
+        match outcome {
+            Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(Verdict::stored),
+            Ok(Enqueued::Refused { .. }) => reply.done(Verdict::rejected),
+            // Another bridge may have taken what is missing. In a new session the sender begins with the oldest that it has.
+            Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if reply.is_confirmed => {
+                reply.up_to(last, |verdict| verdict.hold("a transactional message came before its turn".to_owned()));
+            }
+            Ok(Enqueued::OutOfTurn(_, last)) => reply.up_to(last, Verdict::rejected),
+            Err(error) => reply.verdict.hold(error.to_string()),
+        }
+    }
+}
+
+impl Particulars {
+    /// Counts and logs why the message is not in its queue.
+    fn not_taken(&self, outcome: &Result<Enqueued, StoreError>, sequence: Option<&InSequence>) {
+        let Self { route, message, peer, counters, .. } = self;
+        let (id, peer) = (message.id(), *peer);
+        match *outcome {
+            Ok(Enqueued::Stored(_)) => {}
+            Ok(Enqueued::Duplicate) => {
+                route.counters.duplicate();
+                tracing::debug!(
+                    event = "message_duplicate", route = %route.config.name, queue = %route.queue_name, peer = %peer,
+                    source_machine = %id.source, message_id = %id,
+                    "a message came again and is safe already"
+                );
+            }
+            Ok(Enqueued::OutOfTurn(turn, last)) => {
+                if turn == Turn::Past {
+                    route.counters.duplicate();
+                }
+                if let Some(sequence) = sequence {
+                    Traces::of(message, peer).out_of_turn(counters, Some(&route.config.name), sequence, turn, last);
+                }
+            }
+            Ok(Enqueued::Refused { used, quota, kept }) => {
+                let rejection = Rejection::QueueFull(StoreError::QueueFull { used, quota }.to_string());
+                let traces = Traces { peer, id, destination: route.queue_name.clone(), sender: None };
+                traces.refused(counters, &route.config.name, &rejection, &Diagnosis::of(&rejection, message, None));
+                if self.is_to_be_kept {
+                    note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
+                }
+            }
+            // The first that could not be stored has said why.
+            Err(StoreError::Interrupted) => route.counters.held(),
+            Err(ref error) => {
+                route.counters.held();
+                if matches!(error, StoreError::VolumeFull { .. } | StoreError::Disk(_)) {
+                    route.pace.prefer_broker();
+                }
+                tracing::warn!(
+                    event = "message_held", route = %route.config.name, queue = %route.queue_name, peer = %peer,
+                    source_machine = %id.source, message_id = %id, reason = %error,
+                    "a message could not be stored; its session is closed and the sender keeps it"
+                );
+            }
+        }
+    }
+}

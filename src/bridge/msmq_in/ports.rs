@@ -1,0 +1,173 @@
+//! The ports for sessions and pings. They close while the bridge could acknowledge nothing, so that senders go to another.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::bridge::routes::roster::Roster;
+use crate::bridge::services::live::Live;
+use crate::config::QueueManagerConfig;
+use crate::net::{Clock, LinkSettings, ListenError, Listener, PingResponder, Reception, Sessions, Stop, StopSwitch};
+
+/// How often routes and connections are looked at, and a port that is taken is tried.
+const LOOK: Duration = Duration::from_millis(250);
+/// A connector that only moves to another node is back within this.
+const GRACE: Duration = Duration::from_secs(2);
+const CUT_OFF: &str = "all routes from MSMQ have acknowledge = \"confirmed\", and none reaches its broker";
+
+/// What an operator sees of the ports.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct PortState {
+    /// Where sessions are accepted now.
+    pub(crate) listen: Vec<String>,
+    /// A sentence that says why they are closed.
+    pub(crate) closed: Option<String>,
+}
+
+impl PortState {
+    fn open(listen: &[SocketAddr]) -> Self {
+        Self { listen: listen.iter().map(ToString::to_string).collect(), closed: None }
+    }
+
+    fn closed(why: &str) -> Self {
+        Self { listen: Vec::new(), closed: Some(format!("the MSMQ ports are closed: {why}")) }
+    }
+}
+
+/// What is behind the ports.
+pub(crate) struct Service {
+    pub(crate) clock: Clock,
+    pub(crate) settings: LinkSettings,
+    pub(crate) reception: Arc<dyn Reception>,
+    pub(crate) sessions: Sessions,
+}
+
+/// Ports that are open and not served yet.
+pub(crate) struct Ports {
+    sockets: Sockets,
+    keeper: Keeper,
+}
+
+impl Ports {
+    pub(crate) fn open(manager: &QueueManagerConfig) -> Result<Self, ListenError> {
+        let sockets = Sockets::bind(&manager.listen, &manager.ping)?;
+        let listen: Vec<_> = sockets.listeners.iter().map(Listener::address).collect();
+        let ping = sockets.responders.iter().map(PingResponder::address).collect();
+        Ok(Self { sockets, keeper: Keeper { state: Live::new(PortState::open(&listen)), listen, ping } })
+    }
+
+    pub(crate) fn state(&self) -> Live<PortState> {
+        self.keeper.state.clone()
+    }
+
+    /// Serves until `stop`. The task ends before that only when a listener has ended by itself.
+    pub(crate) fn serve(self, service: Service, roster: Live<Roster>, stop: &Stop) -> JoinSet<()> {
+        let serving = self.sockets.serve(&service);
+        JoinSet::from_iter([self.keeper.run(serving, service, roster, stop.clone())])
+    }
+}
+
+struct Sockets {
+    listeners: Vec<Listener>,
+    responders: Vec<PingResponder>,
+}
+
+impl Sockets {
+    fn bind(listen: &[SocketAddr], ping: &[SocketAddr]) -> Result<Self, ListenError> {
+        Ok(Self { listeners: Listener::bind_all(listen)?, responders: PingResponder::bind_all(ping)? })
+    }
+
+    fn serve(self, Service { clock, settings, reception, sessions }: &Service) -> Serving {
+        let (switch, closing) = StopSwitch::new();
+        let mut tasks = JoinSet::new();
+        for listener in self.listeners {
+            tracing::info!(event = "listening", address = %listener.address(), protocol = "tcp", "ready for sessions");
+            tasks.spawn(listener.run(*clock, *settings, Arc::clone(reception), sessions.clone(), closing.clone()));
+        }
+        for responder in self.responders {
+            tracing::info!(event = "listening", address = %responder.address(), protocol = "udp", "ready for pings");
+            tasks.spawn(responder.run(*clock, settings.session.local, sessions.clone(), closing.clone()));
+        }
+        Serving { tasks, switch }
+    }
+}
+
+struct Serving {
+    tasks: JoinSet<()>,
+    switch: StopSwitch,
+}
+
+impl Serving {
+    /// Closes the ports and the sessions that came through them.
+    async fn close(mut self) {
+        self.switch.stop();
+        while self.tasks.join_next().await.is_some() {}
+    }
+}
+
+/// Closes and opens the ports. Its addresses have the ports that the system chose at the start.
+struct Keeper {
+    listen: Vec<SocketAddr>,
+    ping: Vec<SocketAddr>,
+    state: Live<PortState>,
+}
+
+impl Keeper {
+    async fn run(self, mut serving: Serving, service: Service, roster: Live<Roster>, mut stop: Stop) {
+        loop {
+            let is_cut_off = tokio::select! {
+                () = cut_off(&roster, service.clock) => true,
+                Some(_) = serving.tasks.join_next() => false,
+                () = stop.requested() => false,
+            };
+            if !is_cut_off {
+                return serving.close().await;
+            }
+            tracing::warn!(
+                event = "ports_closed",
+                reason = CUT_OFF,
+                "no sessions are taken; senders keep their messages or go to another bridge"
+            );
+            serving.close().await;
+            serving = tokio::select! {
+                biased;
+                () = stop.requested() => return,
+                sockets = self.reopen(&roster, service.clock) => sockets.serve(&service),
+            };
+            self.state.replace(PortState::open(&self.listen));
+        }
+    }
+
+    async fn reopen(&self, roster: &Live<Roster>, clock: Clock) -> Sockets {
+        loop {
+            if roster.now().is_cut_off() {
+                self.state.replace(PortState::closed(CUT_OFF));
+            } else {
+                match Sockets::bind(&self.listen, &self.ping) {
+                    Ok(sockets) => return sockets,
+                    Err(error) => self.not_opened(&error),
+                }
+            }
+            clock.sleep(LOOK).await;
+        }
+    }
+
+    fn not_opened(&self, error: &ListenError) {
+        let state = PortState::closed(&error.to_string());
+        if *self.state.now() != state {
+            tracing::warn!(event = "ports_closed", reason = %error, "a port can't be opened again; the bridge keeps trying");
+            self.state.replace(state);
+        }
+    }
+}
+
+/// Resolves when the bridge has been cut off for longer than the grace.
+async fn cut_off(roster: &Live<Roster>, clock: Clock) {
+    let mut lasted = Duration::ZERO;
+    while lasted <= GRACE {
+        clock.sleep(LOOK).await;
+        lasted = if roster.now().is_cut_off() { lasted + LOOK } else { Duration::ZERO };
+    }
+}

@@ -1,0 +1,307 @@
+//! Packets that are framed well and can't be read. A sender sends such a packet again on each session, and nothing behind it:
+//! when it has come often enough it is kept as it is, and acknowledged.
+
+use std::net::IpAddr;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use lru::LruCache;
+use sha2::{Digest, Sha256};
+use tracing::field::DisplayValue;
+
+use super::ingress::Desk;
+use super::traces::Traces;
+use crate::bridge::acks::ordered::{DestinationKeys, in_sequence};
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::queue_names::UNREADABLE;
+use crate::mqqb::sequence::Turn;
+use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, Unreadable, UserMessage};
+use crate::net::{Peer, Verdict};
+use crate::store::{Enqueued, InSequence, NewMessage, Refusal, SetAside, StoreError, Stream};
+
+/// So often a packet comes before it is kept. A packet that was damaged on its way comes back whole.
+const TIMES: u8 = 3;
+/// Addresses that such packets came from lately.
+const ADDRESSES: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
+/// Packets of each: nobody can make the bridge forget those of others.
+const PACKETS: NonZeroUsize = NonZeroUsize::new(16).unwrap();
+
+/// What a packet and its machine are known by.
+type Fingerprint = [u8; 32];
+
+/// How often each packet has come that could not be read, on whichever session. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Sightings(Arc<Mutex<LruCache<IpAddr, LruCache<Fingerprint, u8>>>>);
+
+impl Default for Sightings {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(LruCache::new(ADDRESSES))))
+    }
+}
+
+impl Sightings {
+    /// Counts a packet; `true` when it is to be kept.
+    fn note(&self, address: IpAddr, packet: Fingerprint) -> bool {
+        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let packets = addresses.get_or_insert_mut(address, || LruCache::new(PACKETS));
+        let times = packets.get_or_insert_mut(packet, || 0);
+        *times = times.saturating_add(1);
+        *times >= TIMES
+    }
+}
+
+fn fingerprint(packet: &Unreadable, machine: Guid) -> Fingerprint {
+    let flags = packet.frame().base().flags & !BaseHeader::SESSION_HEADER;
+    let mut hash = Sha256::new_with_prefix(machine.to_wire());
+    hash.update(flags.to_le_bytes());
+    for part in packet.lasting() {
+        hash.update(part);
+    }
+    hash.finalize().into()
+}
+
+/// A packet that is kept.
+pub(crate) struct Unread {
+    packet: Unreadable,
+    fingerprint: Fingerprint,
+    /// What can be read of it.
+    beginning: Option<UserMessage>,
+    /// The queue that it was for, and its route, as far as that can be read.
+    origin: Option<String>,
+    route: Option<Arc<RouteEntry>>,
+    /// Of a transactional one for a queue of a route.
+    sequence: Option<InSequence>,
+    peer: Peer,
+    verdict: Verdict,
+}
+
+impl Unread {
+    /// `None` when the packet has not come often enough: its session is to be closed.
+    pub(crate) fn new(
+        desk: &Desk,
+        packet: Unreadable,
+        peer: Peer,
+        verdict: Verdict,
+        destinations: &mut DestinationKeys,
+    ) -> Option<Self> {
+        let fingerprint = fingerprint(&packet, peer.queue_manager);
+        if !desk.unreadable.note(peer.address.ip(), fingerprint) {
+            return None;
+        }
+        destinations.note_machine(&desk.ground.return_addresses, peer);
+        let beginning = packet.beginning();
+        let (mut origin, mut route, mut sequence) = (None, None, None);
+        if let Some(message) = &beginning
+            && let Some(name) = message.destination()
+        {
+            route = desk.admission.find(&name, peer.local.ip()).ok();
+            if route.is_some() && has_credible_place(message, desk.ground.clock.unix_now()) {
+                sequence = in_sequence(message, peer, destinations);
+            }
+            let queue = route.as_ref().map(|route| route.queue_name.clone());
+            origin = Some(queue.unwrap_or_else(|| name.to_string()));
+        }
+        Some(Self { packet, fingerprint, beginning, origin, route, sequence, peer, verdict })
+    }
+
+    /// Keeps the packet and acknowledges it; `false` when that can't be done now, and the session ends for it.
+    pub(crate) async fn keep(self, desk: &Desk, stream: &Stream) -> bool {
+        let now = desk.ground.clock.unix_now();
+        let stored = match desk.ground.store.queue_when_made(UNREADABLE).await {
+            Ok(queue) => {
+                let message = NewMessage {
+                    queue,
+                    priority: self.packet.frame().base().priority(),
+                    frame: self.packet.frame().bytes().clone(),
+                    received_at: now,
+                    duplicate_key: Some(self.known_as()),
+                    sequence: None,
+                    foreign: None,
+                    marks: 0,
+                    queue_quota: desk.ground.dead_letters.quota,
+                    counts_too: None,
+                    stream: Some(stream.clone()),
+                    companions: Vec::new(),
+                    if_full: None,
+                };
+                desk.ground.store.restore(message, Some(self.reason(now))).await
+            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = &stored {
+            self.note_held(error);
+            self.verdict.hold(error.to_string());
+            return false;
+        }
+        if let Ok(Enqueued::Stored(_)) = stored {
+            self.note_kept();
+        }
+        self.acknowledge(desk, stream, now);
+        true
+    }
+
+    /// A transactional one has its turn in its sequence as one that is refused has: anybody may have sent it.
+    fn acknowledge(self, desk: &Desk, stream: &Stream, now: u64) {
+        let Self { beginning, sequence, peer, verdict, .. } = self;
+        let Some((sequence, message)) = sequence.zip(beginning) else { return verdict.stored() };
+        let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions: Vec::new() };
+        let (counters, stream) = (Arc::clone(&desk.ground.counters), stream.clone());
+        let route = message.destination().and_then(|name| desk.admission.find(&name, peer.local.ip()).ok());
+        let reply = desk.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
+        desk.ground.store.refuse(refusal, move |outcome| match outcome {
+            Ok(Enqueued::OutOfTurn(turn, last)) => {
+                // Somebody else's sequence does not move on with it.
+                if turn != Turn::NotYet || !stream.has_seen(&sequence) {
+                    Traces::of(&message, peer).out_of_turn(&counters, None, &sequence, turn, last);
+                }
+                reply.up_to(last, Verdict::rejected);
+            }
+            Ok(_) => reply.done(Verdict::stored),
+            Err(error) => reply.verdict.hold(error.to_string()),
+        });
+    }
+
+    fn note_kept(&self) {
+        let Self { packet, peer, .. } = self;
+        // What is sent behind it to the same queue waits for it.
+        let stays = packet.is_transactional() && self.sequence.is_none();
+        tracing::warn!(
+            event = "packet_unreadable", route = self.route_name(), queue = UNREADABLE, peer = %peer,
+            source_machine = %peer.queue_manager, message_id = self.message_id(), bytes = packet.frame().bytes().len(),
+            outcome = if stays { "stays-with-sender" } else { "acknowledged" }, reason = %packet.why(),
+            "a packet that can't be read came again and again: it is kept as it is and acknowledged, so that its sender goes on. \
+             Nobody gets its message: look at it with mqbridge queue peek, export it for a report of the fault, and have the \
+             message sent in another way"
+        );
+    }
+
+    fn note_held(&self, error: &StoreError) {
+        tracing::warn!(
+            event = "message_held", route = self.route_name(), queue = UNREADABLE, peer = %self.peer,
+            source_machine = %self.peer.queue_manager, message_id = self.message_id(), reason = %error,
+            "a packet that can't be read could not be kept; its session is closed and the sender keeps it"
+        );
+    }
+
+    fn route_name(&self) -> Option<&str> {
+        self.route.as_ref().map(|route| route.config.name.as_str())
+    }
+
+    fn message_id(&self) -> Option<DisplayValue<MessageId>> {
+        self.beginning.as_ref().map(|message| tracing::field::display(message.id()))
+    }
+
+    /// An identifier that no message has.
+    fn known_as(&self) -> MessageId {
+        let [a, b, c, d, rest @ ..] = self.fingerprint;
+        let source = Guid::derived(self.peer.queue_manager, &format!("unreadable {rest:?}"));
+        MessageId { source, ordinal: u32::from_le_bytes([a, b, c, d]) }
+    }
+
+    /// Where it was to go, and who has brought it.
+    fn reason(&self, now: u64) -> SetAside {
+        const LONGEST: usize = 4096;
+        let mut origin = self.origin.clone().unwrap_or_else(|| UNREADABLE.to_owned());
+        origin.truncate(origin.floor_char_boundary(LONGEST));
+        let Peer { address, queue_manager, .. } = self.peer;
+        let reason = format!("{}; it came from {}, queue manager {queue_manager}", self.packet.why(), address.ip());
+        SetAside { origin, class: MessageClass::NORMAL.0, reason, at: now }
+    }
+}
+
+/// Whether the transaction header is one. Where the layout is broken it may be other bytes, and a sequence that moves on to a
+/// number that its sender never gave takes nothing from it any more: sequences are named after the time when they began.
+fn has_credible_place(message: &UserMessage, now: u64) -> bool {
+    const DAY: u64 = 24 * 60 * 60;
+    message.transaction().is_some_and(|header| {
+        let began = u64::from(header.sequence_id.timestamp);
+        header.previous_sequence_number < header.sequence_number
+            && began <= now.max(u64::from(message.user.sent_time)) + DAY
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::net::Ipv4Addr;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::mqqb::Moment;
+    use crate::mqqb::session::{Session, SessionSettings};
+    use crate::mqqb::wire::{
+        ConnectionParameters, DeliveryMode, EstablishConnection, Frame, QueueField, SessionHeader, TransactionHeader,
+        TxSequenceId, append_session_header,
+    };
+
+    fn transactional(number: u32, previous: u32, began: u32) -> UserMessage {
+        let id = MessageId { source: Guid::from_wire([7; 16]), ordinal: number };
+        let mut message = UserMessage::new(id, 1_700_000_000, Guid::NULL, QueueField::PrivateOnDestination(1));
+        message.delivery = DeliveryMode::Transactional(TransactionHeader {
+            flags: 0,
+            sequence_id: TxSequenceId { timestamp: began, ordinal: 1 },
+            sequence_number: number,
+            previous_sequence_number: previous,
+            connector_queue_manager: None,
+        });
+        message
+    }
+
+    /// As a session gives it back that can't read it: its delivery mode is a reserved one.
+    fn unreadable(message: &Bytes) -> Unreadable {
+        let now = Moment::default();
+        let mut session = Session::acceptor(SessionSettings::new(Guid::from_wire([1; 16])), now);
+        let mut bytes = bytes::BytesMut::new();
+        EstablishConnection::request(Guid::from_wire([7; 16]), Guid::NULL, 1, false).encode(&mut bytes);
+        session.handle_frame(now, Frame::new(bytes.split().freeze()).unwrap());
+        ConnectionParameters::new(500, 20_000, 64).encode(&mut bytes);
+        session.handle_frame(now, Frame::new(bytes.split().freeze()).unwrap());
+        let mut packet = message.to_vec();
+        packet[16 + 44] |= 0x3 << 5;
+        session.handle_readable_frame(now, Frame::new(packet.into()).unwrap()).unwrap_err()
+    }
+
+    #[test]
+    fn a_packet_is_known_again_whatever_its_sender_writes_anew() {
+        let message = transactional(9, 8, 1_700_000_000);
+        let (machine, other) = (Guid::from_wire([7; 16]), Guid::from_wire([8; 16]));
+        let first = unreadable(&message.to_packet().unwrap());
+        let known = fingerprint(&first, machine);
+        let mut again = transactional(9, 0, 1_700_000_000);
+        again.base.reserved = 0xCD;
+        again.base.time_to_reach_queue = 17;
+        again.user.time_to_be_received = 18;
+        let again = append_session_header(
+            &again.to_packet().unwrap(),
+            &SessionHeader { window_size: 64, ..Default::default() },
+        );
+        assert_eq!(fingerprint(&unreadable(&again), machine), known);
+        assert_ne!(fingerprint(&first, other), known);
+        assert_ne!(fingerprint(&unreadable(&transactional(10, 8, 1_700_000_000).to_packet().unwrap()), machine), known);
+    }
+
+    #[test]
+    fn nobody_makes_the_bridge_forget_the_packets_of_others() {
+        let sightings = Sightings::default();
+        let address = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
+        assert!(!sightings.note(address(1), [1; 32]));
+        assert!(!sightings.note(address(1), [1; 32]));
+        for number in 0..100_000_u32 {
+            let mut packet = [0; 32];
+            packet[..4].copy_from_slice(&number.to_le_bytes());
+            sightings.note(address(2), packet);
+        }
+        assert!(sightings.note(address(1), [1; 32]));
+        assert!(sightings.0.lock().unwrap().iter().all(|(_, packets)| packets.len() <= PACKETS.get()));
+    }
+
+    #[test]
+    fn a_sequence_does_not_move_to_where_broken_bytes_would_lead_it() {
+        const NOW: u64 = 1_700_000_100;
+        assert!(has_credible_place(&transactional(9, 8, 1_700_000_000), NOW));
+        assert!(!has_credible_place(&transactional(9, 9, 1_700_000_000), NOW));
+        assert!(!has_credible_place(&transactional(9, 8, 0xFFFF_0000), NOW));
+    }
+}

@@ -1,0 +1,385 @@
+//! Runs one outgoing queue: does the I/O for its [`Transmitter`].
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use tokio::sync::{mpsc, watch};
+
+use super::addressing::addressed;
+use super::expiry::Sweeps;
+use super::transmitter::{Action, Context, Disposal, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
+use super::{Outgoing, OutgoingQueue};
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::ids::rollback::LivesWatch;
+use crate::bridge::peers::locator::{Configured, known_machine};
+use crate::bridge::queues::removals::Removals;
+use crate::bridge::services::reader_lock::asked_for;
+use crate::mqqb::wire::UserKind;
+use crate::net::{Consignment, Lane, Stop, Unreachable};
+use crate::store::{Position, Reader, StoreError};
+
+/// Bytes read from the store at once.
+pub(super) const READ_BYTES: usize = 4 << 20;
+/// How often a failing queue is checked for expired messages, and a failed read is retried.
+const TICK: Duration = Duration::from_secs(1);
+
+pub(super) struct Courier {
+    pub(super) outgoing: Outgoing,
+    pub(super) queue: Arc<OutgoingQueue>,
+    /// Queues of one machine share their session under this key.
+    key: String,
+    addresses: watch::Receiver<Configured>,
+    transmitter: Transmitter,
+    reader: Reader,
+    /// Looks for expired messages while nothing can be sent.
+    pub(super) watcher: Reader,
+    pub(super) sweeps: Sweeps,
+    removals: Removals,
+    wakeups: watch::Receiver<()>,
+    lives: LivesWatch,
+    stop: Stop,
+}
+
+struct Session {
+    lane: Lane,
+    /// A message for which the session has no capacity yet.
+    waiting: Option<Consignment>,
+    acknowledge: mpsc::UnboundedSender<u64>,
+    acknowledgments: mpsc::UnboundedReceiver<u64>,
+}
+
+enum SessionEvent {
+    Acknowledged(u64),
+    Writable,
+    Closed,
+}
+
+/// Why sending on a session has paused.
+enum Pause {
+    /// An operator wants to move or purge messages.
+    Operator,
+    /// The machine has moved to another session.
+    Moved,
+    Closed,
+    Stop,
+    /// The queue was unused and is gone.
+    Dropped,
+}
+
+impl Courier {
+    pub(super) fn new(outgoing: Outgoing, queue: Arc<OutgoingQueue>) -> Self {
+        let shared = &outgoing.0;
+        Self {
+            addresses: shared.locator.changes(),
+            key: shared.locator.session_key(&queue.name),
+            transmitter: Transmitter::new(queue.id, shared.store.restored_below()),
+            reader: shared.store.reader(queue.id),
+            watcher: shared.store.reader(queue.id),
+            sweeps: Sweeps::default(),
+            removals: Removals::new(shared.store.clone(), shared.clock, queue.id, queue.name.to_string()),
+            wakeups: shared.deliveries.wakeups(),
+            lives: shared.lives.clone(),
+            stop: shared.drain.clone(),
+            outgoing,
+            queue,
+        }
+    }
+
+    /// Runs until the bridge stops or the queue is dropped.
+    pub(super) async fn run(mut self) {
+        let shared = Arc::clone(&self.outgoing.0);
+        while !self.stop.is_requested() {
+            if !self.act(None).await {
+                self.queue.state.idles();
+                self.wait_for_work(true).await;
+                if self.drop_if_unused().await {
+                    return;
+                }
+                continue;
+            }
+            self.queue.state.waits();
+            self.follow_address();
+            let last_ip = shared.last_ip(&self.queue.name);
+            let opened = tokio::select! {
+                opened = shared.open(&self.key, &self.queue.name) => opened,
+                () = self.stop.requested() => break,
+            };
+            let result = match opened {
+                Ok(lane) => self.serve(lane, last_ip).await,
+                Err(unreachable) => Err(unreachable),
+            };
+            match result {
+                Ok(Pause::Dropped) => return,
+                Ok(_) => self.queue.state.hung_up(),
+                Err(unreachable) => self.wait_for_retry(&unreachable).await,
+            }
+        }
+        self.queue.state.stops();
+    }
+
+    /// Uses a session to its end. `last_ip` is where the machine had last sent from when the session was chosen.
+    async fn serve(&mut self, lane: Lane, last_ip: Option<IpAddr>) -> Result<Pause, Unreachable> {
+        let (shared, queue, mut stop) = (Arc::clone(&self.outgoing.0), Arc::clone(&self.queue), self.stop.clone());
+        queue.lane().set(lane.clone(), last_ip);
+        self.transmitter.on_session_opened(&mut queue.sequence(), shared.clock.now());
+        let (acknowledge, acknowledgments) = mpsc::unbounded_channel();
+        let mut session = Session { lane, waiting: None, acknowledge, acknowledgments };
+        let pause = loop {
+            let _lock = tokio::select! {
+                lock = queue.floor.enter() => lock,
+                () = stop.requested() => return Ok(Pause::Stop),
+            };
+            let pause = self.transmit(&mut session).await;
+            tokio::select! {
+                () = self.drain(&mut session) => {}
+                () = stop.requested().then(|()| shared.clock.sleep(shared.patience)) => return Ok(Pause::Stop),
+            }
+            match pause {
+                Pause::Operator | Pause::Moved => self.transmitter.rewind(),
+                Pause::Closed => break pause,
+                Pause::Stop | Pause::Dropped => return Ok(pause),
+            }
+            if matches!(pause, Pause::Moved) || !session.lane.is_open() {
+                break pause;
+            }
+        };
+        let orderly = matches!(pause, Pause::Moved) || session.lane.was_idle();
+        let has_failed = self.transmitter.on_session_closed(orderly, &mut queue.sequence());
+        if has_failed { Err(shared.lanes.failed(&self.key, session.lane.reason()).await) } else { Ok(pause) }
+    }
+
+    async fn transmit(&mut self, session: &mut Session) -> Pause {
+        let mut operators = self.queue.floor.askers();
+        while !self.stop.is_requested() {
+            if self.follow_address() || self.outgoing.0.has_better(&self.queue, &session.lane).await {
+                return Pause::Moved;
+            }
+            self.act(Some(session)).await;
+            if !self.transmitter.is_quiet() || self.queue.sequence().unacknowledged() > 0 {
+                self.queue.state.sends();
+            } else {
+                self.queue.state.idles();
+            }
+            let can_send = session.waiting.is_none();
+            tokio::select! {
+                biased;
+                () = asked_for(&mut operators) => return Pause::Operator,
+                event = session.event() => match event {
+                    SessionEvent::Acknowledged(token) => self.on_acknowledged(token, session).await,
+                    SessionEvent::Writable => {}
+                    SessionEvent::Closed => return Pause::Closed,
+                },
+                () = self.wait_for_work(can_send) => if self.drop_if_unused().await {
+                    return Pause::Dropped;
+                },
+            }
+        }
+        Pause::Stop
+    }
+
+    /// Carries out the transmitter's actions until it or the session has to wait. Returns whether it asks for a session.
+    async fn act(&mut self, mut session: Option<&mut Session>) -> bool {
+        let depth = self.outgoing.0.store.depth(self.queue.id).messages;
+        while !self.stop.is_requested() && session.as_ref().is_none_or(|session| session.waiting.is_none()) {
+            match (self.poll(depth), &mut session) {
+                (None, _) => break,
+                (Some(Action::Read { from_start }), _) => self.read(from_start).await,
+                (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
+                (Some(Action::Connect | Action::Send(_)), _) => return true,
+                (Some(Action::GiveUp(rows)), _) => {
+                    let (outgoing, queue) = (&self.outgoing, &self.queue);
+                    join_all(rows.into_iter().map(|row| outgoing.give_up(queue, row))).await;
+                }
+                (Some(Action::ReportResend(count)), _) => {
+                    self.outgoing.0.counters.outward.resent(count as u64);
+                    tracing::warn!(
+                        event = "messages_sent_again", queue = %self.queue.name, count,
+                        "transactional messages have no order acknowledgment, and are sent again"
+                    );
+                }
+            }
+        }
+        false
+    }
+
+    fn poll(&mut self, depth: u64) -> Option<Action> {
+        let (unix_now, sequence) = (self.outgoing.0.clock.unix_now(), &mut *self.queue.sequence());
+        if !self.lives.update(sequence) {
+            return None;
+        }
+        let poll = |ledger: &mut _, now| self.transmitter.poll(&mut Context { ledger, sequence, depth, now, unix_now });
+        self.outgoing.0.deliveries.with(poll)
+    }
+
+    /// Waits for a reason to poll, other than the session. Cancel safe.
+    async fn wait_for_work(&mut self, can_send: bool) {
+        let deadline =
+            self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.lives.is_current());
+        let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
+        tokio::select! {
+            biased;
+            positions = self.removals.next() => self.on_removed(&positions),
+            () = self.reader.wait(), if self.transmitter.waits_for_arrival() => self.transmitter.on_arrival(),
+            _ = self.wakeups.changed(), if self.transmitter.waits_for_ledger() => {}
+            () = self.lives.committed() => {}
+            () = self.queue.progress.notified() => {}
+            () = self.outgoing.0.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
+            () = self.stop.requested() => {}
+        }
+    }
+
+    async fn read(&mut self, from_start: bool) {
+        let clock = self.outgoing.0.clock;
+        if from_start {
+            self.reader.rewind();
+        }
+        while !self.stop.is_requested() {
+            match self.reader.read(MAX_IN_FLIGHT, READ_BYTES).await {
+                Ok(rows) => return self.transmitter.on_read(rows, &mut self.queue.sequence(), clock.now()),
+                Err(StoreError::Unreadable { position, reason }) => {
+                    tracing::error!(
+                        event = "message_unreadable", queue = %self.queue.name, position = %position, reason = %reason,
+                        "a stored message can't be read and is passed over; it stays in the store"
+                    );
+                    self.reader.skip(position);
+                    self.outgoing.0.deliveries.with(|ledger, _| ledger.on_unreadable((self.queue.id, position)));
+                }
+                Err(error) => {
+                    if error != StoreError::Closed {
+                        self.queue.state.fails(&error.to_string(), clock.unix_now(), 0);
+                    }
+                    clock.sleep(TICK).await;
+                }
+            }
+        }
+    }
+
+    async fn send(&mut self, transmission: Transmission, session: &mut Session) {
+        let Transmission { token, stored, message, place } = transmission;
+        let packet = match addressed(&stored.frame, &message, place, &session.lane, &self.queue.name) {
+            Ok(packet) => packet,
+            Err(reason) => {
+                self.transmitter.cancel(token);
+                let invalid = Undeliverable::invalid(stored.position, Some(message), reason);
+                return self.outgoing.give_up(&self.queue, invalid).await;
+            }
+        };
+        if place.is_some() {
+            *self.queue.recipient() = Some(session.lane.peer());
+        }
+        let (recoverable, alone) = (message.is_recoverable(), message.kind() != UserKind::Message);
+        let consignment = Consignment { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
+        if hand_over(&session.lane, Some(&consignment)).now_or_never() != Some(true) {
+            session.waiting = Some(consignment);
+        }
+    }
+
+    /// Takes this acknowledgment and all others that have arrived.
+    async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
+        let (shared, peer) = (&self.outgoing.0, session.lane.peer());
+        let (now, mut positions) = (shared.clock.now(), Vec::new());
+        let tokens = std::iter::successors(Some(first), |_| session.acknowledgments.try_recv().ok());
+        for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
+            self.queue.log_sent(ticket.id, peer, now - ticket.sent_at);
+            match ticket.disposal {
+                Disposal::Remove => positions.push(ticket.position),
+                Disposal::Journal => {
+                    let (keepsakes, queue) = (shared.keepsakes.clone(), self.queue.id);
+                    self.removals.add(ticket.position, async move { keepsakes.journal(queue, ticket.position).await });
+                    shared.count_sent(&self.queue, 1);
+                }
+                Disposal::AwaitOrderAck => {}
+            }
+        }
+        self.queue.note_use(now);
+        self.queue.state.works(peer);
+        if !positions.is_empty() {
+            shared.count_sent(&self.queue, positions.len());
+            self.removals.start(positions, Vec::new());
+        }
+        shared.lanes.worked(&self.key).await;
+    }
+
+    fn on_removed(&mut self, positions: &[Position]) {
+        self.transmitter.on_removed(positions.len());
+        self.outgoing.0.deliveries.removed(self.queue.id, positions, Outcome::Delivered);
+    }
+
+    /// Waits until the messages in flight are acknowledged or the session has ended, and for all removals.
+    async fn drain(&mut self, session: &mut Session) {
+        let mut is_open = true;
+        while is_open && !self.transmitter.is_quiet() || !self.removals.is_empty() {
+            tokio::select! {
+                positions = self.removals.next() => self.on_removed(&positions),
+                event = session.event(), if is_open => match event {
+                    SessionEvent::Acknowledged(token) => self.on_acknowledged(token, session).await,
+                    SessionEvent::Writable => {}
+                    SessionEvent::Closed => is_open = false,
+                },
+            }
+        }
+    }
+
+    /// Takes over a change of `[addresses]`. Returns whether it may concern this machine.
+    fn follow_address(&mut self) -> bool {
+        if !self.addresses.has_changed().is_ok_and(|has_changed| has_changed) {
+            return false;
+        }
+        self.addresses.mark_unchanged();
+        let key = self.outgoing.0.locator.session_key(&self.queue.name);
+        let previous = std::mem::replace(&mut self.key, key);
+        previous != self.key
+    }
+
+    fn is_idle(&self) -> bool {
+        self.transmitter.is_quiet() && self.transmitter.waits_for_arrival()
+    }
+
+    async fn drop_if_unused(&mut self) -> bool {
+        self.is_idle()
+            && self.queue.idle_from() <= self.outgoing.0.clock.now()
+            && self.outgoing.drop_idle(&self.queue).await
+    }
+
+    /// Waits until the machine may be called again. Messages expire meanwhile.
+    async fn wait_for_retry(&mut self, unreachable: &Unreachable) {
+        let shared = Arc::clone(&self.outgoing.0);
+        self.queue.state.fails(&unreachable.reason, shared.clock.unix_now(), unreachable.attempt);
+        self.transmitter.rewind();
+        let mut called = std::pin::pin!(shared.lanes.called_by(known_machine(&self.queue.name)));
+        while shared.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
+            self.sweep().await;
+            tokio::select! {
+                () = shared.clock.sleep_until((shared.clock.now() + TICK).min(unreachable.again_at)) => {}
+                () = &mut called => return,
+                () = self.stop.requested() => {}
+            }
+        }
+    }
+}
+
+impl Session {
+    /// Cancel safe. `Closed` comes after all acknowledgments.
+    async fn event(&mut self) -> SessionEvent {
+        tokio::select! {
+            biased;
+            Some(token) = self.acknowledgments.recv() => SessionEvent::Acknowledged(token),
+            true = hand_over(&self.lane, self.waiting.as_ref()) => {
+                self.waiting = None;
+                SessionEvent::Writable
+            }
+            () = self.lane.closed() => self.acknowledgments.try_recv().map_or(SessionEvent::Closed, SessionEvent::Acknowledged),
+        }
+    }
+}
+
+/// Returns whether the session has taken the message. Cancel safe.
+async fn hand_over(lane: &Lane, consignment: Option<&Consignment>) -> bool {
+    let Some(next) = consignment else { return false };
+    lane.send(Consignment { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
+        .await
+        .is_ok()
+}

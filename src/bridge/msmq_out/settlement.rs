@@ -1,0 +1,285 @@
+//! Applies order and final acknowledgments to the store (MS-MQQB 3.1.5.6, 3.1.5.7), in batches for each queue.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use futures_util::future::join_all;
+
+use super::{OutgoingQueue, Shared};
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::stored::{read_packet, until_written};
+use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
+use crate::net::{Peer, Verdict};
+use crate::store::{Position, QueueId, SetAside, StoreError};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Acknowledgment {
+    /// All messages up to this one have arrived.
+    Order { id: TxSequenceId, number: u32 },
+    /// One message was read, refused or lost.
+    Final { body: FinalAckBody, class: MessageClass },
+}
+
+/// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
+pub(super) type Inbox = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
+
+/// What becomes of a message with its final acknowledgment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Removed,
+    Journaled,
+    DeadLetter,
+}
+
+impl Fate {
+    pub(crate) fn of(message: &UserMessage, class: MessageClass) -> Self {
+        match class == MessageClass::ACK_RECEIVE {
+            true if message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL) => Self::Journaled,
+            false if message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL) => Self::DeadLetter,
+            _ => Self::Removed,
+        }
+    }
+
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Removed => "removed",
+            Self::Journaled => "journal",
+            Self::DeadLetter => "dead-letter",
+        }
+    }
+}
+
+/// The message that a final acknowledgment is about.
+#[derive(Clone, Copy)]
+struct Subject {
+    /// The outgoing queue, or the one for messages that have their order acknowledgment.
+    queue: QueueId,
+    position: Position,
+    fate: Fate,
+}
+
+impl OutgoingQueue {
+    /// Returns whether the caller has to run [`Shared::settle`].
+    pub(super) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
+        let mut inbox = self.inbox();
+        let was_idle = inbox.is_none();
+        inbox.get_or_insert_default().push((acknowledgment, peer, verdict));
+        was_idle
+    }
+
+    fn next_batch(&self) -> Inbox {
+        let mut inbox = self.inbox();
+        inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
+    }
+
+    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Shared {
+    /// Empties a queue's inbox. Final acknowledgments go first: an order acknowledgment also covers refused messages.
+    pub(super) async fn settle(self: Arc<Self>, queue: Arc<OutgoingQueue>) {
+        while let Some(batch) = queue.next_batch() {
+            let (mut finals, mut orders) = (Vec::new(), Vec::new());
+            for (acknowledgment, peer, verdict) in batch {
+                match acknowledgment {
+                    Acknowledgment::Final { body, class } => finals.push((body, class, peer, verdict)),
+                    Acknowledgment::Order { id, number } => {
+                        orders.push(self.on_order_ack(&queue, id, number, peer, verdict));
+                    }
+                }
+            }
+            if !finals.is_empty() {
+                self.on_final_acks(&queue, finals).await;
+            }
+            join_all(orders).await;
+            queue.progress.notify_one();
+        }
+    }
+
+    /// Removes the acknowledged messages, or keeps them until their final acknowledgment.
+    async fn on_order_ack(&self, queue: &OutgoingQueue, id: TxSequenceId, number: u32, peer: Peer, verdict: Verdict) {
+        let done = queue.sequence().on_order_ack(id, number, self.clock.now());
+        if done.is_empty() {
+            ignore(peer, MessageClass::ORDER_ACK, "nothing waits for it");
+            return verdict.rejected();
+        }
+        tracing::debug!(
+            event = "messages_acknowledged", queue = %queue.name, peer = %peer, count = done.len(), sequence_number = number,
+            "the other side has taken transactional messages in order"
+        );
+        let sent_queue = queue.sent_queue.get().copied();
+        let (mut removed, mut kept) = (Vec::new(), Vec::new());
+        for acknowledged in done {
+            let position = Position::of_lowest_priority(acknowledged.arrival);
+            match sent_queue.filter(|_| acknowledged.awaits_final) {
+                Some(sent_queue) => kept.push((position, sent_queue)),
+                None => removed.push(position),
+            }
+        }
+        let (name, mut verdict) = (queue.name.to_string(), Some(verdict));
+        let transfers =
+            kept.iter().map(|(position, sent_queue)| (*position, self.store.shift(queue.id, *position, *sent_queue)));
+        // All of them are handed to the store before the first is waited for.
+        let transfers: Vec<_> = transfers.collect();
+        let mut gone = removed.clone();
+        if !removed.is_empty() {
+            let remove = || self.store.remove(queue.id, removed.clone());
+            self.persist(&name, remove(), remove, &mut verdict).await;
+        }
+        for (position, moved) in transfers {
+            let sent_queue = sent_queue.unwrap_or(queue.id);
+            let transfer = || self.store.shift(queue.id, position, sent_queue);
+            self.persist(&name, moved, transfer, &mut verdict).await;
+            gone.push(position);
+        }
+        self.count_sent(queue, gone.len());
+        self.deliveries.removed(queue.id, &gone, Outcome::Delivered);
+        if let Some(verdict) = verdict {
+            verdict.stored();
+        }
+    }
+
+    /// Retries a write until it succeeds. The session does not wait for retries: its peer repeats the acknowledgment.
+    async fn persist<F: Future<Output = Result<(), StoreError>>>(
+        &self,
+        queue: &str,
+        first: F,
+        again: impl FnMut() -> F,
+        verdict: &mut Option<Verdict>,
+    ) {
+        let mut hold = |error: &StoreError| {
+            if let Some(verdict) = verdict.take() {
+                verdict.hold(error.to_string());
+            }
+        };
+        let failed = |error: &StoreError| {
+            hold(error);
+            tracing::warn!(
+                event = "removal_failed", queue, reason = %error,
+                "messages that are done with could not be removed from the store yet"
+            );
+        };
+        let Err(error) = until_written(self.clock, first, again, failed).await else { return };
+        hold(&error);
+        // It stays where it is, and is passed over there.
+        if let StoreError::Unreadable { .. } = error {
+            tracing::error!(event = "message_unreadable", queue, reason = %error, "a stored message can't be read");
+        }
+    }
+
+    async fn on_final_acks(
+        self: &Arc<Self>,
+        queue: &Arc<OutgoingQueue>,
+        finals: Vec<(FinalAckBody, MessageClass, Peer, Verdict)>,
+    ) {
+        let (shared, owned_queue) = (Arc::clone(self), Arc::clone(queue));
+        let find_all =
+            move || finals.into_iter().map(|ack| (shared.find(&owned_queue, ack.0, ack.1), ack)).collect::<Vec<_>>();
+        // If the runtime ends, the dropped verdicts leave the acknowledgments with their sender.
+        let Ok(found) = tokio::task::spawn_blocking(find_all).await else { return };
+        join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
+            Ok(Some(subject)) => self.on_final_ack(queue, subject, (body, class), peer, verdict).await,
+            Ok(None) => {
+                ignore(peer, class, "nothing waits for it");
+                verdict.rejected();
+            }
+            Err(error) => verdict.hold(error.to_string()),
+        }))
+        .await;
+    }
+
+    /// Reads the disk. A final acknowledgment can come before the order acknowledgment, and after a restart.
+    fn find(
+        &self,
+        queue: &OutgoingQueue,
+        body: FinalAckBody,
+        class: MessageClass,
+    ) -> Result<Option<Subject>, StoreError> {
+        let Some(arrival) = queue.sequence().arrival(body.sequence_id, body.sequence_number) else { return Ok(None) };
+        let position = Position::of_lowest_priority(arrival);
+        for queue in [Some(queue.id), queue.sent_queue.get().copied()].into_iter().flatten() {
+            if let Some(stored) = self.store.message(queue, position)? {
+                let message = read_packet(&stored.frame).ok();
+                let message = message.filter(|message| message.id() == body.message && message.transaction().is_some());
+                return Ok(message.map(|message| Subject { queue, position, fate: Fate::of(&message, class) }));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn on_final_ack(
+        &self,
+        queue: &OutgoingQueue,
+        subject: Subject,
+        (body, class): (FinalAckBody, MessageClass),
+        peer: Peer,
+        verdict: Verdict,
+    ) {
+        let Subject { position, fate, .. } = subject;
+        if queue.sequence().finish(position.arrival(), self.clock.now()) {
+            self.count_sent(queue, 1);
+        }
+        if let Err(error) = self.dispose(queue, subject, class).await {
+            tracing::warn!(
+                event = "dead_letter_failed", queue = %queue.name, message_id = %body.message, reason = %error,
+                "a message with a final acknowledgment cannot be moved, and stays in the store"
+            );
+            return match (error, queue.sent_queue.get()) {
+                // Out of the way of the messages behind it.
+                (StoreError::QueueFull { .. }, Some(sent)) => match self.store.shift(queue.id, position, *sent).await {
+                    Ok(()) => {
+                        self.deliveries.removed(queue.id, &[position], Outcome::DeadLetter);
+                        verdict.rejected();
+                    }
+                    Err(error) => verdict.hold(error.to_string()),
+                },
+                (StoreError::QueueFull { .. } | StoreError::Unreadable { .. }, _) => verdict.rejected(),
+                (error, _) => verdict.hold(error.to_string()),
+            };
+        }
+        let outcome = match fate {
+            Fate::DeadLetter => Outcome::DeadLetter,
+            _ if class == MessageClass::ACK_RECEIVE => Outcome::Delivered,
+            _ => Outcome::Removed,
+        };
+        self.deliveries.removed(queue.id, &[position], outcome);
+        if class == MessageClass::ACK_RECEIVE {
+            tracing::debug!(
+                event = "message_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
+                source_machine = %peer.queue_manager, outcome = fate.word(), "a message that was sent from here was read"
+            );
+        } else {
+            tracing::warn!(
+                event = "message_not_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
+                source_machine = %peer.queue_manager, outcome = fate.word(),
+                "the destination has refused or lost a transactional message"
+            );
+        }
+        verdict.stored();
+    }
+
+    async fn dispose(&self, queue: &OutgoingQueue, subject: Subject, class: MessageClass) -> Result<(), StoreError> {
+        match subject.fate {
+            Fate::Removed => self.store.remove(subject.queue, vec![subject.position]).await,
+            Fate::Journaled => self.keepsakes.journal(subject.queue, subject.position).await,
+            Fate::DeadLetter => {
+                let why = SetAside {
+                    origin: format!("{PREFIX}{}", queue.name),
+                    class: class.0,
+                    reason: format!("the destination says: {}", class.meaning()),
+                    at: self.clock.unix_now(),
+                };
+                self.keepsakes.bury(subject.queue, subject.position, true, why, Vec::new()).await
+            }
+        }
+    }
+}
+
+pub(super) fn ignore(peer: Peer, class: MessageClass, reason: &str) {
+    tracing::debug!(
+        event = "acknowledgment_ignored", peer = %peer, source_machine = %peer.queue_manager, class = %class, reason,
+        "an order or final acknowledgment has no consequence"
+    );
+}

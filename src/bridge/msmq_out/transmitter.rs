@@ -1,0 +1,445 @@
+//! The decisions of a courier: what to read, send, resend and remove (MS-MQQB 3.1.5.2, 3.1.6, 3.1.7.1). A state machine
+//! without I/O.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::time::Duration;
+
+use super::expiry::deadline;
+use crate::bridge::deliveries::ledger::{Clearance, Ledger};
+use crate::bridge::routes::marks::Marks;
+use crate::bridge::services::stored::read_packet;
+use crate::mqqb::Moment;
+use crate::mqqb::sequence::{OutgoingSequence, Place, Step};
+use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
+use crate::store::{Position, QueueId, StoredMessage};
+
+/// Messages handed to a session and not acknowledged: more than its window, so that it never waits for the courier.
+pub(super) const MAX_IN_FLIGHT: usize = 128;
+const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
+/// How often a suspended row is checked for delaying others.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long restored messages may delay later ones for lack of an order acknowledgment.
+const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same in expiries of the resend timer, 30 s each, if no later row waits. Restored rows can fill a route's prefetch.
+const RESTORED_EXPIRIES: u32 = 3;
+/// Seconds that a sequence waits for the clock to reach its time stamp. A larger lead means that the clock was set back.
+const MAX_STAMP_LEAD: u64 = 5;
+const STAMP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The state that a transmitter shares with others, borrowed for one poll.
+pub(crate) struct Context<'a> {
+    pub(crate) ledger: &'a mut Ledger,
+    pub(crate) sequence: &'a mut OutgoingSequence,
+    /// Messages in the queue.
+    pub(crate) depth: u64,
+    pub(crate) now: Moment,
+    /// Seconds since 1970.
+    pub(crate) unix_now: u64,
+}
+
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "the large variant is the common one")]
+pub(crate) enum Action {
+    /// Read the next rows and call [`Transmitter::on_read`] before polling again.
+    Read {
+        from_start: bool,
+    },
+    /// Open a session.
+    Connect,
+    Send(Transmission),
+    /// Take all these out of the queue before polling again.
+    GiveUp(Vec<Undeliverable>),
+    /// So many transactional messages are sent again for lack of an order acknowledgment (3.1.6.5).
+    ReportResend(usize),
+}
+
+#[derive(Debug)]
+pub(crate) struct Transmission {
+    pub(crate) token: u64,
+    pub(crate) stored: StoredMessage,
+    pub(crate) message: UserMessage,
+    /// Sequence position; `None` unless transactional.
+    pub(crate) place: Option<Place>,
+}
+
+/// A message that will not be sent.
+#[derive(Debug)]
+pub(crate) struct Undeliverable {
+    pub(crate) position: Position,
+    pub(crate) class: MessageClass,
+    pub(crate) reason: String,
+    pub(crate) message: Option<Box<UserMessage>>,
+    /// Whether it becomes a dead letter.
+    pub(crate) keep: bool,
+    /// The destination may have it.
+    pub(crate) is_in_doubt: bool,
+}
+
+/// A message in flight.
+#[derive(Debug)]
+pub(crate) struct Ticket {
+    pub(crate) position: Position,
+    pub(crate) id: MessageId,
+    pub(crate) sent_at: Moment,
+    pub(crate) disposal: Disposal,
+    bytes: usize,
+}
+
+/// What to do with a row once the session has acknowledged it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    Remove,
+    /// 3.1.5.5.4.
+    Journal,
+    /// The session also acknowledges transactional messages that it has dropped as out of order (3.1.1.6.2).
+    AwaitOrderAck,
+}
+
+/// Where the next read begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cursor {
+    Start,
+    Middle,
+    End,
+}
+
+#[derive(Debug)]
+pub(crate) struct Transmitter {
+    queue: QueueId,
+    cursor: Cursor,
+    /// Read and not sent yet.
+    pending: VecDeque<StoredMessage>,
+    /// When the session opened.
+    session: Option<Moment>,
+    in_flight: HashMap<u64, Ticket>,
+    bytes_in_flight: usize,
+    next_token: u64,
+    /// Acknowledged rows whose removal is not committed.
+    removing: usize,
+    /// Non-transactional rows that were in flight when the queue was read again.
+    skip: HashSet<Position>,
+    /// Set while the first pending row waits for the ledger.
+    recheck_at: Option<Moment>,
+    /// Set while it waits for a timer of its sequence.
+    resume_at: Option<Moment>,
+    /// The last time stamp that was waited for, and when the wait ends at the latest.
+    stamp_due: (u32, Moment),
+    /// Rows that arrived before this come from a restored copy of the store.
+    restored_below: u64,
+    /// The restored row whose order acknowledgment later rows wait for, and since when.
+    blocked_by: Option<(u64, Moment)>,
+    /// The restored row for which the resend timer has expired, and how often.
+    expiries: (u64, u32),
+    /// Whether a transactional row was sent since the last rewind.
+    has_sent: bool,
+}
+
+impl Undeliverable {
+    /// Returns `None` if the message has not expired.
+    pub(super) fn if_expired(stored: &StoredMessage, message: &UserMessage, unix_now: u64) -> Option<Self> {
+        (unix_now > deadline(message)?).then(|| Self {
+            position: stored.position,
+            class: MessageClass::NACK_REACH_QUEUE_TIMEOUT,
+            reason: "it expired before it reached its queue".to_owned(),
+            message: Some(Box::new(message.clone())),
+            keep: stored.marks == Marks::KEEP_EXPIRED || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL),
+            is_in_doubt: false,
+        })
+    }
+
+    pub(super) fn invalid(position: Position, message: Option<UserMessage>, reason: String) -> Self {
+        let (class, message) = (MessageClass::NACK_DELETED, message.map(Box::new));
+        Self { position, class, reason, message, keep: true, is_in_doubt: false }
+    }
+
+    fn in_doubt(position: Position, message: UserMessage) -> Self {
+        let reason =
+            "in doubt: it comes from a restored store, and the destination no longer acknowledges its sequence";
+        Self { is_in_doubt: true, ..Self::invalid(position, Some(message), reason.to_owned()) }
+    }
+}
+
+impl Transmitter {
+    pub(crate) fn new(queue: QueueId, restored_below: u64) -> Self {
+        Self {
+            queue,
+            cursor: Cursor::Start,
+            pending: VecDeque::new(),
+            session: None,
+            in_flight: HashMap::new(),
+            bytes_in_flight: 0,
+            next_token: 0,
+            removing: 0,
+            skip: HashSet::new(),
+            recheck_at: None,
+            resume_at: None,
+            stamp_due: Default::default(),
+            restored_below,
+            blocked_by: None,
+            expiries: (0, 0),
+            has_sent: false,
+        }
+    }
+
+    /// To pause sending, stop polling.
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Option<Action> {
+        (self.recheck_at, self.resume_at) = (None, None);
+        if self.has_sent
+            && context.sequence.first_unacknowledged().is_some_and(|first| context.sequence.is_in_doubt(first))
+        {
+            self.rewind();
+        }
+        if context.sequence.due().is_some_and(|due| due <= context.now) {
+            if self.session.is_none() {
+                return Some(Action::Connect);
+            }
+            context.sequence.is_due(context.now);
+            self.rewind();
+            if self.count_expiry(context) < RESTORED_EXPIRIES {
+                return Some(Action::ReportResend(context.sequence.unacknowledged()));
+            }
+            context.sequence.abandon_unacknowledged();
+        }
+        while self.in_flight.len() < MAX_IN_FLIGHT && self.bytes_in_flight < MAX_BYTES_IN_FLIGHT {
+            let Some(stored) = self.pending.pop_front() else { return self.poll_read(context) };
+            if self.skip.remove(&stored.position) {
+                continue;
+            }
+            let message = match read_packet(&stored.frame) {
+                Ok(message) => message,
+                Err(reason) => {
+                    return Some(Action::GiveUp(vec![Undeliverable::invalid(stored.position, None, reason)]));
+                }
+            };
+            match self.decide(&stored, &message, context) {
+                Decision::Skip => {}
+                Decision::Send(place) => return Some(self.send(stored, message, place, context)),
+                Decision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
+                Decision::InDoubt => return Some(self.give_up_in_doubt(stored.position, message, context)),
+                decision @ (Decision::Wait | Decision::Connect) => {
+                    self.pending.push_front(stored);
+                    return matches!(decision, Decision::Connect).then_some(Action::Connect);
+                }
+            }
+        }
+        None
+    }
+
+    /// When to poll again at the latest.
+    pub(crate) fn deadline(&self, sequence: &OutgoingSequence) -> Option<Moment> {
+        self.recheck_at.into_iter().chain(self.resume_at).chain(sequence.due()).min()
+    }
+
+    pub(crate) const fn waits_for_ledger(&self) -> bool {
+        self.recheck_at.is_some()
+    }
+
+    pub(crate) fn waits_for_arrival(&self) -> bool {
+        self.cursor == Cursor::End
+    }
+
+    /// Whether no message is in flight or being removed.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.in_flight.is_empty() && self.removing == 0
+    }
+
+    /// Empty `rows` mean the end of the queue.
+    pub(crate) fn on_read(&mut self, rows: Vec<StoredMessage>, sequence: &mut OutgoingSequence, now: Moment) {
+        self.cursor = if rows.is_empty() { Cursor::End } else { Cursor::Middle };
+        if rows.is_empty() {
+            sequence.read_to_the_end(now);
+        }
+        self.pending = rows.into();
+    }
+
+    pub(crate) fn on_arrival(&mut self) {
+        if self.cursor == Cursor::End {
+            self.cursor = Cursor::Middle;
+        }
+    }
+
+    pub(crate) fn on_session_opened(&mut self, sequence: &mut OutgoingSequence, now: Moment) {
+        self.session = Some(now);
+        // Everything is sent again anyway.
+        sequence.is_due(now);
+        self.rewind();
+    }
+
+    /// Returns whether the session failed with work left. After an `orderly` end, messages that lack only their order
+    /// acknowledgment wait for the resend timer.
+    pub(crate) fn on_session_closed(&mut self, orderly: bool, sequence: &mut OutgoingSequence) -> bool {
+        let has_work = sequence.unacknowledged() > 0 || !self.pending.is_empty() && !self.waits_for_ledger();
+        let has_failed = !self.in_flight.is_empty() || has_work && !orderly;
+        self.in_flight.clear();
+        (self.session, self.bytes_in_flight) = (None, 0);
+        if has_failed {
+            sequence.on_session_end();
+            self.rewind();
+        }
+        has_failed
+    }
+
+    /// The session has acknowledged a message. Dispose of its row as the ticket says, then call [`Self::on_removed`].
+    pub(crate) fn on_acknowledged(&mut self, token: u64) -> Option<Ticket> {
+        let ticket = self.cancel(token)?;
+        self.removing += usize::from(ticket.disposal != Disposal::AwaitOrderAck);
+        Some(ticket)
+    }
+
+    /// Takes back a transmission that could not be encoded.
+    pub(crate) fn cancel(&mut self, token: u64) -> Option<Ticket> {
+        let ticket = self.in_flight.remove(&token)?;
+        self.bytes_in_flight -= ticket.bytes;
+        Some(ticket)
+    }
+
+    pub(crate) const fn on_removed(&mut self, count: usize) {
+        self.removing = self.removing.saturating_sub(count);
+    }
+
+    /// Starts again at the first row. Needed after others have changed the queue.
+    pub(crate) fn rewind(&mut self) {
+        self.pending.clear();
+        (self.cursor, self.blocked_by, self.has_sent) = (Cursor::Start, None, false);
+    }
+
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Option<Action> {
+        let from_start = self.cursor == Cursor::Start;
+        // An acknowledged row must not be read again.
+        if self.cursor == Cursor::End || from_start && self.removing > 0 {
+            return None;
+        }
+        if from_start {
+            context.sequence.begin();
+            let plain = self.in_flight.values().filter(|ticket| ticket.disposal != Disposal::AwaitOrderAck);
+            self.skip = plain.map(|ticket| ticket.position).collect();
+        }
+        context.ledger.on_read(self.queue);
+        Some(Action::Read { from_start })
+    }
+
+    fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut Context<'_>) -> Decision {
+        let row = (self.queue, stored.position);
+        let mut clearance = context.ledger.clearance(row, message.id());
+        if clearance == Clearance::Suspended && context.ledger.delays_others(self.queue, context.depth) {
+            let Some(opened) = self.session else { return Decision::Connect };
+            context.ledger.end_suspension(row, opened, context.now);
+            clearance = context.ledger.clearance(row, message.id());
+        }
+        match clearance {
+            Clearance::Discarded => return Decision::Skip,
+            Clearance::Pending | Clearance::Suspended => {
+                self.recheck_at = Some(context.now + RECHECK_INTERVAL);
+                return Decision::Wait;
+            }
+            Clearance::Send if self.session.is_none() => return Decision::Connect,
+            Clearance::Send => {}
+        }
+        let arrival = stored.position.arrival();
+        let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
+            Some(_) if context.sequence.is_in_doubt(arrival) => return Decision::InDoubt,
+            Some(Step::Skip) => return Decision::Skip,
+            Some(Step::Wait) => {
+                self.time_restored_rows(context);
+                return Decision::Wait;
+            }
+            Some(Step::Send(place)) if self.is_early(place.id.timestamp, context) => return Decision::Wait,
+            Some(Step::Send(place)) => Some(place),
+            None => None,
+        };
+        Undeliverable::if_expired(stored, message, context.unix_now).map_or(Decision::Send(place), Decision::GiveUp)
+    }
+
+    /// If no time stamp is used before its time, the next start chooses a later one even after a restore.
+    fn is_early(&mut self, stamp: u32, context: &Context<'_>) -> bool {
+        let lead = u64::from(stamp).saturating_sub(context.unix_now);
+        if !(1..=MAX_STAMP_LEAD).contains(&lead) {
+            return false;
+        }
+        if self.stamp_due.0 != stamp {
+            self.stamp_due = (stamp, context.now + Duration::from_secs(lead));
+        }
+        self.resume_at = (context.now < self.stamp_due.1).then(|| context.now + STAMP_INTERVAL);
+        self.resume_at.is_some()
+    }
+
+    /// The first row without an order acknowledgment, if it is restored and the receiver has read all that was sent.
+    fn unanswered_restored_row(&self, context: &Context<'_>) -> Option<u64> {
+        let first = context.sequence.first_unacknowledged();
+        first.filter(|first| *first < self.restored_below && self.in_flight.is_empty())
+    }
+
+    /// Returns how often the resend timer has expired for the same restored row.
+    fn count_expiry(&mut self, context: &Context<'_>) -> u32 {
+        let Some(first) = self.unanswered_restored_row(context) else { return 0 };
+        self.expiries = (first, if self.expiries.0 == first { self.expiries.1 + 1 } else { 1 });
+        self.expiries.1
+    }
+
+    /// Abandons restored rows that the receiver has read and does not acknowledge. It may be in a later sequence without
+    /// saying so.
+    fn time_restored_rows(&mut self, context: &mut Context<'_>) {
+        let Some(first) = self.unanswered_restored_row(context) else { return };
+        let since = self.blocked_by.filter(|(row, _)| *row == first).map_or(context.now, |(_, since)| since);
+        self.blocked_by = Some((first, since));
+        if context.now >= since + RESTORED_TIMEOUT {
+            context.sequence.abandon_unacknowledged();
+        }
+        self.resume_at = Some(since + RESTORED_TIMEOUT);
+    }
+
+    /// Adds the pending rows that are in doubt too, so that they share a commit.
+    fn give_up_in_doubt(&mut self, position: Position, message: UserMessage, context: &mut Context<'_>) -> Action {
+        let mut rows = vec![Undeliverable::in_doubt(position, message)];
+        while let Some(next) = self.pending.front()
+            && let Ok(message) = read_packet(&next.frame)
+            && message.transaction().is_some()
+            && context.sequence.is_in_doubt(next.position.arrival())
+            && context.ledger.clearance((self.queue, next.position), message.id()) == Clearance::Send
+        {
+            rows.push(Undeliverable::in_doubt(next.position, message));
+            self.pending.pop_front();
+        }
+        Action::GiveUp(rows)
+    }
+
+    fn send(
+        &mut self,
+        stored: StoredMessage,
+        message: UserMessage,
+        place: Option<Place>,
+        context: &mut Context<'_>,
+    ) -> Action {
+        let (position, bytes) = (stored.position, stored.frame.len());
+        let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
+        let disposal = match place {
+            Some(_) => {
+                let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);
+                context.sequence.sent(position.arrival(), awaits_final, context.now);
+                self.has_sent = true;
+                Disposal::AwaitOrderAck
+            }
+            None if is_journaled => Disposal::Journal,
+            None => Disposal::Remove,
+        };
+        context.ledger.on_sent((self.queue, position));
+        self.next_token += 1;
+        self.bytes_in_flight += bytes;
+        self.in_flight
+            .insert(self.next_token, Ticket { position, id: message.id(), sent_at: context.now, disposal, bytes });
+        Action::Send(Transmission { token: self.next_token, stored, message, place })
+    }
+}
+
+/// What to do with the first pending row.
+enum Decision {
+    Skip,
+    Wait,
+    Connect,
+    Send(Option<Place>),
+    GiveUp(Undeliverable),
+    InDoubt,
+}

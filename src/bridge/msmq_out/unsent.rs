@@ -1,0 +1,117 @@
+//! Takes expired and invalid messages out of an outgoing queue.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::expiry::deadline;
+use super::sender::{Courier, READ_BYTES};
+use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
+use super::{NO_CALLED_ADDRESS, Outgoing, OutgoingQueue};
+use crate::bridge::deliveries::ledger::{Clearance, Outcome};
+use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::stored::read_packet;
+use crate::mqqb::wire::MessageClass;
+use crate::store::{SetAside, StoreError};
+
+impl Courier {
+    /// Looks at what has come since the last look, and at everything when something has expired.
+    pub(super) async fn sweep(&mut self) {
+        let shared = Arc::clone(&self.outgoing.0);
+        let began = shared.clock.now();
+        let at_everything = self.sweeps.is_due(shared.clock.unix_now(), began);
+        if at_everything {
+            self.watcher.rewind();
+            self.sweeps.begin();
+        }
+        loop {
+            let messages = match self.watcher.read(MAX_IN_FLIGHT, READ_BYTES).await {
+                Ok(messages) if messages.is_empty() => break,
+                Ok(messages) => messages,
+                Err(StoreError::Unreadable { position, .. }) => {
+                    self.watcher.skip(position);
+                    continue;
+                }
+                // Whoever reads to send says so.
+                Err(_) => return,
+            };
+            let now = shared.clock.unix_now();
+            for stored in messages {
+                let Ok(message) = read_packet(&stored.frame) else { continue };
+                let row = (self.queue.id, stored.position);
+                let is_sendable =
+                    || shared.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == Clearance::Send);
+                match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
+                    Some(expired) => self.outgoing.give_up(&self.queue, expired).await,
+                    None => self.sweeps.saw(deadline(&message)),
+                }
+            }
+        }
+        if at_everything {
+            self.sweeps.ended(began, shared.clock.now());
+        }
+    }
+}
+
+impl Outgoing {
+    /// Keeps a message as a dead letter or drops it, and tells its sender if that was requested.
+    pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
+        let shared = &self.0;
+        let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
+        // A negative acknowledgment would claim that it has not arrived.
+        let acknowledger = shared.acknowledger.get().filter(|_| !is_in_doubt);
+        let companion = message
+            .as_ref()
+            .zip(acknowledger)
+            .and_then(|(message, acknowledger)| acknowledger.companion(message, class, NO_CALLED_ADDRESS));
+        let companions: Vec<_> = companion.into_iter().collect();
+        let id = message.as_ref().map(|message| message.id().to_string()).unwrap_or_default();
+        let origin = queue.name.to_string();
+        let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
+        let result = if keep {
+            let why = SetAside {
+                origin: format!("{PREFIX}{origin}"),
+                class: class.0,
+                reason: reason.clone(),
+                at: shared.clock.unix_now(),
+            };
+            shared.keepsakes.bury(queue.id, position, is_transactional, why, companions).await
+        } else {
+            shared.store.remove_with(queue.id, vec![position], companions).await
+        };
+        match result {
+            Ok(()) => {
+                shared.deliveries.removed(
+                    queue.id,
+                    &[position],
+                    if keep { Outcome::DeadLetter } else { Outcome::Removed },
+                );
+                if is_transactional {
+                    queue.sequence().finish(position.arrival(), shared.clock.now());
+                }
+                if is_in_doubt {
+                    return tracing::warn!(
+                        event = "message_in_doubt", queue = %origin, message_id = %id,
+                        "a transactional message from a restored store may have arrived already, and is moved to \
+                         system$;deadxact; check the destination before you replay it"
+                    );
+                }
+                queue.expired.fetch_add(1, Ordering::Relaxed);
+                if class == MessageClass::NACK_REACH_QUEUE_TIMEOUT {
+                    shared.counters.outward.expired();
+                }
+                tracing::warn!(
+                    event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
+                    outcome = if keep { "dead-letter" } else { "dropped" }, "a message was given up"
+                );
+            }
+            // `bury` has logged it.
+            Err(StoreError::QueueFull { .. }) => {
+                shared.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
+            }
+            Err(error) => tracing::warn!(
+                event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,
+                "a message that was given up could not be taken out of its queue and stays there"
+            ),
+        }
+    }
+}

@@ -1,0 +1,276 @@
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::return_addresses::ReturnAddresses;
+use crate::config::{Addresses, Options};
+use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable};
+use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol};
+use crate::net::{Located, resolve};
+
+/// The port of every MSMQ machine (MS-MQQB 2.1.1).
+const PORT: u16 = 1801;
+
+/// Tells machines apart by the name of a queue.
+fn machine_key(name: &FormatName) -> String {
+    match name {
+        FormatName::Direct(DirectName { protocol, address, .. }) => format!("{protocol}:{address}").to_lowercase(),
+        FormatName::Private { machine, suffix: None, .. } => machine.to_string(),
+        // Only the directory knows the machine of a public queue. A foreign computer needs sessions of its own.
+        other => other.to_string().to_lowercase(),
+    }
+}
+
+/// The queue manager of a name that says it.
+pub(crate) const fn known_machine(name: &FormatName) -> Guid {
+    match name {
+        FormatName::Private { machine, .. } => *machine,
+        _ => Guid::NULL,
+    }
+}
+
+/// Says where the machine of a queue is (MS-MQQB 3.1.5.2.1): by `[addresses]`, else by the directory, else by DNS.
+#[derive(Clone, Debug)]
+pub(crate) struct Locator {
+    directory: Option<Arc<dyn Directory>>,
+    return_addresses: ReturnAddresses,
+    configured: watch::Sender<Configured>,
+}
+
+/// `[addresses]`, and how often it has changed.
+#[derive(Debug, Default)]
+pub(crate) struct Configured {
+    addresses: Addresses,
+    version: u64,
+}
+
+impl Locator {
+    /// With or without a directory.
+    pub(crate) fn new(directory: Option<Arc<dyn Directory>>, return_addresses: ReturnAddresses) -> Self {
+        Self { directory, return_addresses, configured: watch::Sender::default() }
+    }
+
+    /// With the `[addresses]` of a configuration.
+    pub(crate) fn with_addresses(self, options: &Options) -> Self {
+        self.set_addresses(options.addresses.clone());
+        self
+    }
+
+    /// Replaces `[addresses]`, for all clones.
+    pub(crate) fn set_addresses(&self, addresses: Addresses) {
+        self.configured.send_if_modified(|current| {
+            let is_new = current.addresses != addresses;
+            if is_new {
+                *current = Configured { addresses, version: current.version.wrapping_add(1) };
+            }
+            is_new
+        });
+    }
+
+    /// Reports changes of `[addresses]`.
+    pub(crate) fn changes(&self) -> watch::Receiver<Configured> {
+        self.configured.subscribe()
+    }
+
+    /// The key under which queues share a session and its retry timer. It changes with the machine's entry in `[addresses]`,
+    /// so that neither the old session nor the old timer applies to the new address.
+    pub(crate) fn session_key(&self, name: &FormatName) -> String {
+        let (key, configured) = (machine_key(name), self.configured.borrow());
+        if let FormatName::Direct(direct) = name {
+            match configured.addresses.of(&direct.address) {
+                Some(addresses) => return format!("{key} {addresses:?}"),
+                None if !self.has_directory() => return key,
+                None => {}
+            }
+        }
+        // Only the directory knows which entry applies.
+        format!("{key} {}", configured.version)
+    }
+
+    /// The entry of `[addresses]` that applies to the machine of a queue.
+    pub(crate) async fn configured(
+        &self,
+        name: &FormatName,
+    ) -> Result<Option<(String, Vec<MachineAddress>)>, Unavailable> {
+        if let FormatName::Direct(direct) = name
+            && let Some(entry) = self.entry(&direct.address)
+        {
+            return Ok(Some(entry));
+        }
+        Ok(self.machine(name).await?.and_then(|machine| self.entry_of(&machine)))
+    }
+
+    fn entry(&self, name: &str) -> Option<(String, Vec<MachineAddress>)> {
+        Some((name.to_owned(), self.configured.borrow().addresses.of(name)?.to_vec()))
+    }
+
+    /// The entry for a machine's name, else for one of its host names in the directory.
+    fn entry_of(&self, machine: &Machine) -> Option<(String, Vec<MachineAddress>)> {
+        let hosts = machine.addresses.iter().filter_map(|address| match &address.host {
+            Host::Name(name) => Some(name),
+            Host::Ip(_) => None,
+        });
+        std::iter::once(&machine.name).chain(hosts).find_map(|name| self.entry(name))
+    }
+
+    /// The addresses of a machine of the directory; those of its name when it has none.
+    async fn addresses(&self, machine: &Machine) -> Result<Vec<SocketAddr>, String> {
+        match self.entry_of(machine) {
+            Some((_, addresses)) => resolve_all(&addresses).await,
+            None if machine.addresses.is_empty() => resolve_machine(&machine.name).await,
+            None => resolve_all(&machine.addresses).await,
+        }
+    }
+
+    /// Whether there is one.
+    pub(crate) const fn has_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
+    /// Where the machine of `name` is now.
+    ///
+    /// # Errors
+    /// A sentence that says why nobody knows.
+    pub(crate) async fn locate(&self, name: FormatName) -> Result<Located, String> {
+        match name {
+            FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
+                if let Some((_, addresses)) = self.entry(&address) {
+                    return Ok(Located { addresses: resolve_all(&addresses).await?, server: Guid::NULL });
+                }
+                let machine = self.machine_by_name(&address).await.map_err(|error| error.to_string())?;
+                let addresses = match machine {
+                    Some(machine) => self.addresses(&machine).await?,
+                    None => resolve_machine(bare(&address)).await?,
+                };
+                Ok(Located { addresses, server: Guid::NULL })
+            }
+            FormatName::Private { machine: guid, .. } => {
+                let addresses = match self.addresses_of(guid).await? {
+                    Some(addresses) => addresses,
+                    None => vec![self.last_address(guid).ok_or_else(|| unknown(guid))?],
+                };
+                Ok(Located { addresses, server: guid })
+            }
+            other => {
+                let machine = self.machine_of(&other).await.map_err(|error| error.to_string())?;
+                let machine = machine
+                    .ok_or_else(|| format!("nobody knows which machine has {other}: it is not in the directory"))?;
+                Ok(Located { addresses: self.addresses(&machine).await?, server: machine.guid })
+            }
+        }
+    }
+
+    /// The addresses that the directory has for a queue manager; `None` when it is not in there.
+    ///
+    /// # Errors
+    /// A sentence that says why nobody can tell.
+    pub(crate) async fn addresses_of(&self, machine: Guid) -> Result<Option<Vec<SocketAddr>>, String> {
+        match self.machine_by_guid(machine).await.map_err(|error| error.to_string())? {
+            Some(machine) => self.addresses(&machine).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Where a machine was when it sent something last.
+    pub(crate) fn last_ip(&self, machine: Guid) -> Option<IpAddr> {
+        self.return_addresses.ip_of(machine)
+    }
+
+    /// Where it can be called then: what it sent from is no port that it listens on.
+    pub(crate) fn last_address(&self, machine: Guid) -> Option<SocketAddr> {
+        self.last_ip(machine).map(|ip| SocketAddr::new(ip, PORT))
+    }
+
+    /// The other names that a queue is known under: its machine's other names and addresses, and its numbers.
+    pub(crate) async fn spellings(&self, name: &FormatName) -> Result<Vec<FormatName>, Unavailable> {
+        let FormatName::Direct(direct) = name else { return Ok(Vec::new()) };
+        let Some(machine) = self.machine_by_name(&direct.address).await? else { return Ok(Vec::new()) };
+        let called = |protocol, address: String| {
+            FormatName::Direct(DirectName { protocol, address, queue: direct.queue.clone() })
+        };
+        let mut names = vec![called(Protocol::Os, machine.name.clone())];
+        for address in &machine.addresses {
+            names.push(match &address.host {
+                Host::Ip(ip) => called(Protocol::Tcp, ip.to_string()),
+                Host::Name(name) => called(Protocol::Os, name.clone()),
+            });
+        }
+        let path = PathName { machine: machine.name.clone(), queue: direct.queue.clone() };
+        let queue = match &self.directory {
+            Some(directory) => directory.queue_by_path(&path).await?,
+            None => None,
+        };
+        if let Some(queue) = queue {
+            names.extend(queue.guid.map(|queue| FormatName::Public { queue, suffix: None }));
+            let private = queue.private_id.map(|id| FormatName::Private { machine: machine.guid, id, suffix: None });
+            names.extend(private);
+        }
+        Ok(names)
+    }
+
+    /// The machine of a queue that messages can be sent to, where the directory has it.
+    pub(crate) async fn machine(&self, name: &FormatName) -> Result<Option<Arc<Machine>>, Unavailable> {
+        match name {
+            FormatName::Direct(direct) => self.machine_by_name(&direct.address).await,
+            FormatName::Private { machine, .. } => self.machine_by_guid(*machine).await,
+            other => self.machine_of(other).await,
+        }
+    }
+
+    async fn machine_of(&self, name: &FormatName) -> Result<Option<Arc<Machine>>, Unavailable> {
+        let (Some(directory), FormatName::Public { queue, .. }) = (&self.directory, name) else { return Ok(None) };
+        let Some(queue) = directory.queue_by_guid(*queue).await? else { return Ok(None) };
+        directory.machine_by_name(&queue.path.machine).await
+    }
+
+    /// The machine of a computer name.
+    pub(crate) async fn machine_by_name(&self, name: &str) -> Result<Option<Arc<Machine>>, Unavailable> {
+        match &self.directory {
+            Some(directory) => directory.machine_by_name(name).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn machine_by_guid(&self, guid: Guid) -> Result<Option<Arc<Machine>>, Unavailable> {
+        match &self.directory {
+            Some(directory) => directory.machine_by_guid(guid).await,
+            None => Ok(None),
+        }
+    }
+}
+
+pub(crate) fn unknown(machine: Guid) -> String {
+    format!("nobody knows where queue manager {machine} is: it has no session here and is not in the directory")
+}
+
+async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, String> {
+    let remedy = |reason| format!("{reason}; add the machine to DNS, or to [addresses] in the main configuration file");
+    resolve(name, PORT).await.map_err(remedy)
+}
+
+/// Keeps the order.
+async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, String> {
+    let mut addresses = Vec::new();
+    let mut failure = None;
+    for address in listed {
+        let port = address.port.unwrap_or(PORT);
+        match &address.host {
+            Host::Ip(ip) => addresses.push(SocketAddr::new(*ip, port)),
+            // One name that is not known does not take away the other addresses.
+            Host::Name(name) => match resolve(name, port).await {
+                Ok(found) => addresses.extend(found),
+                Err(reason) => failure = Some(reason),
+            },
+        }
+    }
+    match failure {
+        Some(reason) if addresses.is_empty() => Err(reason),
+        _ => Ok(addresses),
+    }
+}
+
+/// "." is this machine in MSMQ's names; IPv6 addresses may be in brackets.
+fn bare(address: &str) -> &str {
+    if address == "." { "localhost" } else { address.trim_matches(['[', ']']) }
+}

@@ -1,0 +1,148 @@
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::naming::{Kind, Named, destination};
+use super::{Condition, InternalQueues, QueueError};
+use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE};
+use crate::mqqb::wire::{FormatName, UserMessage};
+use crate::store::SetAside;
+
+/// Which address of ours a sender used is not known any more; who named us by one that is ours was let in then.
+const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+impl InternalQueues {
+    /// Whether messages of one queue have any business in another.
+    pub(super) fn makes_sense(&self, from: &Named, to: &Named) -> Result<(), QueueError> {
+        let no = |why: String| Err(QueueError::Senseless(why));
+        if from.id == to.id {
+            return no(format!("{} is the queue that they are in", to.name));
+        }
+        match (from.kind, to.kind) {
+            (_, Kind::Journal) => no(format!("{} takes copies of what was forwarded, and nothing else", to.name)),
+            (_, Kind::NoRoute) => no(format!("no route has the queue {}: nothing would send them on", to.name)),
+            (_, Kind::Sent) => no(format!("{} takes what was sent to another machine, and nothing else", to.name)),
+            (Kind::Sent, Kind::Outgoing) => no(format!("what is in {} has arrived there", from.name)),
+            (Kind::Outgoing | Kind::Sent, Kind::Route | Kind::SubQueue) => {
+                no(format!("what is in {} goes to another machine, not into a queue of this one", from.name))
+            }
+            (Kind::Route | Kind::SubQueue | Kind::NoRoute | Kind::Journal, Kind::Outgoing) => {
+                no(format!("what is in {} is for this machine and not sent to another", from.name))
+            }
+            (Kind::Journal, Kind::DeadLetter) => {
+                no(format!("{} holds copies of what was forwarded: they came to something", from.name))
+            }
+            (_, Kind::SubQueue) if self.route(to).is_none() => no(format!("no route has the queue {}", to.whole())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a message may be put there, or why not. `from` is where it is, when it is anywhere.
+    pub(super) fn fits(
+        &self,
+        reason: Option<&SetAside>,
+        message: Option<&UserMessage>,
+        from: Option<&Named>,
+        to: &Named,
+        conditions: &[Condition],
+    ) -> Result<(), String> {
+        let Some(message) = message else {
+            let is_kept = to.kind == Kind::DeadLetter && to.name != TRANSACTIONAL_DEAD_LETTERS;
+            return if is_kept { Ok(()) } else { Err("it can't be read".to_owned()) };
+        };
+        if to.name == UNREADABLE {
+            return Err(format!("it can be read, and {UNREADABLE} is for packets that can't"));
+        }
+        let is_transactional = message.transaction().is_some();
+        if is_transactional && to.kind == Kind::Outgoing {
+            if from.is_none_or(|from| from.kind != Kind::DeadLetter) {
+                return Err(format!(
+                    "it is transactional and may have arrived; to send it again, put it into {TRANSACTIONAL_DEAD_LETTERS} first"
+                ));
+            }
+            // Acknowledgments go to the queue manager that a message names as its source.
+            if message.id().source != self.admission.own_guid() {
+                return Err("it is transactional, and only the machine that sent it can send it again".to_owned());
+            }
+        }
+        match to.kind {
+            Kind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {
+                (true, false) => Err(format!("it is transactional; write {TRANSACTIONAL_DEAD_LETTERS}")),
+                (false, true) => Err(format!("it is not transactional, and {} is for those that are", to.name)),
+                _ => Ok(()),
+            },
+            Kind::Route | Kind::SubQueue => {
+                // Its name may be one that the bridge, or a foreign computer, had when the message came.
+                let was_admitted = from.is_some_and(|from| from.kind != Kind::DeadLetter);
+                if !was_admitted && !self.is_for_us(message) {
+                    return Err("it is for a queue of another machine".to_owned());
+                }
+                if from.is_none()
+                    && let Some(queue) = self.queue_of(message).filter(|queue| queue != to.whole())
+                {
+                    return Err(format!("it is for {queue}"));
+                }
+                let names_origin = conditions.iter().any(|condition| matches!(condition, Condition::Origin(_)));
+                match reason {
+                    Some(why) if from.is_none_or(|from| from.kind == Kind::DeadLetter) && !names_origin => {
+                        let origin = why.origin.to_lowercase();
+                        if origin == to.whole() { Ok(()) } else { Err(format!("it comes from {origin}")) }
+                    }
+                    _ => Ok(()),
+                }
+            }
+            Kind::Outgoing => {
+                let destination = destination(&to.name).map_err(|error| error.to_string())?;
+                let name = message.destination();
+                if !name.as_ref().is_some_and(|name| is_same_queue(name, &destination)) {
+                    return Err("it is for another queue".to_owned());
+                }
+                let is_elsewhere = name.is_some_and(|name| !is_same_name(&name, &destination));
+                if is_elsewhere && message.is_signed() {
+                    return Err("it is signed with the name of the other machine, and would be refused".to_owned());
+                }
+                if is_elsewhere && message.is_encrypted() {
+                    return Err("it is encrypted for the machine that it names, and no other can open it".to_owned());
+                }
+                Ok(())
+            }
+            Kind::Journal | Kind::NoRoute | Kind::Sent => Ok(()),
+        }
+    }
+
+    /// The queue of a route that a message is for, when there is one.
+    pub(super) fn queue_of(&self, message: &UserMessage) -> Option<String> {
+        let (name, routes) = (message.destination()?, self.admission.routes());
+        let route = match &name {
+            FormatName::Direct(direct) => routes.of_path(&routes.path_of(direct)).cloned(),
+            _ => self.admission.find(&name, CALLED).ok(),
+        };
+        route.map(|route| route.path())
+    }
+
+    fn is_for_us(&self, message: &UserMessage) -> bool {
+        let Some(name) = message.destination() else { return false };
+        match &name {
+            FormatName::Direct(direct) => {
+                self.admission.is_ours(&name, CALLED)
+                    // With a domain behind the name.
+                    || self.admission.find(&name, CALLED).is_ok() && self.admission.routes().foreign().of_direct(direct).is_some()
+                    || (direct.address.parse::<IpAddr>().is_ok()
+                        && self.admission.routes().by_path(&direct.queue).is_some())
+            }
+            _ => self.admission.is_ours(&name, CALLED) || self.admission.find(&name, CALLED).is_ok(),
+        }
+    }
+}
+
+fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
+    one.to_string().eq_ignore_ascii_case(&other.to_string())
+}
+
+/// Whether two names mean a queue of one name, perhaps on other machines.
+fn is_same_queue(one: &FormatName, other: &FormatName) -> bool {
+    match (one, other) {
+        (FormatName::Direct(one), FormatName::Direct(other)) => {
+            one.queue.to_string().eq_ignore_ascii_case(&other.queue.to_string())
+        }
+        _ => is_same_name(one, other),
+    }
+}

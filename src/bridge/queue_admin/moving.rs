@@ -1,0 +1,257 @@
+use std::collections::VecDeque;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use super::naming::{Kind, Named};
+use super::{Condition, InternalQueues, Messages, QueueError, STEP, Tally, decode, decode_beginning};
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::services::reader_lock::Taken;
+use crate::mqqb::wire::{MessageClass, UserMessage};
+use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
+
+/// What is to be moved.
+#[derive(Clone, Debug, Default)]
+pub struct MoveOrder {
+    /// The queue that they are in.
+    pub from: String,
+    /// The queue that they go to.
+    pub to: String,
+    /// All of these must hold.
+    pub conditions: Vec<Condition>,
+    /// At most so many.
+    pub limit: Option<u64>,
+    /// At most so many in a second.
+    pub rate: Option<u32>,
+    /// Nothing is moved, only counted.
+    pub dry_run: bool,
+}
+
+/// A move that is under way. Dropped, it ends, and what was moved stays moved.
+pub struct Move {
+    queues: InternalQueues,
+    from: Named,
+    to: Named,
+    order: MoveOrder,
+    messages: Messages,
+    /// Read, and not looked at yet. One that has left its queue meanwhile is not moved.
+    read: VecDeque<StoredMessage>,
+    /// Bytes that the target may hold.
+    quota: u64,
+    tally: Tally,
+}
+
+/// A message that is to be moved.
+struct Candidate {
+    stored: StoredMessage,
+    message: Option<UserMessage>,
+}
+
+impl InternalQueues {
+    /// Begins to move what is in a queue now, in its order. Messages that come to it meanwhile are left.
+    pub fn begin_move(&self, order: MoveOrder) -> Result<Move, QueueError> {
+        let from = self.find(&order.from)?;
+        let to = self.find_or_make(&order.to)?;
+        self.makes_sense(&from, &to)?;
+        Ok(Move {
+            messages: Messages::of(self, &from)?,
+            read: VecDeque::new(),
+            quota: self.quota(&to),
+            queues: self.clone(),
+            from,
+            to,
+            order,
+            tally: Tally::default(),
+        })
+    }
+
+    /// Bytes that an operator may fill a queue to.
+    pub(super) fn quota(&self, queue: &Named) -> u64 {
+        let quota = match queue.kind {
+            Kind::Route | Kind::SubQueue => self.route(queue).map(|route| route.config.from.quota),
+            Kind::Journal => self.route(queue).and_then(|route| route.config.from.journal),
+            Kind::DeadLetter => Some(self.dead_letter_quota),
+            Kind::Outgoing | Kind::Sent | Kind::NoRoute => None,
+        };
+        quota.unwrap_or(u64::MAX)
+    }
+}
+
+impl Move {
+    /// What has been moved until now; of a dry run, what would have been.
+    pub const fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// Moves the next messages, and says whether there may be more.
+    pub async fn step(&mut self) -> Result<bool, QueueError> {
+        self.queues.go_on()?;
+        let left = self.order.limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.tally.messages));
+        // Ten steps a second, so that the rate is even.
+        let by_rate = self.order.rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
+        let most = STEP.min(by_rate).min(usize::try_from(left).unwrap_or(usize::MAX));
+        if most == 0 {
+            return Ok(false);
+        }
+        let moved = if self.order.dry_run {
+            let Some(candidates) = self.candidates(most)? else { return Ok(false) };
+            self.count(&candidates)
+        } else {
+            let mut floor = self.queues.floor(&self.from).await?;
+            let Some(candidates) = self.candidates(most)? else { return Ok(false) };
+            if (self.from.kind, self.to.kind) == (Kind::DeadLetter, Kind::Outgoing) {
+                self.replay(candidates).await?
+            } else {
+                self.transfer(candidates, floor.as_mut()).await?
+            }
+        };
+        if let Some(rate) = self.order.rate.filter(|_| !self.order.dry_run && moved > 0) {
+            let pause = Duration::from_secs(moved) / rate.max(1);
+            let mut stop = self.queues.stop.clone();
+            tokio::select! {
+                () = self.queues.clock.sleep(pause) => {}
+                () = stop.requested() => {}
+            }
+        }
+        Ok(self.tally.stopped.is_none())
+    }
+
+    /// The next messages that are to be moved, at most so many of one look at the queue; `None` at the end.
+    fn candidates(&mut self, most: usize) -> Result<Option<Vec<Candidate>>, QueueError> {
+        if self.read.is_empty() {
+            self.read = self.messages.next(STEP)?.into();
+            self.tally.unreadable = self.messages.unreadable;
+        }
+        if self.read.is_empty() {
+            return Ok(None);
+        }
+        let now = self.queues.clock.unix_now();
+        let mut candidates = Vec::new();
+        while candidates.len() < most
+            && let Some(stored) = self.read.pop_front()
+        {
+            let message = decode(&stored);
+            let conditions = &self.order.conditions;
+            let beginning = if message.is_none() { decode_beginning(&stored) } else { None };
+            let known = message.as_ref().or(beginning.as_ref());
+            if !conditions.iter().all(|condition| condition.holds(&stored, known, now)) {
+                continue;
+            }
+            let reason = stored.reason.as_ref();
+            match self.queues.fits(reason, message.as_ref(), Some(&self.from), &self.to, conditions) {
+                Ok(()) => candidates.push(Candidate { stored, message }),
+                Err(why) => {
+                    self.tally.unfit += 1;
+                    self.tally.unfit_reason.get_or_insert(why);
+                }
+            }
+        }
+        Ok(Some(candidates))
+    }
+
+    fn count(&mut self, candidates: &[Candidate]) -> u64 {
+        self.tally.messages += candidates.len() as u64;
+        self.tally.bytes += candidates.iter().map(|candidate| candidate.stored.frame.len() as u64).sum::<u64>();
+        candidates.len() as u64
+    }
+
+    async fn transfer(&mut self, candidates: Vec<Candidate>, floor: Option<&mut Taken>) -> Result<u64, QueueError> {
+        let sizes: Vec<_> = candidates.iter().map(|one| (one.stored.position, one.stored.frame.len() as u64)).collect();
+        // What was sent and not acknowledged may have arrived; copies were forwarded.
+        let always = matches!(self.from.kind, Kind::Outgoing | Kind::Sent | Kind::Journal);
+        let items = candidates.into_iter().map(|candidate| {
+            let position = candidate.stored.position;
+            let published = floor.as_ref().is_some_and(|floor| floor.published.contains(&position));
+            TransferItem { position, is_repeat: always || published, companions: self.answers(&candidate) }
+        });
+        let transfer = Transfer {
+            from: self.from.id,
+            to: self.to.id,
+            items: items.collect(),
+            reason: match self.to.kind {
+                Kind::Route | Kind::Outgoing => Reason::None,
+                _ => Reason::KeepOr(SetAside {
+                    origin: self.from.whole().to_owned(),
+                    class: MessageClass::NORMAL.0,
+                    reason: "moved by an operator".to_owned(),
+                    at: self.queues.clock.unix_now(),
+                }),
+            },
+            quota: self.quota,
+            if_full: IfFull::Stop,
+        };
+        let done = self.queues.store.transfer(transfer).await?;
+        if let Some(floor) = floor {
+            for position in &done.moved {
+                floor.published.remove(position);
+            }
+        }
+        self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Removed);
+        self.tally.messages += done.moved.len() as u64;
+        let moved = |position| done.moved.binary_search(position).is_ok();
+        self.tally.bytes += sizes.iter().filter(|(position, _)| moved(position)).map(|(_, size)| size).sum::<u64>();
+        self.tally.stopped = done.stopped.map(|error| format!("{}: {error}", self.to.name));
+        Ok(done.moved.len() as u64)
+    }
+
+    /// Sends dead letters to their destination again.
+    async fn replay(&mut self, candidates: Vec<Candidate>) -> Result<u64, QueueError> {
+        let InternalQueues { outgoing, store, .. } = &self.queues;
+        let mut moves = Vec::new();
+        for Candidate { stored, message } in candidates {
+            // Only readable messages fit into an outgoing queue.
+            let Some(message) = message else { continue };
+            match outgoing.replayed(self.to.id, &stored, message) {
+                Ok(row) => moves.push((stored.frame.len() as u64, store.supersede(self.from.id, stored.position, row))),
+                Err(why) => {
+                    self.tally.stopped = Some(format!("{}: {why}", self.to.name));
+                    break;
+                }
+            }
+        }
+        let before = self.tally.messages;
+        for (bytes, moved) in moves {
+            if moved.await? {
+                self.tally.messages += 1;
+                self.tally.bytes += bytes;
+            }
+        }
+        Ok(self.tally.messages - before)
+    }
+
+    /// A dead letter is one whose sender was told: what becomes one here, its sender is told now.
+    fn answers(&self, candidate: &Candidate) -> Vec<NewMessage> {
+        let waited = matches!(self.from.kind, Kind::Route | Kind::SubQueue | Kind::NoRoute);
+        if self.to.kind != Kind::DeadLetter || !waited {
+            return Vec::new();
+        }
+        let class = candidate.stored.reason.as_ref().map(|why| MessageClass(why.class));
+        let class = class.filter(|class| class.is_negative()).unwrap_or(MessageClass::NACK_Q_PURGED);
+        self.queues.answers(candidate.message.as_ref(), class)
+    }
+
+    fn log(&self) {
+        if self.order.dry_run || self.tally.messages == 0 {
+            return;
+        }
+        tracing::info!(
+            event = "queue_moved", queue = %self.from.name, to = %self.to.name, count = self.tally.messages,
+            bytes = self.tally.bytes, "an operator has moved messages"
+        );
+    }
+}
+
+impl Drop for Move {
+    fn drop(&mut self) {
+        self.log();
+    }
+}
+
+impl InternalQueues {
+    /// What the sender of a message is told with this class.
+    pub(super) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
+        // Names of ours that are addresses were compared when the message came.
+        const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let acknowledger = message.zip(self.acknowledger.get());
+        acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,248 @@
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::{InternalQueues, QueueError};
+use crate::bridge::msmq_out::Purpose;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::services::queue_names::{
+    DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE,
+};
+use crate::config::check_sub_queue;
+use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
+use crate::store::QueueId;
+
+/// What an internal queue is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bridge) enum Kind {
+    /// A route's queue.
+    Route,
+    /// A part of a queue, for what was set aside.
+    SubQueue,
+    /// Copies of what was forwarded or sent.
+    Journal,
+    /// What came to nothing, and packets that can't be read.
+    DeadLetter,
+    /// What waits for another machine.
+    Outgoing,
+    /// What was sent and waits for its final acknowledgment.
+    Sent,
+    /// A queue whose route is gone.
+    NoRoute,
+}
+
+impl Kind {
+    /// What a queue of this name in the store is for.
+    pub(in crate::bridge) fn of(name: &str, admission: &Admission) -> Self {
+        if starts_with(name, PREFIX) {
+            return Self::Outgoing;
+        }
+        if starts_with(name, FINAL_PREFIX) {
+            return Self::Sent;
+        }
+        match name.split_once(';') {
+            _ if [DEAD_LETTERS, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE].contains(&name) => Self::DeadLetter,
+            Some((_, suffix)) if suffix == JOURNAL => Self::Journal,
+            Some(_) => Self::SubQueue,
+            None if route_of(name, admission).is_some() => Self::Route,
+            None => Self::NoRoute,
+        }
+    }
+
+    /// The word for it in `--json`.
+    pub(in crate::bridge) const fn word(self) -> &'static str {
+        match self {
+            Self::Route => "route",
+            Self::SubQueue => "sub-queue",
+            Self::Journal => "journal",
+            Self::DeadLetter => "dead-letter",
+            Self::Outgoing => "outgoing",
+            Self::Sent => "sent",
+            Self::NoRoute => "no-route",
+        }
+    }
+}
+
+/// Names were not given by anybody who connected.
+const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// A queue that an operator has named.
+#[derive(Clone, Debug)]
+pub(super) struct Named {
+    /// As the store knows it.
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    pub(super) id: QueueId,
+}
+
+impl Named {
+    /// The queue that this is, or is a part or the journal of.
+    pub(super) fn whole(&self) -> &str {
+        match self.kind {
+            Kind::SubQueue | Kind::Journal => whole_of(&self.name),
+            _ => &self.name,
+        }
+    }
+}
+
+impl InternalQueues {
+    /// The queue of this name, in any of its spellings.
+    pub(super) fn find(&self, text: &str) -> Result<Named, QueueError> {
+        let name = self.canonical(text)?;
+        match self.store.find(&name) {
+            Some(id) => Ok(Named { kind: Kind::of(&name, &self.admission), name, id }),
+            // There is one as soon as it is needed.
+            None if name == UNREADABLE => Ok(Named { kind: Kind::DeadLetter, id: self.store.queue(&name)?, name }),
+            None => Err(self.unknown(text, &name)),
+        }
+    }
+
+    /// The same for a queue that messages are put into: a sub-queue of a route's queue and an outgoing queue are made when
+    /// they are not there.
+    pub(super) fn find_or_make(&self, text: &str) -> Result<Named, QueueError> {
+        let name = self.canonical(text)?;
+        let kind = Kind::of(&name, &self.admission);
+        if let Some(id) = self.store.find(&name) {
+            return Ok(Named { name, kind, id });
+        }
+        let id = match kind {
+            Kind::SubQueue => {
+                let Some((whole, sub_queue)) = name.split_once(';') else { return Err(self.unknown(text, &name)) };
+                if route_of(whole, &self.admission).is_none() {
+                    return Err(self.unknown(text, &name));
+                }
+                check_sub_queue(sub_queue)
+                    .map_err(|why| QueueError::Senseless(format!("\";{sub_queue}\" can't be a sub-queue: {why}")))?;
+                self.store.queue(&name)?
+            }
+            Kind::Outgoing => {
+                let made = self.outgoing.queue(&destination(&name)?, Purpose::Messages);
+                made.map_err(|why| QueueError::Senseless(why.to_string()))?
+            }
+            Kind::DeadLetter => self.store.queue(&name)?,
+            _ => return Err(self.unknown(text, &name)),
+        };
+        Ok(Named { name, kind, id })
+    }
+
+    /// The route whose queue this is or is a part of.
+    pub(super) fn route(&self, queue: &Named) -> Option<Arc<RouteEntry>> {
+        route_of(queue.whole(), &self.admission)
+    }
+
+    /// The name in the store of a queue that is named in any spelling.
+    fn canonical(&self, text: &str) -> Result<String, QueueError> {
+        let text = text.trim();
+        if starts_with(text, PREFIX) {
+            return Ok(format!("{PREFIX}{}", destination(text)?));
+        }
+        if starts_with(text, FINAL_PREFIX) {
+            let name: FormatName =
+                text.get(FINAL_PREFIX.len()..).unwrap_or_default().parse().map_err(|error| unreadable(&error))?;
+            return Ok(format!("{FINAL_PREFIX}{name}"));
+        }
+        let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));
+        let name = if is_format_name {
+            text.parse().map_err(|error| unreadable(&error))?
+        } else {
+            let (machine, path) = match text.split_once('\\') {
+                Some((first, rest)) if !first.eq_ignore_ascii_case("private$") => (first, rest),
+                _ => (".", text),
+            };
+            // No queue of MSMQ has this name: nobody can send to it.
+            if machine == "." && path.eq_ignore_ascii_case(UNREADABLE) {
+                return Ok(UNREADABLE.to_owned());
+            }
+            let queue: QueuePath = path.parse().map_err(|_| {
+                QueueError::Senseless(format!("{text:?} is not the name of a queue; mqbridge queue list shows them"))
+            })?;
+            if machine == "." {
+                return Ok(queue.to_string().to_lowercase());
+            }
+            // A foreign computer that is no longer configured may have left messages.
+            if self.store.find(&text.to_lowercase()).is_some() {
+                return Ok(text.to_lowercase());
+            }
+            FormatName::Direct(DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue })
+        };
+        if let FormatName::Direct(direct) = &name
+            && self.admission.is_ours(&name, CALLED)
+        {
+            return Ok(self.admission.routes().path_of(direct));
+        }
+        if let Ok(route) = self.admission.find(&name, CALLED) {
+            return Ok(route.path());
+        }
+        Err(QueueError::Senseless(format!(
+            "{name} is not a queue of this machine; what waits to be sent there is in {PREFIX}{name}"
+        )))
+    }
+
+    /// Messages in a queue whose route is gone wait for it to come back: nobody would notice. Looks at the queues that
+    /// `concerns` names whole, without a sub-queue.
+    pub(in crate::bridge) fn warn_of_forsaken(&self, concerns: impl Fn(&str) -> bool) {
+        for (name, queue) in self.store.queues() {
+            if !concerns(whole_of(&name)) {
+                continue;
+            }
+            let waits = match Kind::of(&name, &self.admission) {
+                Kind::NoRoute => true,
+                Kind::SubQueue => Kind::of(whole_of(&name), &self.admission) == Kind::NoRoute,
+                Kind::Route | Kind::Journal | Kind::DeadLetter | Kind::Outgoing | Kind::Sent => false,
+            };
+            let messages = self.store.depth(queue).messages;
+            if messages > 0 && waits {
+                tracing::warn!(
+                    event = "queue_without_route", queue = %name, count = messages,
+                    "a queue holds messages and no route has it; they stay until a route with this queue is back"
+                );
+            }
+        }
+    }
+
+    /// Drops the queues whose routes are gone, each with its parts, unless there is still something in them: nobody asks for
+    /// them any more. Only for a bridge that does not work yet, in which nobody can put anything there.
+    pub(in crate::bridge) async fn drop_forsaken(&self) {
+        let queues = self.store.queues();
+        let forsaken = queues.iter().filter(|(name, _)| Kind::of(name, &self.admission) == Kind::NoRoute);
+        let dropped = forsaken.map(|(whole, _)| {
+            let parts = queues.iter().filter(|(name, _)| whole_of(name) == whole).map(|(_, queue)| *queue);
+            self.store.drop_queues(parts.collect(), Box::new(|| true))
+        });
+        // A disk that fails is noticed by whoever needs it; then they stay until the next start.
+        let _ = join_all(dropped).await;
+    }
+
+    fn unknown(&self, text: &str, name: &str) -> QueueError {
+        let mut names: Vec<String> = self.store.queues().into_iter().map(|(name, _)| name).collect();
+        names.sort_by_cached_key(|other| strsim::damerau_levenshtein(&name.to_lowercase(), &other.to_lowercase()));
+        let nearest = names.into_iter().next();
+        let near = |other: &String| strsim::damerau_levenshtein(name, other) <= 2 + name.len() / 6;
+        QueueError::Unknown { name: text.to_owned(), nearest: nearest.filter(near) }
+    }
+}
+
+/// Where an outgoing queue of this name goes.
+pub(super) fn destination(name: &str) -> Result<FormatName, QueueError> {
+    let text = name.get(PREFIX.len()..).unwrap_or_default();
+    text.parse().map_err(|error| unreadable(&error))
+}
+
+fn unreadable(error: &FormatNameError) -> QueueError {
+    QueueError::Senseless(error.to_string())
+}
+
+/// The queue that this is, or is a part or the journal of.
+fn whole_of(name: &str) -> &str {
+    name.split_once(';').map_or(name, |(whole, _)| whole)
+}
+
+fn route_of(name: &str, admission: &Admission) -> Option<Arc<RouteEntry>> {
+    admission.routes().of_path(&name.to_lowercase()).cloned()
+}
+
+fn starts_with(text: &str, prefix: &str) -> bool {
+    text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+}

@@ -1,0 +1,81 @@
+use super::naming::{Kind, Named};
+use super::{InternalQueues, Messages, QueueError, STEP, Tally, decode};
+use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
+use crate::mqqb::wire::MessageClass;
+
+/// A purge that is under way. Dropped, it ends, and what was removed stays removed.
+pub struct Purge {
+    queues: InternalQueues,
+    queue: Named,
+    messages: Messages,
+    tally: Tally,
+}
+
+impl InternalQueues {
+    /// Begins to remove what is in a queue now. Those who sent what waits there are told (MS-MQMQ 2.2.18.1.6,
+    /// `NACK_Q_PURGED`); of dead letters and of copies nobody is.
+    pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
+        let queue = self.find(queue)?;
+        let messages = Messages::of(self, &queue)?;
+        Ok(Purge { queues: self.clone(), queue, messages, tally: Tally::default() })
+    }
+}
+
+impl Purge {
+    /// What has been removed until now.
+    pub const fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// Removes the next messages, and says whether there may be more.
+    pub async fn step(&mut self) -> Result<bool, QueueError> {
+        self.queues.go_on()?;
+        let mut floor = self.queues.floor(&self.queue).await?;
+        let messages = self.messages.next(STEP)?;
+        self.tally.unreadable = self.messages.unreadable;
+        if messages.is_empty() {
+            return Ok(false);
+        }
+        let waited = matches!(self.queue.kind, Kind::Route | Kind::SubQueue | Kind::NoRoute);
+        let (mut positions, mut companions, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for stored in messages {
+            let message = decode(&stored);
+            let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
+            if self.queue.kind == Kind::Outgoing && is_transactional {
+                self.tally.unfit += 1;
+                let why =
+                    || format!("it is transactional; move it to {TRANSACTIONAL_DEAD_LETTERS}, and purge it there");
+                self.tally.unfit_reason.get_or_insert_with(why);
+                continue;
+            }
+            if waited {
+                companions.extend(self.queues.answers(message.as_ref(), MessageClass::NACK_Q_PURGED));
+            }
+            bytes += stored.frame.len() as u64;
+            positions.push(stored.position);
+        }
+        let count = positions.len() as u64;
+        self.queues.store.remove_with(self.queue.id, positions.clone(), companions).await?;
+        if let Some(floor) = &mut floor {
+            for position in &positions {
+                floor.published.remove(position);
+            }
+        }
+        self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Removed);
+        self.tally.messages += count;
+        self.tally.bytes += bytes;
+        Ok(true)
+    }
+}
+
+impl Drop for Purge {
+    fn drop(&mut self) {
+        if self.tally.messages > 0 {
+            tracing::warn!(
+                event = "queue_purged", queue = %self.queue.name, count = self.tally.messages, bytes = self.tally.bytes,
+                "an operator has purged a queue"
+            );
+        }
+    }
+}

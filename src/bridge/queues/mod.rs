@@ -1,0 +1,5 @@
+//! The queues that no route owns, and removal from any queue.
+
+pub(super) mod dead_letters;
+pub(super) mod removals;
+pub(super) mod system;

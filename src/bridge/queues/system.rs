@@ -1,0 +1,75 @@
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use super::dead_letters::DeadLetters;
+use crate::bridge::services::queue_names::SYSTEM_JOURNAL;
+use crate::bridge::services::stored::until_written;
+use crate::mqqb::Moment;
+use crate::net::Clock;
+use crate::store::{Keep, NewMessage, Position, QueueId, SetAside, Store, StoreError};
+
+/// Where messages are kept that were sent from here: copies of what was delivered, and what came to nothing
+/// (`SystemJournalQueue`, `SystemDeadletterQueue`, `SystemTransactionalDeadletterQueue`). Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Keepsakes {
+    store: Store,
+    clock: Clock,
+    journal: Keep,
+    dead_letters: DeadLetters,
+    /// When the log said last that a queue is full.
+    complained: Arc<Mutex<Option<Moment>>>,
+}
+
+impl Keepsakes {
+    /// Makes the journal when it is not there, with room for so many bytes.
+    pub(crate) fn open(
+        store: &Store,
+        clock: Clock,
+        dead_letters: DeadLetters,
+        journal_quota: u64,
+    ) -> Result<Self, StoreError> {
+        let journal = Keep { queue: store.queue(SYSTEM_JOURNAL)?, quota: journal_quota };
+        Ok(Self { store: store.clone(), clock, journal, dead_letters, complained: Arc::default() })
+    }
+
+    /// Moves a message that was delivered to the journal; one that has no room there is removed. Tries until it is done,
+    /// or the store is closed.
+    pub(crate) async fn journal(&self, from: QueueId, position: Position) -> Result<(), StoreError> {
+        let remove = || self.store.remove_keeping(from, vec![position], Vec::new(), Some(self.journal));
+        let failed = |error: &StoreError| {
+            tracing::debug!(event = "removal_failed", position = %position, reason = %error, "it is tried again");
+        };
+        if until_written(self.clock, remove(), remove, failed).await? > 0 {
+            self.complain(SYSTEM_JOURNAL, "no copies of what is sent are kept");
+        }
+        Ok(())
+    }
+
+    /// Moves a message that came to nothing to its queue for dead letters. One that has no room there stays where it is.
+    pub(crate) async fn bury(
+        &self,
+        from: QueueId,
+        position: Position,
+        is_transactional: bool,
+        why: SetAside,
+        companions: Vec<NewMessage>,
+    ) -> Result<(), StoreError> {
+        let (queue, name) = self.dead_letters.of_kind(is_transactional);
+        let moved = self.store.set_aside_with(from, position, queue, why, companions).await;
+        if let Err(StoreError::QueueFull { .. }) = &moved {
+            self.complain(name, "messages that come to nothing stay where they are");
+        }
+        moved
+    }
+
+    /// Says once a minute that a queue is full.
+    fn complain(&self, queue: &str, outcome: &str) {
+        const EVERY: Duration = Duration::from_mins(1);
+        let now = self.clock.now();
+        let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
+        if complained.is_none_or(|before| now.saturating_since(before) >= EVERY) {
+            *complained = Some(now);
+            tracing::warn!(event = "keepsakes_full", queue, outcome, "a queue for copies is full");
+        }
+    }
+}

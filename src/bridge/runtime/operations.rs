@@ -1,0 +1,402 @@
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use connector_api::{Connector, QueueDeclaration};
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::amqp_in::intake::RouteIntake;
+use crate::bridge::amqp_out::forwarder::{Ending, Forwarder};
+use crate::bridge::amqp_out::set_aside::Siding;
+use crate::bridge::deliveries::{Deliveries, Fingerprinter};
+use crate::bridge::encryption::opener::Opener;
+use crate::bridge::ids::ordinals::Ordinals;
+use crate::bridge::msmq_out::Outgoing;
+use crate::bridge::queue_admin::InternalQueues;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::routes::roster::Roster;
+use crate::bridge::services::Ground;
+use crate::bridge::services::live::Live;
+use crate::config::Acknowledge;
+use crate::mqqb::wire::FormatName;
+use crate::net::{Stop, StopSwitch};
+use crate::telemetry::Counters;
+
+/// The routes in operation: a task for each, which can be stopped while the others go on. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Operations(Arc<Inner>);
+
+struct Inner {
+    works: Works,
+    roster: Live<Roster>,
+    state: Mutex<State>,
+    lost: mpsc::UnboundedSender<&'static str>,
+}
+
+/// What the tasks of routes work with.
+pub(crate) struct Works {
+    pub(crate) ground: Arc<Ground>,
+    pub(crate) opener: Opener,
+    pub(crate) internal: InternalQueues,
+    pub(crate) acknowledger: AcknowledgerCell,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) ordinals: Ordinals,
+    pub(crate) deliveries: Deliveries,
+    /// Where acknowledgments for what is sent from here come.
+    pub(crate) acks: FormatName,
+    pub(crate) own_queues: Live<OwnQueues>,
+    /// Nothing goes out any more.
+    pub(crate) drain: Stop,
+    /// How long what is on its way is waited for.
+    pub(crate) patience: Duration,
+}
+
+#[derive(Default)]
+struct State {
+    /// Nothing new begins.
+    is_closing: bool,
+    running: Vec<Operation>,
+    /// Stopped, and perhaps not at their end.
+    ending: Vec<Operation>,
+    tasks: JoinSet<()>,
+}
+
+/// A route that runs, or is about to end.
+struct Operation {
+    route: Route,
+    stop: StopSwitch,
+    ended: Ended,
+}
+
+/// A route, in either direction.
+#[derive(Clone)]
+enum Route {
+    Out(Arc<RouteEntry>),
+    In(Arc<ReturnEntry>),
+}
+
+/// How an operation has ended, once it has: whether nothing of it is in flight.
+type Ended = watch::Receiver<Option<bool>>;
+
+/// The bridge stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the bridge is stopping")]
+pub struct Stopping;
+
+impl Operations {
+    /// Nothing runs yet. With it comes what tells of [lost](crate::bridge::Bridge::lost) parts.
+    pub(crate) fn new(works: Works, roster: Live<Roster>) -> (Self, mpsc::UnboundedReceiver<&'static str>) {
+        let (lost, losses) = mpsc::unbounded_channel();
+        (Self(Arc::new(Inner { works, roster, state: Mutex::default(), lost })), losses)
+    }
+
+    /// What runs now.
+    pub(crate) fn roster(&self) -> Arc<Roster> {
+        self.0.roster.now()
+    }
+
+    /// Which queues lead where, for whatever comes from foreign systems.
+    pub(crate) fn own_queues(&self) -> &Live<OwnQueues> {
+        &self.0.works.own_queues
+    }
+
+    pub(crate) fn counters(&self) -> &Arc<Counters> {
+        &self.0.works.ground.counters
+    }
+
+    /// Runs what is in `next` from now on. What ran before and is in it goes on untouched; everything else is stopped in
+    /// order, and what is new begins once whatever had its queue or its name has ended. Does not wait for that.
+    pub(crate) fn run(&self, next: Roster) -> Result<(), Stopping> {
+        let next = Arc::new(next);
+        let mut state = self.locked();
+        if state.is_closing {
+            return Err(Stopping);
+        }
+        let before = self.0.roster.now();
+        self.0.roster.replace(Arc::clone(&next));
+        let wanted = next.routes();
+        let State { running, ending, tasks, .. } = &mut *state;
+        let Works { ground, drain, .. } = &self.0.works;
+        let confirmed =
+            next.routes.entries().iter().filter(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
+        ground.store.reserve_memory(confirmed.count());
+        ground.reconnects.follow(next.statuses(), tasks, drain);
+        ending.retain(|operation| operation.ended.borrow().is_none());
+        let mut new: HashSet<_> = wanted.iter().map(Route::identity).collect();
+        let stopped: Vec<_> = running.extract_if(.., |one| !new.remove(&one.route.identity())).collect();
+        for operation in &stopped {
+            operation.stop.stop();
+        }
+        let retired = before.connectors.iter().filter(|(name, connector)| {
+            !next.connectors.get(*name).is_some_and(|current| Arc::ptr_eq(current, connector))
+        });
+        let retired: Vec<_> = retired.map(|(_, connector)| Arc::clone(connector)).collect();
+        let left = stopped.iter().map(|one| (one.route.clone(), one.ended.clone())).collect();
+        let has_stopped = !stopped.is_empty();
+        ending.extend(stopped);
+        if has_stopped || !retired.is_empty() {
+            // One that was stopped before may still wait for its confirms on a connector that goes now.
+            let users = ending.iter().map(|one| one.ended.clone()).collect();
+            tasks.spawn(self.clone().clear_away(left, retired, users));
+        }
+        for route in wanted.into_iter().filter(|route| new.contains(&route.identity())) {
+            let before = ending.iter().filter(|one| one.route.is_before(&route)).map(|one| one.ended.clone()).collect();
+            let operation = self.begin(route, &next, before, tasks);
+            running.extend(operation);
+        }
+        while tasks.try_join_next().is_some() {}
+        Ok(())
+    }
+
+    /// `None` only for a route without a connector, which no configuration has.
+    fn begin(&self, route: Route, roster: &Roster, before: Vec<Ended>, tasks: &mut JoinSet<()>) -> Option<Operation> {
+        let (switch, stop) = StopSwitch::new();
+        let connector = Arc::clone(roster.connectors.get(route.connector())?);
+        let beginning = Arc::clone(&connector);
+        let work: BoxFuture<'static, bool> = match &route {
+            Route::Out(entry) => {
+                let Works { drain, patience, .. } = &self.0.works;
+                let ending = Ending { stop: stop.clone(), drain: drain.clone(), patience: *patience };
+                Box::pin(self.forwarder(entry, connector).run(ending))
+            }
+            Route::In(entry) => {
+                let intake = self.intake(entry, connector).run(stop.clone());
+                Box::pin(async move {
+                    intake.await;
+                    true
+                })
+            }
+        };
+        let (states, name) = (self.0.works.ground.states.clone(), route.name().to_owned());
+        let topology = route.topology();
+        let (tell, ended) = watch::channel(None);
+        let end = End { tell, stop: stop.clone(), lost: self.0.lost.clone(), part: route.part() };
+        tasks.spawn(async move {
+            let mut stop = stop;
+            let is_stopped = tokio::select! {
+                biased;
+                () = stop.requested() => true,
+                () = all(before) => false,
+            };
+            if !is_stopped {
+                // Nothing of what was before it counts: neither how that ended nor how often it failed.
+                states.forget(&name);
+                beginning.begin(&name);
+                if topology.is_some_and(|queues| !beginning.declare(&name, queues)) {
+                    tracing::warn!(
+                        event = "declare_failed", route = %name, reason = "the connector can't create queues",
+                        "the route uses the exchanges and queues that exist"
+                    );
+                }
+            }
+            let is_clean = is_stopped || work.await;
+            end.tell.send_replace(Some(is_clean));
+        });
+        Some(Operation { route, stop: switch, ended })
+    }
+
+    fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {
+        let Works { ground, acknowledger, .. } = &self.0.works;
+        let siding =
+            Siding { route: Arc::clone(entry), ground: Arc::clone(ground), acknowledger: Arc::clone(acknowledger) };
+        Forwarder { route: Arc::clone(entry), connector, ground: Arc::clone(ground), siding }
+    }
+
+    fn intake(&self, entry: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> RouteIntake {
+        let Works { ground, opener, outgoing, ordinals, deliveries, acks, own_queues, .. } = &self.0.works;
+        RouteIntake {
+            route: Arc::clone(entry),
+            connector,
+            ground: Arc::clone(ground),
+            outgoing: outgoing.clone(),
+            opener: opener.clone(),
+            ordinals: ordinals.clone(),
+            deliveries: deliveries.clone(),
+            acks: acks.clone(),
+            own_queues: own_queues.clone(),
+            fingerprinter: Fingerprinter::new(&entry.config),
+            shutdown_timeout: self.0.works.patience,
+            first_machine: OnceCell::new(),
+        }
+    }
+
+    /// Does what is left once these have ended: says which queues nobody sends on. Closes
+    /// the connectors that nobody will use any more, once all their `users` have ended.
+    async fn clear_away(self, stopped: Vec<(Route, Ended)>, retired: Vec<Arc<dyn Connector>>, users: Vec<Ended>) {
+        let Works { ground, internal, patience, .. } = &self.0.works;
+        let mut queues = Vec::new();
+        let (routes, ends): (Vec<_>, Vec<_>) = stopped.into_iter().unzip();
+        all(ends).await;
+        for route in &routes {
+            if let Route::Out(entry) = route {
+                queues.push(entry.path());
+            }
+        }
+        let current = self.0.roster.now().routes();
+        for name in routes.iter().map(Route::name) {
+            if !current.iter().any(|route| route.name() == name) {
+                ground.states.forget(name);
+            }
+        }
+        internal.warn_of_forsaken(|name| queues.iter().any(|queue| queue == name));
+        if !retired.is_empty() {
+            all(users).await;
+            close_all(&retired, *patience).await;
+        }
+    }
+
+    /// Stops taking messages from foreign systems, and begins nothing new.
+    pub(crate) async fn stop_intakes(&self) {
+        let ends = {
+            let mut state = self.locked();
+            state.is_closing = true;
+            state.stop(|route| matches!(route, Route::In(_)))
+        };
+        all(ends).await;
+    }
+
+    /// Stops everything, and then lets nothing go out any more. Says whether nothing is left in flight.
+    pub(crate) async fn finish(&self, drain: &StopSwitch) -> bool {
+        let ends = {
+            let mut state = self.locked();
+            state.is_closing = true;
+            state.stop(|_| true)
+        };
+        // Now and not before: it makes a route give up that waits for the disk, and no floor knows of what that leaves.
+        drain.stop();
+        let are_clean = join_all(ends.into_iter().map(ended)).await.into_iter().all(|is_clean| is_clean);
+        are_clean && self.0.roster.now().routes.floors().are_clean().await
+    }
+
+    /// Closes the connectors, once everything has ended.
+    pub(crate) async fn close_connectors(&self) {
+        let mut tasks = std::mem::take(&mut self.locked().tasks);
+        while tasks.join_next().await.is_some() {}
+        close_all(self.0.roster.now().connectors.values(), self.0.works.patience).await;
+    }
+
+    /// Ends everything at once, as if the process were killed.
+    pub(crate) fn abandon(&self) {
+        let mut state = self.locked();
+        state.is_closing = true;
+        state.tasks.abort_all();
+    }
+
+    fn locked(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Stops those that are wanted, and gives the ends of all of them, those that were stopped before and have not ended
+    /// among them. How others have ended does not count any more: what they left is known by the floors of their queues.
+    fn stop(&mut self, is_wanted: impl Fn(&Route) -> bool) -> Vec<Ended> {
+        for operation in self.running.iter().filter(|one| is_wanted(&one.route)) {
+            operation.stop.stop();
+        }
+        let ending = self.ending.iter().filter(|one| one.ended.borrow().is_none());
+        let all = self.running.iter().chain(ending);
+        all.filter(|one| is_wanted(&one.route)).map(|one| one.ended.clone()).collect()
+    }
+}
+
+impl Roster {
+    fn routes(&self) -> Vec<Route> {
+        let out = self.routes.entries().iter().cloned().map(Route::Out);
+        out.chain(self.return_routes.iter().cloned().map(Route::In)).collect()
+    }
+}
+
+impl Route {
+    fn name(&self) -> &str {
+        match self {
+            Self::Out(entry) => &entry.config.name,
+            Self::In(entry) => &entry.config.name,
+        }
+    }
+
+    fn connector(&self) -> &str {
+        match self {
+            Self::Out(entry) => &entry.config.to.connector,
+            Self::In(entry) => &entry.config.from.connector,
+        }
+    }
+
+    /// What it creates in its broker; `None` without `declare = true`.
+    fn topology(&self) -> Option<Vec<QueueDeclaration>> {
+        match self {
+            Self::Out(entry) => entry.options.declare.then(|| entry.config.topology()),
+            Self::In(entry) => entry.options.declare.then(|| entry.config.topology()),
+        }
+    }
+
+    const fn part(&self) -> &'static str {
+        match self {
+            Self::Out(_) => "forwarder",
+            Self::In(_) => "intake",
+        }
+    }
+
+    /// Equal only for the very same entry.
+    fn identity(&self) -> usize {
+        match self {
+            Self::Out(entry) => Arc::as_ptr(entry).addr(),
+            Self::In(entry) => Arc::as_ptr(entry).addr(),
+        }
+    }
+
+    /// Whether the other one may begin only when this one has ended: it takes from the same queue, or has the same name.
+    fn is_before(&self, other: &Self) -> bool {
+        let is_one_queue = match (self, other) {
+            (Self::Out(one), Self::Out(other)) => one.queue == other.queue,
+            (Self::In(one), Self::In(other)) => one.config.from.queue == other.config.from.queue,
+            _ => false,
+        };
+        is_one_queue || self.name() == other.name()
+    }
+}
+
+/// Tells how an operation has ended, even when it panics.
+struct End {
+    tell: watch::Sender<Option<bool>>,
+    stop: Stop,
+    lost: mpsc::UnboundedSender<&'static str>,
+    part: &'static str,
+}
+
+impl Drop for End {
+    fn drop(&mut self) {
+        self.tell.send_if_modified(|ended| ended.replace(ended.unwrap_or(false)).is_none());
+        if !self.stop.is_requested() {
+            // Nobody listens when the bridge is gone, too.
+            let _ = self.lost.send(self.part);
+        }
+    }
+}
+
+async fn ended(mut operation: Ended) -> bool {
+    // Whoever is gone without a word has left something behind.
+    operation.wait_for(Option::is_some).await.ok().and_then(|ended| *ended).unwrap_or(false)
+}
+
+async fn all(operations: Vec<Ended>) {
+    for operation in operations {
+        ended(operation).await;
+    }
+}
+
+/// All at once: one that hangs must not take the time of the others.
+async fn close_all(connectors: impl IntoIterator<Item = &Arc<dyn Connector>>, patience: Duration) {
+    join_all(connectors.into_iter().map(|connector| close(connector, patience))).await;
+}
+
+async fn close(connector: &Arc<dyn Connector>, patience: Duration) {
+    if tokio::time::timeout(patience, connector.close()).await.is_err() {
+        tracing::warn!(event = "connector_not_closed", connector = %connector.name(), "left behind");
+    }
+}

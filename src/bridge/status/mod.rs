@@ -1,0 +1,233 @@
+//! What an operator sees of a running bridge.
+
+pub(super) mod figures;
+pub(super) mod heartbeat;
+pub(super) mod problems;
+pub(super) mod reconnects;
+pub(super) mod refusals;
+pub(super) mod report;
+pub(super) mod summary;
+
+use std::sync::{Arc, Mutex};
+
+use self::figures::Figures;
+use self::heartbeat::Heartbeat;
+use self::reconnects::Reconnects;
+use self::refusals::RefusalTimes;
+use self::report::{QueueStatus, StatusReport};
+use crate::bridge::encryption::opener::Opener;
+use crate::bridge::msmq_in::ports::PortState;
+use crate::bridge::msmq_out::Outgoing;
+use crate::bridge::queue_admin::{InternalQueues, Kind};
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::roster::Roster;
+use crate::bridge::services::Ground;
+use crate::bridge::services::live::Live;
+use crate::bridge::services::route_state::{RouteState, StateBoard};
+use crate::directory::Directory;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::Guid;
+use crate::net::{Clock, Sessions, Stop};
+use crate::store::{Pulse, QueueId, Store};
+use crate::telemetry::Counters;
+use crate::telemetry::tap::{Attached, TooManyTaps};
+
+/// What can be asked of a running bridge.
+pub struct View {
+    name: String,
+    guid: Guid,
+    ports: Live<PortState>,
+    admission: Arc<Admission>,
+    roster: Live<Roster>,
+    internal: InternalQueues,
+    outgoing: Outgoing,
+    store: Store,
+    sessions: Sessions,
+    counters: Arc<Counters>,
+    states: StateBoard,
+    opener: Opener,
+    directory: Option<Arc<dyn Directory>>,
+    clock: Clock,
+    started: Moment,
+    /// The same by the wall clock.
+    started_at: u64,
+    reconnects: Reconnects,
+    heartbeat: Heartbeat,
+    refusal_times: Mutex<RefusalTimes>,
+}
+
+/// What a view is made of.
+pub(super) struct ViewParts<'a> {
+    pub(super) name: String,
+    pub(super) guid: Guid,
+    pub(super) ports: Live<PortState>,
+    pub(super) roster: Live<Roster>,
+    pub(super) internal: InternalQueues,
+    pub(super) sessions: Sessions,
+    pub(super) ground: &'a Ground,
+    pub(super) opener: Opener,
+    pub(super) directory: Option<Arc<dyn Directory>>,
+}
+
+/// Whether a bridge can do its work, for `/readyz`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// Every required route can forward.
+    Ready,
+    /// What is in the way, a sentence each.
+    NotReady(Vec<String>),
+}
+
+impl View {
+    pub(super) fn new(parts: ViewParts<'_>) -> Self {
+        let ViewParts { name, guid, ports, roster, internal, sessions, ground, opener, directory } = parts;
+        let Ground { counters, states, reconnects, .. } = ground;
+        let InternalQueues { store, admission, outgoing, clock, .. } = internal.clone();
+        Self {
+            started: clock.now(),
+            started_at: clock.unix_now(),
+            reconnects: reconnects.clone(),
+            heartbeat: Heartbeat::new(clock.now()),
+            refusal_times: Mutex::default(),
+            name,
+            guid,
+            ports,
+            admission,
+            roster,
+            internal,
+            outgoing,
+            store,
+            sessions,
+            counters: Arc::clone(counters),
+            states: states.clone(),
+            opener,
+            directory,
+            clock,
+        }
+    }
+
+    pub(crate) const fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The routes of both directions, sorted.
+    pub(crate) fn route_names(&self) -> Vec<String> {
+        let roster = self.roster.now();
+        let to_broker = roster.routes.entries().iter().map(|route| &route.config.name);
+        let to_msmq = roster.return_routes.iter().map(|route| &route.config.name);
+        let mut names: Vec<_> = to_broker.chain(to_msmq).cloned().collect();
+        names.sort();
+        names
+    }
+
+    pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<Attached<'_>, TooManyTaps> {
+        self.counters.taps.attach(route, bodies, self.clock)
+    }
+
+    /// This queue manager.
+    pub const fn guid(&self) -> Guid {
+        self.guid
+    }
+
+    /// The internal queues, for an operator.
+    pub const fn internal(&self) -> &InternalQueues {
+        &self.internal
+    }
+
+    /// All queues, by name.
+    pub fn queues(&self) -> Vec<QueueStatus> {
+        let now = self.clock.unix_now();
+        self.store.queues().into_iter().map(|(name, queue)| self.queue_status(name, queue, now)).collect()
+    }
+
+    /// Whether it goes on by itself: the event loop turns, no lock is stuck, and the store has its writer. What can be
+    /// repaired from outside, a broker, a disk or a directory, is not looked at: a restart would not bring it back.
+    ///
+    /// # Errors
+    /// A sentence that says what is wrong.
+    pub fn liveness(&self) -> Result<(), String> {
+        if self.store.has_lost_its_writer() {
+            return Err("the thread that writes the store has ended by itself".to_owned());
+        }
+        match self.heartbeat.missed_for(self.clock.now()) {
+            Some(since) => Err(format!("the bridge has been stuck for {} seconds", since.as_secs())),
+            None => Ok(()),
+        }
+    }
+
+    /// What the view itself has to do, until the bridge stops: it says that the bridge goes on.
+    pub(super) async fn keep(self: Arc<Self>, stop: Stop) {
+        let look = || {
+            self.sessions.open();
+            self.outgoing.pass_locks();
+            self.states.of("");
+            // Sampled even if no status is requested, to know when a problem began.
+            self.outgoing.sample_stalls();
+            self.recent_refusals();
+        };
+        self.heartbeat.clone().run(self.clock, look, stop).await;
+    }
+
+    /// The figures without message content in their reasons, for what is served over HTTP.
+    fn concealed_figures(&self) -> Figures {
+        // A reload may come in between, and a reason may be of either table.
+        let before = self.admission.routes();
+        let mut figures = self.figures();
+        figures.conceal(&before);
+        let after = self.admission.routes();
+        if !Arc::ptr_eq(&before, &after) {
+            figures.conceal(&after);
+        }
+        figures
+    }
+
+    /// Whether every required route can forward. The reasons have no message content.
+    pub fn readiness(&self) -> Readiness {
+        let Figures { is_ready, not_ready, .. } = self.concealed_figures();
+        if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
+    }
+
+    /// The bridge in a line, from what is in memory: a disk that hangs holds up nobody who asks.
+    pub fn headline(&self) -> String {
+        let roster = self.roster.now();
+        let there = roster.routes.entries().iter().map(|route| &route.config.name);
+        let names = there.chain(roster.return_routes.iter().map(|route| &route.config.name));
+        let (mut routes, mut forwarding, mut waiting, mut aside) = (0_u64, 0_u64, 0, 0);
+        for name in names {
+            routes += 1;
+            forwarding += u64::from(self.states.of(name) == RouteState::Forwarding);
+        }
+        for (name, queue) in self.store.queues() {
+            let messages = self.store.depth(queue).messages;
+            match Kind::of(&name, &self.admission) {
+                Kind::Route | Kind::Outgoing => waiting += messages,
+                Kind::SubQueue => aside += messages,
+                _ => {}
+            }
+        }
+        format!("{forwarding} of {routes} routes forward; {waiting} messages wait, {aside} are set aside")
+    }
+
+    /// What the store's thread was found doing.
+    pub fn pulse(&self) -> Pulse {
+        self.store.pulse()
+    }
+
+    /// Everything `status` shows.
+    pub fn report(&self) -> StatusReport {
+        self.figures().into()
+    }
+
+    fn queue_status(&self, name: String, queue: QueueId, now: u64) -> QueueStatus {
+        let depth = self.store.depth(queue);
+        // The disk is asked only for the age of what is there.
+        let oldest = (depth.messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
+        QueueStatus {
+            kind: Kind::of(&name, &self.admission).word().to_owned(),
+            messages: depth.messages,
+            bytes: depth.bytes,
+            oldest_age_s: oldest.map(|came| now.saturating_sub(came)),
+            name,
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! What needs an operator's attention. The status page and `mqbridge status` both show this list, and add nothing to it.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use super::refusals::{RecentRefusal, explain_refusal};
+use super::report::{OutgoingStatus, StatusReport};
+use crate::bridge::msmq_out::stall::Stall;
+use crate::bridge::queue_admin::Kind;
+use crate::config::problem::Visible;
+
+/// A stall is a problem from this length on, which covers the first three resends of transactional messages. The alert
+/// `MqbridgeDestinationStalled` has the same threshold.
+const STALL_THRESHOLD: Duration = Duration::from_mins(5);
+
+/// One entry of the list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    /// A stable word for programs. Not an enum: a newer bridge may know more kinds than the command that asks it.
+    pub(crate) kind: String,
+    /// The route, connector, destination or queue concerned.
+    pub(crate) subject: Option<String>,
+    /// One line without control characters.
+    pub(crate) text: String,
+    /// What to do, unless `text` says so.
+    pub(crate) remedy: Option<String>,
+}
+
+/// The answer to a status request: the released report, and the problems.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(from = "ReceivedStatus")]
+pub(crate) struct FullStatus {
+    #[serde(flatten)]
+    pub(crate) report: StatusReport,
+    pub(crate) problems: Vec<Problem>,
+}
+
+#[derive(Deserialize)]
+struct ReceivedStatus {
+    #[serde(flatten)]
+    report: StatusReport,
+    #[serde(default)]
+    problems: Option<Vec<Problem>>,
+}
+
+impl From<ReceivedStatus> for FullStatus {
+    /// An older bridge sends no problems. Its report shows all but stalls and recent refusals.
+    fn from(ReceivedStatus { report, problems }: ReceivedStatus) -> Self {
+        let problems = problems.unwrap_or_else(|| find(&report, &HashMap::new(), &[]));
+        Self { report, problems }
+    }
+}
+
+impl View {
+    /// The report with its problems. Reads the store.
+    pub(crate) fn full_status(&self) -> FullStatus {
+        self.with_problems(self.report())
+    }
+
+    /// The same for the status page: its reasons have no message content.
+    pub(crate) fn concealed_status(&self) -> FullStatus {
+        self.with_problems(self.concealed_figures().into())
+    }
+
+    fn with_problems(&self, report: StatusReport) -> FullStatus {
+        let stalls = self.outgoing.sample_stalls().into_iter().collect();
+        let damage = self.store().is_damaged().then(|| {
+            Problem::new("store-damaged", None, "the store is damaged").with_remedy(
+                "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage",
+            )
+        });
+        let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals())).collect();
+        FullStatus { report, problems }
+    }
+
+    /// The kinds of refusal of the last hour, the latest first.
+    pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
+        let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
+        times.sample(self.clock.now(), self.counters.advised_refusals())
+    }
+}
+
+impl Problem {
+    fn new(kind: &str, subject: Option<&str>, text: &str) -> Self {
+        // Names and reasons come from other machines.
+        let text = Visible(text).to_string();
+        Self { kind: kind.to_owned(), subject: subject.map(str::to_owned), text, remedy: None }
+    }
+
+    fn with_remedy(self, remedy: &str) -> Self {
+        Self { remedy: Some(remedy.to_owned()), ..self }
+    }
+}
+
+/// What holds up messages comes first. `stalls` is by destination.
+fn find(report: &StatusReport, stalls: &HashMap<String, Stall>, refusals: &[RecentRefusal]) -> Vec<Problem> {
+    let not_ready = report.not_ready.iter().map(|reason| Problem::new("not-ready", None, reason));
+    not_ready
+        .chain(routes(report))
+        .chain(connectors(report))
+        .chain(report.outgoing.iter().filter_map(|queue| destination(queue, stalls.get(&queue.destination))))
+        .chain(directory(report))
+        .chain(queues_without_route(report))
+        .chain(refusals.iter().map(refusal))
+        .chain(kept_messages(report))
+        .collect()
+}
+
+/// Failing routes that `not_ready` leaves out because they are not required.
+fn routes(report: &StatusReport) -> impl Iterator<Item = Problem> {
+    let from_msmq = report.routes.iter().map(|route| (&route.name, &route.state, &route.reason));
+    let to_msmq = report.return_routes.iter().map(|route| (&route.name, &route.state, &route.reason));
+    from_msmq.chain(to_msmq).filter(|(_, state, _)| *state == "failing").filter_map(|(name, _, reason)| {
+        let prefix = format!("route {name}: ");
+        let is_listed = report.not_ready.iter().any(|listed| listed.starts_with(&prefix));
+        let text = prefix + reason.as_deref().unwrap_or("failing");
+        (!is_listed).then(|| Problem::new("route-failing", Some(name), &text))
+    })
+}
+
+fn connectors(report: &StatusReport) -> impl Iterator<Item = Problem> {
+    report.connectors.iter().filter(|connector| connector.state != "up").map(|connector| {
+        let text = format!("connector {} is {}", connector.name, connector.state);
+        Problem::new("connector", Some(&connector.name), &with_reason(text, connector.reason.as_deref()))
+    })
+}
+
+fn destination(queue: &OutgoingStatus, stall: Option<&Stall>) -> Option<Problem> {
+    const CHECK_MACHINE: &str = "check the machine, its Message Queuing service and TCP port 1801; if it is gone for good, purge the outgoing queue";
+    let (name, waiting) = (&queue.destination, counted(queue.queue_messages, "message"));
+    let is_failing = queue.state == "failing";
+    let Some(stall) = stall.filter(|stall| stall.duration >= STALL_THRESHOLD && queue.queue_messages > 0) else {
+        return is_failing.then(|| {
+            let text =
+                with_reason(format!("destination {name} is failing, {waiting} waiting"), queue.reason.as_deref());
+            Problem::new("destination-failing", Some(name), &text).with_remedy(CHECK_MACHINE)
+        });
+    };
+    let (reason, remedy) = if is_failing {
+        (queue.reason.as_deref(), CHECK_MACHINE)
+    } else if queue.unacknowledged_messages > 0 {
+        (
+            Some("transactional messages were sent, but no order acknowledgment came back"),
+            "check that the machine can reach this bridge on TCP port 1801, and that its queue exists and is transactional",
+        )
+    } else {
+        (None, "check the machine's disk and quotas, and look for the destination in the log")
+    };
+    let (duration, since) = (span(stall.duration.as_secs()), timestamp(stall.since));
+    let text = format!("destination {name} has made no progress for {duration} (since {since}), {waiting} waiting");
+    Some(Problem::new("destination-stalled", Some(name), &with_reason(text, reason)).with_remedy(remedy))
+}
+
+fn directory(report: &StatusReport) -> Option<Problem> {
+    let directory = report.directory.as_ref().filter(|directory| directory.state == "unreachable")?;
+    let text = with_reason("the directory is unreachable".to_owned(), directory.reason.as_deref());
+    Some(Problem::new("directory", None, &text))
+}
+
+fn queues_without_route(report: &StatusReport) -> impl Iterator<Item = Problem> {
+    report.queues.iter().filter(|queue| queue.has_no_route() && queue.messages > 0).map(|queue| {
+        let text = format!("{} in queue {}, which has no route", counted(queue.messages, "message"), queue.name);
+        Problem::new("no-route", Some(&queue.name), &text).with_remedy("restore the route, or move the messages")
+    })
+}
+
+fn refusal(refusal: &RecentRefusal) -> Problem {
+    let RecentRefusal { route, outcome, messages, ago_s, advice } = refusal;
+    let advice = advice.as_ref().map(|advice| (advice.cause.as_str(), advice.remedy.as_str()));
+    let (cause, remedy) = advice.or(explain_refusal(outcome)).unwrap_or((outcome, "see message_refused in the log"));
+    let route = Some(route.as_str()).filter(|route| !route.is_empty());
+    let by = route.map_or_else(String::new, |route| format!(" by route {route}"));
+    let text = format!("{} refused{by}, the last {} ago: {cause}", counted(*messages, "message"), span(*ago_s));
+    Problem::new("refused", route, &text).with_remedy(remedy)
+}
+
+/// Set-aside messages and dead letters.
+fn kept_messages(report: &StatusReport) -> impl Iterator<Item = Problem> {
+    let total = |kind: Kind| {
+        let queues = report.queues.iter().filter(|queue| queue.kind == kind.word());
+        Some(queues.fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)
+    };
+    let set_aside = total(Kind::SubQueue).map(|total| {
+        Problem::new("set-aside", None, &format!("{} set aside", counted(total, "message")))
+            .with_remedy("remove the cause, then replay the messages")
+    });
+    let dead = total(Kind::DeadLetter).map(|total| {
+        Problem::new("dead-letters", None, &counted(total, "dead letter")).with_remedy("replay or purge the messages")
+    });
+    set_aside.into_iter().chain(dead)
+}
+
+fn with_reason(text: String, reason: Option<&str>) -> String {
+    match reason {
+        Some(reason) => format!("{text}: {reason}"),
+        None => text,
+    }
+}
+
+fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// A duration in its largest unit.
+fn span(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds} s"),
+        60..3600 => format!("{} min", seconds / 60),
+        3600..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+fn timestamp(seconds: u64) -> jiff::Timestamp {
+    let at = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    at.unwrap_or(jiff::Timestamp::MAX)
+}

@@ -1,0 +1,114 @@
+//! When messages were last refused, and why. The counters of a bridge that runs for months don't say when.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::mqqb::Moment;
+use crate::telemetry::{Advice, Refusal};
+
+/// How long a refusal counts as a problem: as far back as the charts of the status page go.
+const RECENT: Duration = Duration::from_hours(1);
+
+/// Outcome, cause and remedy. docs/troubleshooting.md has more.
+#[rustfmt::skip]
+const EXPLANATIONS: [(&str, &str, &str); 20] = [
+    ("no-destination", "no destination queue", "name a queue in the sending program"),
+    ("unknown-queue", "no route has the queue", "correct the queue name in the sending program, or add a route"),
+    ("other-host", "the queue name is for another host", "if that host is this machine, add its name to accept_as"),
+    ("other-queue-manager", "addressed to another queue manager", "if the bridge lost its state, restore it or run mqbridge init --id"),
+    ("not-a-destination", "addressed to a journal, dead-letter queue or sub-queue", "send to the queue itself"),
+    ("not-transactional-queue", "the route accepts no transactional messages", "set from.transactional to true or \"both\""),
+    ("not-transactional-message", "the route accepts only transactional messages", "send in a transaction, or set from.transactional = \"both\""),
+    ("hop-count", "routing loop", "check the routing links"),
+    ("expired", "expired before arrival", "compare the clocks, or raise the time to reach the queue"),
+    ("too-large", "larger than max_message", "raise max_message, up to 4 MiB"),
+    ("bad-signature", "invalid signature", "see message_refused in the log"),
+    ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
+    ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
+    ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
+    ("access-denied", "the sender may not send to the queue", "add the sender to from.senders, or to the queue's access list"),
+    ("unopened", "the body can't be decrypted", "compare the keys: mqbridge status --keys"),
+    ("not-encrypted", "the route accepts only encrypted messages", "encrypt the messages, or change from.privacy"),
+    ("privacy", "the route accepts no encrypted messages", "send without encryption, or change from.privacy"),
+    ("queue-full", "the queue has reached from.quota", "find out why the queue does not drain, or raise the quota"),
+    ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
+];
+
+/// The cause and the remedy for the outcome of a refusal.
+pub(crate) fn explain_refusal(outcome: &str) -> Option<(&'static str, &'static str)> {
+    EXPLANATIONS.iter().find(|(known, ..)| *known == outcome).map(|&(_, cause, remedy)| (cause, remedy))
+}
+
+/// The count of each kind of refusal, and when it last rose.
+#[derive(Debug, Default)]
+pub(super) struct RefusalTimes(BTreeMap<Refusal, (u64, Moment)>);
+
+/// A kind of refusal that occurred in the last hour.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct RecentRefusal {
+    /// Empty if the messages were for no route.
+    pub(super) route: String,
+    pub(super) outcome: &'static str,
+    /// Since the start.
+    pub(super) messages: u64,
+    /// Seconds since the last one.
+    pub(super) ago_s: u64,
+    /// For the last one, where the outcome does not say enough.
+    #[serde(skip)]
+    pub(super) advice: Option<Advice>,
+}
+
+impl RefusalTimes {
+    /// Samples the counters. Returns the recent kinds, the latest first.
+    pub(super) fn sample(
+        &mut self,
+        now: Moment,
+        counts: BTreeMap<Refusal, (u64, Option<Advice>)>,
+    ) -> Vec<RecentRefusal> {
+        let before = std::mem::take(&mut self.0);
+        let mut recent = Vec::new();
+        for (refusal, (messages, advice)) in counts {
+            let at = before.get(&refusal).filter(|(known, _)| *known == messages).map_or(now, |(_, at)| *at);
+            let ago = now.saturating_since(at);
+            if messages > 0 && ago < RECENT {
+                let (route, outcome) = (refusal.route.clone(), refusal.reason);
+                recent.push(RecentRefusal { route, outcome, messages, ago_s: ago.as_secs(), advice });
+            }
+            self.0.insert(refusal, (messages, at));
+        }
+        recent.sort_by_key(|refusal| refusal.ago_s);
+        recent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bridge::routes::rejection::Terms;
+    use crate::mqqb::wire::MessageClass;
+
+    #[test]
+    fn a_refusal_is_recent_for_an_hour() {
+        let mut times = RefusalTimes::default();
+        let mut sample = |minutes, counts: &[(&'static str, u64)]| -> Vec<_> {
+            let kind = |reason| Refusal { route: "orders".to_owned(), reason, class: MessageClass::NACK_BAD_DST_Q };
+            let counts = counts.iter().map(|&(reason, messages)| (kind(reason), (messages, None))).collect();
+            let recent = times.sample(Moment::from_start(Duration::from_mins(minutes)), counts);
+            recent.into_iter().map(|refusal| (refusal.outcome, refusal.messages, refusal.ago_s / 60)).collect()
+        };
+        assert_eq!(sample(0, &[]), []);
+        assert_eq!(sample(1, &[("expired", 2)]), [("expired", 2, 0)]);
+        assert_eq!(sample(31, &[("expired", 2), ("privacy", 1)]), [("privacy", 1, 0), ("expired", 2, 30)]);
+        assert_eq!(sample(61, &[("expired", 2), ("privacy", 1)]), [("privacy", 1, 30)]);
+        assert_eq!(sample(62, &[("expired", 3), ("privacy", 1)])[0], ("expired", 3, 0));
+    }
+
+    #[test]
+    fn every_refusal_has_a_cause_and_a_remedy() {
+        for terms in Terms::ALL.iter().chain([&Terms::UNSENDABLE]) {
+            assert!(explain_refusal(terms.reason).is_some(), "{}", terms.reason);
+        }
+    }
+}

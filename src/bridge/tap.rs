@@ -1,0 +1,117 @@
+//! Describes messages for `mqbridge tap`. These functions run only while a tap is attached.
+
+use bytes::Bytes;
+use connector_api::{Body, Incoming, Message, Value};
+
+use crate::bridge::services::stored::read_packet;
+use crate::mqqb::wire::{MessageId, UserMessage};
+use crate::security::Cipher;
+use crate::telemetry::tap::{BodyRef, Passage};
+
+type Described<'a> = (Passage, Option<BodyRef<'a>>);
+
+const JWE: &str = "jwe";
+
+/// A message that is handed to the broker. `packet` is how it arrived.
+pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> Described<'a> {
+    let body = message.body.bytes();
+    let encryption_out = match &message.body {
+        Body::Sealed { algorithm, .. } => Some(cipher_name(*algorithm)),
+        Body::Clear(_) => (message.content_type == "application/jose").then(|| JWE.to_owned()),
+    };
+    // A converted body has no body type.
+    let body_type = match message.headers.get("msmq-body-type") {
+        Some(Value::Int(number)) => u32::try_from(*number).unwrap_or_default(),
+        _ => 0,
+    };
+    let passage = Passage {
+        exchange: Some(message.address.exchange.clone()),
+        routing_key: Some(message.address.routing_key.clone()),
+        bytes: Some(body.len()),
+        encryption_out,
+        redelivered: Some(redelivered),
+        ..stored("published", packet)
+    };
+    (passage, Some((body, body_type)))
+}
+
+/// A message that its route can't publish.
+pub(super) fn set_aside(packet: &Bytes, reason: &str) -> Described<'static> {
+    (Passage { reason: Some(reason.to_owned()), ..stored("set-aside", packet) }, None)
+}
+
+/// A message from MSMQ that is refused on arrival.
+pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> Described<'static> {
+    let (message_id, queue) = (Some(id.to_string()), Some(destination.to_owned()));
+    (Passage { outcome: "refused".to_owned(), message_id, queue, reason: Some(reason), ..Passage::default() }, None)
+}
+
+/// How a delivery from the broker was encrypted.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Arrived {
+    Clear,
+    /// As the MSMQ message that it becomes: the route is transparent.
+    Unchanged,
+    Jwe {
+        is_opened: bool,
+    },
+}
+
+/// A delivery that has become `message`.
+pub(super) fn taken<'a>(incoming: &Incoming, arrived: Arrived, message: &'a UserMessage) -> Described<'a> {
+    let (properties, cipher) = (&message.properties, cipher_of(message));
+    let (encryption_in, encryption_out) = match arrived {
+        Arrived::Clear => (None, cipher),
+        Arrived::Unchanged => (cipher.clone(), cipher),
+        Arrived::Jwe { is_opened } => (Some(JWE.to_owned()), cipher.or_else(|| (!is_opened).then(|| JWE.to_owned()))),
+    };
+    let passage = Passage {
+        bytes: Some(properties.body.len()),
+        encryption_in,
+        encryption_out,
+        ..with_message(delivery("taken", incoming), message)
+    };
+    (passage, Some((&properties.body, properties.body_type)))
+}
+
+/// A delivery that can't become an MSMQ message.
+pub(super) fn refused_delivery(incoming: &Incoming, reason: &str) -> Described<'static> {
+    (Passage { reason: Some(reason.to_owned()), ..delivery("refused", incoming) }, None)
+}
+
+fn delivery(outcome: &str, incoming: &Incoming) -> Passage {
+    Passage {
+        outcome: outcome.to_owned(),
+        foreign_id: incoming.message_id.clone(),
+        exchange: Some(incoming.address.exchange.clone()),
+        routing_key: Some(incoming.address.routing_key.clone()),
+        redelivered: Some(incoming.redelivered),
+        ..Passage::default()
+    }
+}
+
+fn stored(outcome: &str, packet: &Bytes) -> Passage {
+    let passage = Passage { outcome: outcome.to_owned(), ..Passage::default() };
+    match read_packet(packet) {
+        Ok(message) => Passage { encryption_in: cipher_of(&message), ..with_message(passage, &message) },
+        Err(_) => passage,
+    }
+}
+
+fn with_message(passage: Passage, message: &UserMessage) -> Passage {
+    Passage {
+        message_id: Some(message.id().to_string()),
+        queue: message.destination_text(),
+        label: message.properties.label.as_ref().map(ToString::to_string).filter(|label| !label.is_empty()),
+        signed: Some(message.is_signed()),
+        ..passage
+    }
+}
+
+fn cipher_of(message: &UserMessage) -> Option<String> {
+    message.is_encrypted().then(|| cipher_name(message.properties.encryption_algorithm))
+}
+
+fn cipher_name(algorithm: u32) -> String {
+    Cipher::from_calg(algorithm).map_or("unknown", Cipher::name).to_owned()
+}
