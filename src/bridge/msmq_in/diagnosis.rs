@@ -1,4 +1,4 @@
-//! Names the setting behind a refusal, where a [`Rejection`] alone does not show it.
+//! Identifies the setting that caused a refusal, where the [`Rejection`] alone does not show it.
 
 use crate::bridge::routes::rejection::Rejection;
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
@@ -6,9 +6,9 @@ use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Unopened, WrongOwner};
 use crate::telemetry::Advice;
 
-/// A refusal as the operator reads it.
+/// The explanation of a refusal for the operator.
 pub(crate) struct Diagnosis {
-    /// For the log and for dead letters.
+    /// Text for the log and for dead letters.
     pub(crate) reason: String,
     /// For `status` and the page, in place of the general text of the outcome. Contains no text from the message.
     pub(crate) advice: Option<Advice>,
@@ -19,7 +19,7 @@ impl Diagnosis {
         let advice = route.and_then(|route| advise(rejection, message, route));
         let reason = match (&advice, rejection) {
             (None, _) => rejection.to_string(),
-            // Its own text names the certificate.
+            // The rejection's own text identifies the certificate.
             (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),
             (Some(Advice { cause, remedy }), _) => format!("{cause}; {remedy}"),
         };
@@ -30,10 +30,10 @@ impl Diagnosis {
 fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<Advice> {
     let allow = |choice| {
         let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));
-        format!("to allow it, write {line} in route {}", route.name)
+        format!("to allow it, set {line} in route {}", route.name)
     };
     let lower = |key: &str, value: String| {
-        format!("change the sender's setting, or write from.{key} = \"{value}\" in route {}", route.name)
+        format!("change the sender's setting, or set from.{key} = \"{value}\" in route {}", route.name)
     };
     let remedy = match rejection {
         Rejection::Unopened(Unopened::Cipher(cipher)) => allow(CipherChoice::of(*cipher)),
@@ -47,10 +47,13 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
             lower("min_hash", found.to_string().to_lowercase().replace('-', ""))
         }
         Rejection::BadSignature(BadSignature::WeakVersion { found, .. }) => lower("min_signature", found.to_string()),
-        Rejection::BadSignature(BadSignature::ObsoleteHash(_)) => "let the sender sign with SHA-256".to_owned(),
+        Rejection::BadSignature(BadSignature::ObsoleteHash(_)) => {
+            "configure the sender to sign with SHA-256".to_owned()
+        }
         Rejection::WrongOwner { wrong: WrongOwner::UnknownSender, has_directory: false, .. } => {
             return Some(Advice {
-                cause: "the message is signed and names its sender, and there is no [directory] to look it up in"
+                cause: "the message is signed and has a sender ID, but no [directory] is configured to look up the \
+                     sender"
                     .into(),
                 remedy: "add [directory] to the main file, register the certificate (mqbridge directory add-cert) and \
                          restart; or let the sender omit its SID (AttachSenderId = false)"
@@ -66,8 +69,8 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
                         decrypting the body"
                         .into(),
                 remedy: format!(
-                    "in route {} write from.authenticate = \"optional\" (and clear mSMQAuthenticate in Active Directory) \
-                     and let the consumer verify, or write security.mode = \"non-transparent\"",
+                    "in route {} set from.authenticate = \"optional\" (and clear mSMQAuthenticate in Active \
+                     Directory) and let the consumer verify, or set security.mode = \"non-transparent\"",
                     route.name
                 ),
             });

@@ -2,12 +2,12 @@ use crate::mqqb::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
 
 use crate::bridge::routes::marks::Marks;
 
-/// Under which identifier a message is remembered, so that it is known when it comes again.
+/// Returns the key under which a message is recorded for duplicate detection. `queue` is the queue's name in the store.
 ///
-/// A message id is what its sender writes, and anybody can write another one's. Were it all that tells duplicates, junk with
-/// the number that a machine will use next, sent to any queue, would make the machine's own message a duplicate:
-/// acknowledged and lost. So the source that is remembered is made of the message's source, its queue and the one who was
-/// proven to have sent it. Nobody is shadowed by those of whom less, or somebody else, was proven. `queue` is the name in the store.
+/// Message IDs can be forged. If the ID alone were the key, an attacker could send junk with a machine's next ID to any
+/// queue, and the real message would be acknowledged as a duplicate and lost. The key therefore combines the message's
+/// source, its queue and the authenticated sender, so that one sender cannot suppress the messages of another,
+/// authenticated one.
 pub(crate) fn known_as(message: &UserMessage, queue: &str, marks: Marks) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let of_queue = Guid::derived(source, queue);
@@ -64,7 +64,7 @@ mod tests {
         ];
         assert_eq!(different.iter().map(|id| id.source).collect::<BTreeSet<_>>().len(), different.len());
         assert!(different.iter().all(|id| id.ordinal == 7));
-        // What only claims something is known as what claims nothing.
+        // An unverified sender ID or certificate does not affect the key.
         let first = known_as(&message(1, a, b"x"), &queue("orders"), nothing);
         assert_eq!(known_as(&message(1, b, b"y"), &queue("orders"), nothing), first);
     }

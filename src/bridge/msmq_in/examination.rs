@@ -18,8 +18,8 @@ use crate::security::{
 };
 use crate::telemetry::{Counters, GENUINE, OPENED, UNOPENED, UNREAD};
 
-/// Looks into messages before they are admitted: is it genuine, whose is it, may its sender write here, and can it be
-/// opened (MS-MQQB 3.1.5.8.3)?
+/// Runs the security checks on incoming messages: signature, sender identity, queue access and decryption (MS-MQQB
+/// 3.1.5.8.3).
 #[derive(Clone, Debug)]
 pub(crate) struct Examiner {
     directory: Option<Arc<dyn Directory>>,
@@ -28,7 +28,7 @@ pub(crate) struct Examiner {
     counters: Arc<Counters>,
 }
 
-/// An admitted message.
+/// The result of the security checks for an admitted message.
 #[derive(Debug, Default)]
 pub(crate) struct Examined {
     pub(crate) marks: Marks,
@@ -39,27 +39,27 @@ pub(crate) struct Examined {
 /// Why a message was not admitted.
 #[derive(Debug)]
 pub(crate) enum NotAdmitted {
-    /// It never will be.
+    /// The message is refused permanently.
     Refused(Rejection),
-    /// Nobody can say now: it stays with its sender.
+    /// The checks cannot be completed now; the sender keeps the message and retries.
     Later(String),
 }
 
-/// Why a message is given up while it waits for its turn: nobody is left to be told, and its sender brings it again.
-const SESSION_ENDED: &str = "its session ended while it waited for its turn";
+/// Reason for abandoning a message whose session has ended. The sender will send it again.
+const SESSION_ENDED: &str = "the session ended while the message waited to be decrypted";
 
-/// The session that brings a message, as far as those know who look into it.
+/// Lets the security checks detect that a message's session has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Session(watch::Receiver<()>);
 
 impl Session {
-    /// A session that lasts as long as the sender is kept.
+    /// Returns a handle that reports the session as ended once the returned `watch::Sender` is dropped.
     pub(crate) fn begin() -> (watch::Sender<()>, Self) {
         let (sender, receiver) = watch::channel(());
         (sender, Self(receiver))
     }
 
-    /// Waits for its end. Cancel safe.
+    /// Waits until the session ends. Cancel safe.
     async fn ended(&mut self) {
         while self.0.changed().await.is_ok() {}
     }
@@ -77,7 +77,7 @@ impl From<Unavailable> for NotAdmitted {
     }
 }
 
-/// What the directory has for a sender.
+/// The directory entry of a message's sender.
 #[derive(Default)]
 enum Sender {
     #[default]
@@ -96,8 +96,8 @@ impl Examiner {
         Self { directory, processors, clock, counters }
     }
 
-    /// Whether there is anything to examine: most messages are neither signed nor encrypted, and most queues take those
-    /// from everyone.
+    /// Returns whether any security check applies. Most messages are neither signed nor encrypted, and most queues
+    /// accept them from any sender.
     pub(crate) fn is_needed(message: &UserMessage, route: &RouteEntry) -> bool {
         let from = &route.config.from;
         message.is_signed()
@@ -108,7 +108,7 @@ impl Examiner {
             || route.object.is_some()
     }
 
-    /// Examines a message for the queue of `route`, and says what is proven of it.
+    /// Runs the security checks for the queue of `route`, and returns what was verified.
     pub(crate) async fn examine(
         &self,
         message: &UserMessage,
@@ -140,7 +140,8 @@ impl Examiner {
         if from.privacy == Privacy::Required && !message.is_encrypted() {
             return Err(Rejection::NotEncrypted.into());
         }
-        // A body that may not be opened can't be verified: its signature is passed on as evidence.
+        // A transparent route does not decrypt, so it cannot verify an encrypted message. It forwards the signature as
+        // evidence.
         let is_opened = matches!(route.handling, Handling::NonTransparent { .. }) || !message.is_encrypted();
         let claim = if is_opened { SignatureClaim::of(message, &route.signatures) } else { Ok(None) };
         let claim = claim.map_err(Rejection::BadSignature)?;
@@ -154,7 +155,8 @@ impl Examiner {
             },
             None => (None, None),
         };
-        // Here at the earliest: with what comes out of decryption somebody who may try often finds out what is in a body.
+        // Decrypt only after the access checks: repeated decryption attempts can be used as an oracle to recover a
+        // body.
         let (body, attempt) = match (ClearBody::of(message), &route.handling) {
             (Some(body), _) => (Some(body), None),
             (None, Handling::Transparent) => (None, None),
@@ -179,7 +181,7 @@ impl Examiner {
                 }
             }
         };
-        // An attempt whose hash differs has failed, too.
+        // A hash mismatch also counts as a failed decryption attempt.
         let (authenticity, body) = match (signature, body) {
             (Some(signature), Some(body)) => {
                 let (authenticity, body) = self.verify(message, signature, body).await?;
@@ -194,7 +196,7 @@ impl Examiner {
             tracing::debug!(
                 event = "signature_verified", route = %route.config.name, source_machine = %message.id().source, message_id = %message.id(),
                 version = %proof.version(), hash = %proof.hash(), reading = %proof.described(), owner = owner.is_proven(),
-                "the signature of a message is genuine"
+                "message signature verified"
             );
         }
         if let Some(unread) = &unread {
@@ -202,14 +204,14 @@ impl Examiner {
             tracing::warn!(
                 event = "signature_unread", route = %route.config.name, source_machine = %message.id().source,
                 message_id = %message.id(), reason = %unread,
-                "the signature of a message can't be read; the message is delivered as not authenticated"
+                "cannot parse the message signature; the message is delivered as not authenticated"
             );
         }
         let marks = Marks { signature_unread: unread.is_some(), ..Marks::of(&authenticity, &owner) };
         Ok(Examined { marks, decrypted: body.filter(|_| message.is_encrypted()) })
     }
 
-    /// Everything that keeps a message out whatever is in its body, and whatever its signature is worth.
+    /// Runs the checks that depend neither on the body nor on the validity of the signature.
     async fn admit(
         &self,
         message: &UserMessage,
@@ -227,7 +229,7 @@ impl Examiner {
                     | Rejection::NotPrivate
             ))
         );
-        // A certificate may have been registered since the directory was asked, or a right given.
+        // A certificate may have been registered, or access granted, since the directory entry was cached.
         if is_by_directory { self.admit_by(message, route, claim, Answers::New).await } else { admitted }
     }
 
@@ -284,13 +286,14 @@ impl Examiner {
         access.permit_user(claimed, Some(&user.name), groups).map(drop)
     }
 
-    /// What a directory that is kept elsewhere has of the route's queue. What it can't say now keeps the message with its sender.
+    /// Looks up the route's queue object in an external directory. If the directory is unavailable, the sender keeps
+    /// the message.
     async fn object(&self, route: &RouteEntry, answers: Answers) -> Result<Option<Arc<Queue>>, Unavailable> {
         let Some(directory) = &self.directory else { return Ok(None) };
         route.ask(directory.as_ref(), answers == Answers::New).await
     }
 
-    /// Does the RSA of a signature.
+    /// Performs the RSA public key operation on a signature.
     async fn open_signature(
         &self,
         message: &UserMessage,
@@ -333,23 +336,23 @@ impl Examiner {
     }
 }
 
-/// Which answers of the directory will do.
+/// Whether cached directory entries may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answers {
-    /// Those that are kept.
+    /// Use cached entries.
     Kept,
-    /// New ones, as far as the directory may be asked for them.
+    /// Query the directory again, as far as its rate limit allows.
     New,
 }
 
-/// What a message has to be for a queue. The stricter of route and directory counts.
+/// A queue's security requirements: the stricter of the route's and the directory's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Demands {
-    /// Its sender has to be proven.
+    /// The sender must be authenticated.
     proof: bool,
-    /// Its body has to be encrypted.
+    /// The body must be encrypted.
     encrypted: bool,
-    /// Its body has to be clear.
+    /// The body must not be encrypted.
     clear: bool,
 }
 
@@ -374,14 +377,14 @@ impl Demands {
     }
 }
 
-/// The longest key, body and rest of a signed message that are worked on at once, without waiting for a processor: that takes
-/// some tenths of a millisecond, and some milliseconds when every reading is tried in vain.
+/// Size limits (key bits, body bytes, other signed bytes) for verifying a signature inline instead of on the CPU pool.
+/// Within them verification takes under a millisecond, or a few if every signature layout is tried and fails.
 const SHORT_KEY: usize = 2048;
 const SHORT_BODY: usize = 64 << 10;
 const SHORT_REST: usize = 8 << 10;
 
-/// Whether verifying the signature of a message keeps nobody waiting. The body is hashed once, what is behind it for every
-/// reading.
+/// Returns whether the signature is cheap enough to verify inline. The body is hashed once; the fields after it are
+/// hashed once per candidate layout.
 fn is_short(message: &UserMessage, certificate: &Certificate) -> bool {
     let lists = message.multi_queue.as_ref().map_or(0, |multi_queue| {
         let lists = [&multi_queue.destination, &multi_queue.administration, &multi_queue.response];
@@ -392,12 +395,12 @@ fn is_short(message: &UserMessage, certificate: &Certificate) -> bool {
         && message.properties.extension.len() + lists <= SHORT_REST
 }
 
-/// A defect, and no reason to lose a message.
+/// The result for a verification task that panicked. The sender keeps the message, so that a bug does not lose it.
 fn broken() -> NotAdmitted {
-    NotAdmitted::Later("its signature could not be looked into".to_owned())
+    NotAdmitted::Later("signature verification failed with an internal error".to_owned())
 }
 
-/// Who is named in a certificate, and as what directories list it.
+/// Describes a certificate by its names and by the digest under which directories list it.
 fn described(certificate: &Certificate) -> String {
     format!("{}, MD5 {}", certificate.names(), CertificateDigest(certificate.digest()))
 }
@@ -450,7 +453,7 @@ mod tests {
         message
     }
 
-    /// While all processors are at work, what is short goes on, and what is long waits and keeps nobody else.
+    /// While the CPU pool is busy, cheap verifications run inline and expensive ones wait without blocking.
     #[tokio::test]
     async fn what_takes_long_is_not_done_where_others_wait() {
         let processors = Processors::new(2);

@@ -23,7 +23,7 @@ use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, Use
 use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
 use crate::store::{InSequence, Instead, NewMessage, Offer, SetAside, Stream, Writing};
 
-/// Where messages arrive: each one is judged, stored when it is admitted, and answered for.
+/// Entry point for incoming messages: runs the admission checks, stores admitted messages and acknowledges them.
 #[derive(Clone, Debug)]
 pub struct Desk {
     pub(crate) ground: Arc<Ground>,
@@ -32,14 +32,14 @@ pub struct Desk {
     pub(crate) examiner: Examiner,
     pub(crate) unreadable: Sightings,
     delivery_wait: Arc<DeliveryWait>,
-    /// Each session has its own.
+    /// Holds back acknowledgments until the related acknowledgment messages are sent. One per session.
     answers_first: AnswersFirst,
-    /// Messages that the session has offered to the store.
+    /// Number of messages that the session has offered to the store.
     offered: Arc<AtomicU64>,
 }
 
 impl Desk {
-    /// A desk before the store.
+    /// Creates the ingress for a store.
     pub(crate) fn new(
         ground: Arc<Ground>,
         admission: Arc<Admission>,
@@ -78,24 +78,24 @@ impl Reception for Desk {
     }
 }
 
-/// Why a dead letter is one that a full queue has refused.
+/// Dead-letter reason for a message refused by a full queue.
 pub(super) const QUEUE_WAS_FULL: &str = "its queue was full";
 
-/// A message of which the admission has said what it can.
+/// An incoming message with the result of its admission checks.
 pub(crate) struct Judged {
     pub(crate) arrival: Arrival,
-    /// The route that takes it, or why none does.
+    /// The route that accepts the message, or the reason for refusing it.
     pub(crate) outcome: Result<Arc<RouteEntry>, Rejection>,
-    /// Why it can't be known yet whether the queue is one of this machine.
+    /// Set, with the reason, if it is not known yet whether the queue belongs to this machine.
     pub(crate) undecided: Option<String>,
-    /// Of a transactional one.
+    /// Sequence position; `None` unless transactional.
     pub(crate) sequence: Option<InSequence>,
     pub(crate) verdict: Verdict,
     pub(crate) now: u64,
 }
 
 impl Desk {
-    /// What can be said of a message at once; `None` when that was all.
+    /// Runs the admission checks that need no I/O. Returns `None` if the message is already settled.
     pub(crate) fn judge(
         &self,
         arrival: Arrival,
@@ -107,7 +107,7 @@ impl Desk {
         if message.kind() != UserKind::Message {
             match self.acknowledger.get() {
                 Some(acknowledger) => acknowledger.take(message, peer, verdict),
-                None => verdict.hold("the bridge starts".to_owned()),
+                None => verdict.hold("the bridge is still starting".to_owned()),
             }
             return None;
         }
@@ -128,7 +128,7 @@ impl Desk {
         Some(Judged { arrival, outcome, undecided, sequence, verdict, now })
     }
 
-    /// Leaves a message with its sender.
+    /// Closes the session without acknowledging the message, so that the sender keeps it.
     pub(crate) fn hold(judged: Judged, reason: &str) {
         let Judged { arrival: Arrival { message, peer, .. }, outcome, verdict, .. } = judged;
         if let Ok(route) = &outcome {
@@ -138,19 +138,19 @@ impl Desk {
             event = "message_held", route = outcome.as_ref().ok().map(|route| route.config.name.as_str()),
             queue = message.destination().map(tracing::field::display), peer = %peer, source_machine = %message.id().source,
             message_id = %message.id(), reason = %reason,
-            "a message could not be judged; its session is closed and the sender keeps it"
+            "cannot check a message now; its session is closed and the sender keeps the message"
         );
         verdict.hold(reason.to_owned());
     }
 
-    /// Puts a message into its queue. Its session is told when it is safe.
+    /// Puts a message into its queue. The session acknowledges it once it is written or confirmed.
     pub(crate) fn store(&self, judged: Judged, route: Arc<RouteEntry>, examined: Examined, stream: &Stream) {
         let Examined { marks, decrypted } = examined;
         let Judged { arrival: Arrival { message, frame, peer }, sequence, verdict, now, .. } = judged;
         let size = frame.bytes().len();
         let mut new = NewMessage {
             queue: route.queue,
-            // Those of one sequence keep their order whatever they say.
+            // Transactional messages keep their sequence order regardless of priority.
             priority: if sequence.is_some() { 0 } else { message.base.priority() },
             frame: frame.bytes().clone(),
             received_at: now,
@@ -175,7 +175,7 @@ impl Desk {
         }
         let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
         let writing = writing(&route);
-        // Another bridge may have published what a sender brings first.
+        // Another bridge may already have published the first messages of a session.
         let is_early = self.offered.fetch_add(1, Ordering::Relaxed) < u64::from(SESSION_WINDOW);
         let may_be_repeated = writing == Writing::Never && is_early;
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
@@ -192,7 +192,7 @@ impl Desk {
         });
     }
 
-    /// How the sender of the session's next message is told.
+    /// Prepares the acknowledgment of the session's next message.
     pub(super) fn reply(
         &self,
         route: Option<&Arc<RouteEntry>>,
@@ -213,7 +213,7 @@ impl Desk {
     }
 }
 
-/// When the next message of a route gets its row. A journal needs the row in any case.
+/// Decides when the route's next message is written to disk. A route with a journal always needs it written.
 fn writing(route: &RouteEntry) -> Writing {
     match route.config.from.acknowledge {
         Acknowledge::Confirmed => Writing::Never,
@@ -223,7 +223,7 @@ fn writing(route: &RouteEntry) -> Writing {
 }
 
 impl Desk {
-    /// The acknowledgment message of this class, when its sender wants one.
+    /// Builds the acknowledgment message of this class, if the sender requested it.
     pub(crate) fn companions(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
         let acknowledger = self.acknowledger.get();
         acknowledger
@@ -232,20 +232,21 @@ impl Desk {
             .collect()
     }
 
-    /// What is sent when a message has reached its queue.
+    /// Builds the acknowledgment and report messages for a message that has reached its queue.
     fn on_arrival(&self, message: &UserMessage, peer: Peer) -> Vec<NewMessage> {
         let mut sent = self.companions(message, MessageClass::ACK_REACH_QUEUE, peer);
         sent.extend(self.acknowledger.get().and_then(|acknowledger| acknowledger.report(message)));
         sent
     }
 
-    /// Everything that the sender of a message is told with this class.
+    /// Builds all acknowledgments of this class that the sender must get, including the final acknowledgment.
     fn everything(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
         let acknowledger = self.acknowledger.get();
         acknowledger.map(|acknowledger| acknowledger.all(message, class, peer.local.ip())).unwrap_or_default()
     }
 
-    /// Puts down who wants to be told something, now or later, and where: the destinations for that are shared out.
+    /// Records which peer requested acknowledgments or reports to which queues, so that outgoing queues are shared
+    /// fairly among peers.
     fn note_asker(&self, message: &UserMessage, peer: Peer) {
         let Some(acknowledger) = self.acknowledger.get() else { return };
         let asks = message.properties.ack_request != AckRequest::default();
@@ -255,7 +256,7 @@ impl Desk {
         }
     }
 
-    /// Whether this is an acknowledgment for what was sent from here: when no route wants it, it is in the log.
+    /// Returns whether this acknowledges a message sent by the bridge. If no route accepts it, it is only logged.
     fn is_for_acks(&self, message: &UserMessage, peer: Peer) -> bool {
         message.properties.class.is_acknowledgment()
             && message.destination().is_some_and(|name| self.admission.is_acks(&name, peer.local.ip()))
@@ -270,12 +271,12 @@ impl Desk {
         if class.is_negative() {
             tracing::warn!(
                 event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
-                source_machine = %message.id().source, "a message that was sent from here has come to nothing"
+                source_machine = %message.id().source, "a message sent by the bridge was not delivered; class gives the reason"
             );
         } else {
             tracing::debug!(
                 event = "message_delivered", message_id = %about, class = %class, peer = %peer,
-                source_machine = %message.id().source, "a message that was sent from here has arrived or was read"
+                source_machine = %message.id().source, "a message sent by the bridge reached its queue or was received"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! A message comes from another machine: it is judged, examined, and stored or refused.
+//! Incoming MSMQ messages: admission and security checks, then storage or refusal.
 
 mod diagnosis;
 pub(super) mod duplicate_key;

@@ -1,4 +1,4 @@
-//! What follows from the store's word about a message: counters, log, and what its sender is told.
+//! Handles the store's result for an incoming message: updates counters, logs, and acknowledges to the sender.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ use crate::telemetry::{Counters, Kind};
 
 /// A message that was offered to the store.
 pub(super) struct Offered {
-    /// Until it is in its queue. A message that waits there keeps no route alive.
+    /// Dropped once the message is queued, so that a waiting message does not keep its route alive.
     pub(super) particulars: Option<Particulars>,
-    /// From when it is in its queue until it is safe.
+    /// The decrypted body, cached from when the message is queued until it is written or confirmed.
     pub(super) decrypted: Option<HeldBody>,
     pub(super) reply: Reply,
 }
 
-/// What counters and log need.
+/// The details of an offered message that counters and logging need.
 pub(super) struct Particulars {
     pub(super) route: Arc<RouteEntry>,
     pub(super) message: Box<UserMessage>,
@@ -35,13 +35,13 @@ pub(super) struct Particulars {
     pub(super) size: usize,
     pub(super) peer: Peer,
     pub(super) stream: Stream,
-    /// It becomes a dead letter if its queue refuses it.
+    /// Whether the message is dead-lettered if its queue refuses it.
     pub(super) is_to_be_kept: bool,
     pub(super) counters: Arc<Counters>,
     pub(super) clock: Clock,
 }
 
-/// How a message's sender is told.
+/// The pending acknowledgment of a message to its sender.
 pub(super) struct Reply {
     pub(super) verdict: Verdict,
     pub(super) sequence: Option<InSequence>,
@@ -49,21 +49,21 @@ pub(super) struct Reply {
     pub(super) computer: Option<Guid>,
     pub(super) order_acks: OrderAcks,
     pub(super) hold: Hold,
-    /// Its route has `acknowledge = "confirmed"`.
+    /// Whether the route has `acknowledge = "confirmed"`.
     pub(super) is_confirmed: bool,
 }
 
 impl Reply {
-    /// Lets the sender forget the message, and those before it in its sequence.
+    /// Acknowledges the message and all earlier ones in its sequence, so that the sender can delete them.
     pub(super) fn done(self, say: fn(Verdict)) {
         let last = self.sequence.map(|sequence| IncomingSequence::after(sequence.place));
         self.up_to(last.unwrap_or_default(), say);
     }
 
-    /// The same for a sequence that has come as far as `last`.
+    /// Acknowledges the message, and its sequence up to `last`.
     pub(super) fn up_to(self, mut last: IncomingSequence, say: fn(Verdict)) {
         let Self { verdict, sequence, computer, order_acks, hold, is_confirmed } = self;
-        // A repeat acknowledges no later message: the answers to that one may still be here.
+        // A duplicate must not acknowledge later messages, whose acknowledgment messages may not have been sent yet.
         if let Some(own) = sequence.filter(|own| is_confirmed && own.place.id == last.id) {
             last.number = last.number.min(own.place.number);
         }
@@ -108,9 +108,10 @@ impl Waiter for Offered {
         match outcome {
             Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(Verdict::stored),
             Ok(Enqueued::Refused { .. }) => reply.done(Verdict::rejected),
-            // Another bridge may have taken what is missing. In a new session the sender begins with the oldest that it has.
+            // Another bridge may have accepted the missing messages. In a new session the sender restarts from its
+            // oldest message.
             Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if reply.is_confirmed => {
-                reply.up_to(last, |verdict| verdict.hold("a transactional message came before its turn".to_owned()));
+                reply.up_to(last, |verdict| verdict.hold("a transactional message arrived out of order".to_owned()));
             }
             Ok(Enqueued::OutOfTurn(_, last)) => reply.up_to(last, Verdict::rejected),
             Err(error) => reply.verdict.hold(error.to_string()),
@@ -130,7 +131,7 @@ impl Particulars {
                 tracing::debug!(
                     event = "message_duplicate", route = %route.config.name, queue = %route.queue_name, peer = %peer,
                     source_machine = %id.source, message_id = %id,
-                    "a message came again and is safe already"
+                    "duplicate message ignored; the original is already stored or forwarded"
                 );
             }
             Ok(Enqueued::OutOfTurn(turn, last)) => {
@@ -149,7 +150,7 @@ impl Particulars {
                     note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
                 }
             }
-            // The first that could not be stored has said why.
+            // The first message that failed has already logged the cause.
             Err(StoreError::Interrupted) => route.counters.held(),
             Err(ref error) => {
                 route.counters.held();
@@ -159,7 +160,7 @@ impl Particulars {
                 tracing::warn!(
                     event = "message_held", route = %route.config.name, queue = %route.queue_name, peer = %peer,
                     source_machine = %id.source, message_id = %id, reason = %error,
-                    "a message could not be stored; its session is closed and the sender keeps it"
+                    "cannot store a message; its session is closed and the sender keeps the message"
                 );
             }
         }

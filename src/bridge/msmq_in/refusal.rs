@@ -1,4 +1,4 @@
-//! Messages that are not taken when they come: who is told, and where the message is then.
+//! Refusal of incoming messages: negative acknowledgments and dead letters.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::net::{Arrival, Verdict};
 use crate::store::{Enqueued, InSequence, Instead, Refusal, SetAside, Stream};
 
 impl Desk {
-    /// Refuses a message, tells its sender, and keeps it as a dead letter when its sender wants that. A transactional one has
-    /// its turn in its sequence with that, in order with what is stored; or it stays with its sender when it is for another
-    /// machine.
+    /// Refuses a message, notifies its sender, and dead-letters it if the sender requested that. A refused
+    /// transactional message consumes its sequence number, in order with stored messages, unless it is addressed to
+    /// another machine: then it stays with its sender.
     pub(crate) fn turn_away(&self, judged: Judged, rejection: Rejection, stream: &Stream) {
         if let Some(reason) = judged.undecided.clone() {
-            // Nothing behind it may overtake it.
+            // Later messages must not overtake this one.
             stream.break_off();
             return Self::hold(judged, &reason);
         }
@@ -35,15 +35,15 @@ impl Desk {
         }
     }
 
-    /// The route of a message's queue, whether it takes the message or not.
+    /// Returns the route of a message's queue, even if it refused the message.
     fn route_of(&self, judged: &Judged) -> Option<Arc<RouteEntry>> {
         let Judged { arrival: Arrival { message, peer, .. }, outcome, .. } = judged;
         let found = || self.admission.find(&message.destination()?, peer.local.ip()).ok();
         outcome.as_ref().ok().cloned().or_else(found)
     }
 
-    /// The session's acknowledgment counts it, and nothing else is said: whoever is told of a refusal deletes the message, and
-    /// the name may be one that the bridge was not told of.
+    /// Sends only the session acknowledgment. A negative acknowledgment would make the sender delete the message,
+    /// although the name may just be missing from the configuration.
     fn leave_with_sender(&self, arrival: &Arrival, rejection: &Rejection, verdict: Verdict) {
         let Arrival { message, peer, .. } = arrival;
         let Traces { peer, id, destination, .. } = Traces::of(message, *peer);
@@ -53,19 +53,20 @@ impl Desk {
             tracing::warn!(
                 event = "message_left_with_sender", queue = %destination, peer = %peer, source_machine = %id.source,
                 message_id = %id, outcome = terms.reason, reason = %rejection,
-                "a transactional message is for another machine; its sender keeps it, and those that follow it"
+                "a transactional message is addressed to another machine; the sender keeps it and all later ones"
             );
         } else {
             tracing::debug!(
                 event = "message_left_with_sender", queue = %destination, peer = %peer, source_machine = %id.source,
                 message_id = %id, outcome = terms.reason, reason = %rejection,
-                "another transactional message for another machine stays with its sender"
+                "a further transactional message addressed to another machine stays with its sender"
             );
         }
         verdict.rejected();
     }
 
-    /// Nothing is acknowledged to the session before it is on disk what is said and kept of the message.
+    /// Refuses a message outside any sequence. The session acknowledges it only after its negative acknowledgment and
+    /// dead letter are on disk.
     fn refuse(&self, judged: Judged, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
         let Judged { arrival: Arrival { message, frame, peer }, verdict, now, .. } = judged;
         let traces = Traces::of(&message, peer);
@@ -113,7 +114,7 @@ impl Desk {
             acknowledger.outgoing.note_asker(&queue, peer.address.ip());
             acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from)
         };
-        // A sender that can't be told has its message still, and no place is taken for it.
+        // If the sender cannot be notified, it keeps the message, so the sequence must not advance.
         let Some(companions) = self.acknowledger.get().and_then(refused) else {
             traces.refused(&self.ground.counters, name_of(route.as_ref()), &rejection, &diagnosis);
             return verdict.rejected();
@@ -131,7 +132,7 @@ impl Desk {
         self.ground.store.refuse(refusal, move |outcome| {
             let route = name_of(route.as_ref());
             match outcome {
-                // Somebody else's sequence does not move on with it: it has been refused all the same.
+                // A refused message cannot advance another sender's sequence. Log the refusal rather than a gap.
                 Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if stream.has_seen(&sequence) => {
                     traces.refused(&counters, route, &rejection, &diagnosis);
                     reply.up_to(last, Verdict::rejected);
@@ -157,22 +158,22 @@ fn name_of(route: Option<&Arc<RouteEntry>>) -> &str {
     route.map_or("", |route| route.config.name.as_str())
 }
 
-/// Under which identifier the dead letter of a refused message is remembered. It is none that a message which is taken could
-/// have: whoever has one refused in another's name must not make the other's own a duplicate.
+/// Returns the duplicate key for a refused message's dead letter. It differs from every key of an accepted message, so
+/// that a forged, refused message cannot turn the real one into a duplicate.
 fn refused_as(message: &UserMessage) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let destination = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
     MessageId { source: Guid::derived(source, &format!("refused {destination}")), ordinal }
 }
 
-/// Senders choose the names that are kept with their dead letters.
+/// Truncates sender-controlled text that is stored with a dead letter.
 fn shortened(mut text: String) -> String {
     const LONGEST: usize = 4096;
     text.truncate(text.floor_char_boundary(LONGEST));
     text
 }
 
-/// Its sender wants to find a refused message among the dead letters.
+/// Logs and counts the result of dead-lettering a refused message at its sender's request.
 pub(crate) fn note_dead_letter(
     route: Option<&RouteEntry>,
     id: MessageId,
@@ -188,13 +189,13 @@ pub(crate) fn note_dead_letter(
         tracing::warn!(
             event = "message_dead_lettered", route = route_name, queue = DEAD_LETTERS, source_machine = %id.source,
             message_id = %id, class = %class, reason = %reason,
-            "a refused message was put into the dead letters, as its sender wants it"
+            "refused message moved to the dead-letter queue, as the sender requested"
         );
     } else {
         tracing::warn!(
             event = "dead_letter_failed", route = route_name, queue = DEAD_LETTERS, source_machine = %id.source,
-            message_id = %id, reason = "there is no room for messages that were refused",
-            "a refused message could not be put into the dead letters, as its sender wants it, and is lost"
+            message_id = %id, reason = "the space for refused messages is full",
+            "cannot dead-letter a refused message as the sender requested; the message is lost"
         );
     }
 }

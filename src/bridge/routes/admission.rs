@@ -11,8 +11,8 @@ use crate::config::own_names::OwnNames;
 use crate::config::{Accepts, Privacy};
 use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
 
-/// Judges messages: is the queue known and of the right kind, is the message in time, of a size and a sort that this
-/// bridge can take? (MS-MQQB 3.1.5.8.2, 3.1.5.8.5, 3.1.7.1.2.)
+/// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
+/// expired, too large or of an unsupported type (MS-MQQB 3.1.5.8.2, 3.1.5.8.5, 3.1.7.1.2).
 #[derive(Debug)]
 pub struct Admission {
     own: Guid,
@@ -20,12 +20,12 @@ pub struct Admission {
     routes: Live<RouteTable>,
     max_message: u32,
     clock_skew: Duration,
-    /// What was for names that are none of ours.
+    /// Sessions whose transactional messages were left with the sender because they name another machine.
     pub(crate) left_behind: LeftBehind,
 }
 
 impl Admission {
-    /// `own` is this queue manager; `clock_skew` is forgiven when a sender's clock is judged.
+    /// `own` is this queue manager's GUID. `clock_skew` is the tolerance for the sender's clock in the expiry check.
     pub fn new(own: Guid, names: OwnNames, routes: Live<RouteTable>, max_message: u32, clock_skew: Duration) -> Self {
         let (names, left_behind) = (Live::new(names), LeftBehind::default());
         Self { own, names, routes, max_message, clock_skew, left_behind }
@@ -35,13 +35,13 @@ impl Admission {
         self.own
     }
 
-    /// The routes that there are now.
+    /// Returns the current route table.
     pub fn routes(&self) -> Arc<RouteTable> {
         self.routes.now()
     }
 
-    /// Whether a queue of this name would surely be one of this machine: a name with a domain behind it that is not in
-    /// `accept_as` may be another machine's, too. `called` is as for [`Admission::judge`].
+    /// Returns whether `name` certainly refers to a queue of this machine. A fully qualified host name that is not in
+    /// `accept_as` could belong to another machine. `called` is the local address that the sender connected to.
     pub fn is_ours(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
             FormatName::Direct(direct) => {
@@ -64,35 +64,36 @@ impl Admission {
         (!machine.is_null() && machine != self.own && self.stands_in_for(machine)).then_some(machine)
     }
 
-    /// The largest packet that is taken.
+    /// Returns the maximum accepted packet size.
     pub(crate) const fn max_message(&self) -> u32 {
         self.max_message
     }
 
-    /// The names of this machine.
+    /// Returns the host names and addresses of this machine.
     pub(crate) fn names(&self) -> Arc<OwnNames> {
         self.names.now()
     }
 
-    /// Gives this machine other names. What was left with its senders for want of a name comes again; gives the number of
-    /// sessions that begin anew for that. `None` when the names are the same.
+    /// Replaces this machine's names, and closes the sessions that left messages with their senders, so that those are
+    /// sent again. Returns the number of closed sessions, or `None` if nothing changed.
     pub(crate) fn rename(&self, names: OwnNames, has_other_computers: bool) -> Option<usize> {
         if *self.names.now() == names && !has_other_computers {
             return None;
         }
         self.names.replace(names);
-        Some(
-            self.left_behind
-                .call_again("queue_manager.accept_as has changed: what was for another machine is judged anew"),
-        )
+        Some(self.left_behind.call_again(
+            "queue_manager.accept_as changed; messages refused as addressed to another machine are \
+                     checked again",
+        ))
     }
 
-    /// Why nobody can say now whether a message that no route takes is for a queue of this machine.
+    /// Returns the reason if it cannot be determined yet whether a message without a route is for a queue of this
+    /// machine.
     pub(crate) fn undecided(&self, message: &UserMessage, rejection: &Rejection) -> Option<String> {
         self.undecided_name(&message.destination()?, rejection)
     }
 
-    /// [`Self::undecided`] for a destination.
+    /// Like [`Self::undecided`], but takes the destination name.
     pub(crate) fn undecided_name(&self, name: &FormatName, rejection: &Rejection) -> Option<String> {
         match (rejection, name) {
             (Rejection::UnknownQueue { .. }, FormatName::Public { queue, suffix: None }) => {
@@ -102,8 +103,8 @@ impl Admission {
         }
     }
 
-    /// The route that takes a message of `size` bytes, or why none does. `called` is the address of ours that the
-    /// sender connected to, `now` is in seconds since 1970.
+    /// Returns the route that accepts a message of `size` bytes, or the reason for refusing it. `called` is the local
+    /// address that the sender connected to; `now` is Unix time in seconds.
     pub fn judge(
         &self,
         message: &UserMessage,
@@ -112,7 +113,7 @@ impl Admission {
         now: u64,
     ) -> Result<Arc<RouteEntry>, Rejection> {
         let machine = message.user.queue_manager_address;
-        // Null is "this machine" everywhere (A-33).
+        // A null GUID always means this machine (A-33).
         let computer = if machine.is_null() || machine == self.own { None } else { Some(self.computer(machine)?) };
         let hops = message.user.hop_count();
         if hops > MAX_HOPS {
@@ -120,7 +121,7 @@ impl Admission {
         }
         let name = message.destination().ok_or(Rejection::NoDestination)?;
         let route = self.find(&name, called)?;
-        // Its body is encrypted for the computer that it is addressed to.
+        // The route must belong to the addressed computer, because the body is encrypted with that computer's key.
         if computer.is_some_and(|computer| computer.prefix != route.prefix()) {
             return Err(Rejection::UnknownQueue { name: name.to_string(), nearest: None, registered: None });
         }
@@ -146,7 +147,7 @@ impl Admission {
         self.routes().foreign().by_guid(machine).cloned().ok_or(Rejection::OtherQueueManager { machine, own: self.own })
     }
 
-    /// The route of a queue, in every spelling that means it.
+    /// Returns the route of a queue, given any of its format names.
     pub fn find(&self, name: &FormatName, called: IpAddr) -> Result<Arc<RouteEntry>, Rejection> {
         let routes = self.routes();
         let unknown = |nearest| Rejection::UnknownQueue { name: name.to_string(), nearest, registered: None };
@@ -179,7 +180,7 @@ impl Admission {
         found.cloned()
     }
 
-    /// Whether a name means the queue of this machine where acknowledgments come for what it sent.
+    /// Returns whether `name` is this machine's administration queue for acknowledgments of sent messages.
     pub fn is_acks(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {
             FormatName::Direct(direct) => {
@@ -190,8 +191,8 @@ impl Admission {
         }
     }
 
-    /// Both limits run from the sent time; before the message is in its queue either one ends it (MS-MQMQ 2.2.18.1.6,
-    /// `NACK_REACH_QUEUE_TIMEOUT`).
+    /// Checks both time limits. They run from the sent time, and either one expires a message that has not reached its
+    /// queue yet (MS-MQMQ 2.2.18.1.6, `NACK_REACH_QUEUE_TIMEOUT`).
     fn in_time(&self, message: &UserMessage, now: u64) -> Result<(), Rejection> {
         let age = Duration::from_secs(now.saturating_sub(u64::from(message.user.sent_time)));
         let limits =
@@ -206,7 +207,7 @@ impl Admission {
     }
 }
 
-/// The private queue for acknowledgments of what was sent from here.
+/// Name of the private queue that receives acknowledgments for messages sent by the bridge.
 pub(crate) const ACKS: &str = "acks";
 
 /// `Flags.RC` has a valid range up to 0x1D.

@@ -1,5 +1,5 @@
-//! Transactional messages for names that are not this machine's. They stay with their senders, as Windows leaves them: the
-//! name may be one that the bridge was not told of, and whoever is told of a refusal deletes the message.
+//! Tracks transactional messages addressed to another machine. As with Windows, they stay with their senders: the name
+//! may be missing from the configuration, and a negative acknowledgment would make the sender delete the message.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -7,26 +7,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::net::{Peer, SessionEnd};
 
-/// The sessions that have brought such messages. Cheap to clone.
+/// The sessions that sent transactional messages addressed to another machine. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeftBehind(Arc<Mutex<HashMap<SocketAddr, Session>>>);
 
 #[derive(Debug)]
 struct Session {
     end: SessionEnd,
-    /// What the log has said of it.
+    /// Destinations already logged for this session.
     named: Vec<String>,
 }
 
-/// Names of one session that the log tells apart.
+/// Maximum number of distinct destinations logged per session.
 const MOST_NAMED: usize = 16;
 
 impl LeftBehind {
-    /// Puts down that a message for `name` has stayed with its sender; `true` when that is news.
+    /// Records that a message for `name` was left with its sender. Returns `true` if the name is new and should be
+    /// logged.
     pub(crate) fn note(&self, peer: Peer, name: &str, end: impl FnOnce() -> SessionEnd) -> bool {
         let mut sessions = self.locked();
         if !sessions.contains_key(&peer.address) {
-            // There are no more than open sessions.
+            // Drop ended sessions, so that the map is bounded by the number of open ones.
             sessions.retain(|_, session| !session.end.is_over());
         }
         let session = sessions.entry(peer.address).or_insert_with(|| Session { end: end(), named: Vec::new() });
@@ -37,7 +38,8 @@ impl LeftBehind {
         is_news
     }
 
-    /// Closes those sessions: their senders begin again with the oldest message that they have. Gives their number.
+    /// Closes the recorded sessions, so that their senders restart from their oldest message. Returns how many were
+    /// closed.
     pub(crate) fn call_again(&self, why: &str) -> usize {
         let sessions = std::mem::take(&mut *self.locked());
         let open = sessions.into_values().filter(|session| !session.end.is_over());

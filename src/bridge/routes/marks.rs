@@ -1,15 +1,16 @@
 use crate::security::{Authenticity, Owner, SignatureVersion};
 
-/// What was proven of a message when it came, kept with it on disk: the directory may say something else later.
+/// The authentication result of a message at arrival. It is stored with the message, because the directory may change
+/// later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
-    /// Signature and owner are proven.
+    /// The signature is valid and the certificate belongs to the sender.
     pub authenticated: bool,
-    /// The bytes are proven, by a certificate without an owner.
+    /// The signature is valid, but the certificate's owner is not verified.
     pub certificate_verified: bool,
     /// The version of the signature that was verified.
     pub signature: Option<SignatureVersion>,
-    /// It has a signature that could not be read. Nothing is proven then.
+    /// The message has a signature that could not be parsed, so nothing is verified.
     pub signature_unread: bool,
 }
 
@@ -17,12 +18,12 @@ impl Marks {
     const AUTHENTICATED: u8 = 0x1;
     const CERTIFICATE_VERIFIED: u8 = 0x2;
     const VERSION_SHIFT: u32 = 2;
-    /// Nobody is authenticated without a signature: this says something else.
+    /// Reuses the bit: `AUTHENTICATED` never occurs without a signature version.
     const SIGNATURE_UNREAD: u8 = Self::AUTHENTICATED;
     /// In an outgoing queue: keep the message as a dead letter if it expires. Unambiguous, as it names no signature version.
     pub(crate) const KEEP_EXPIRED: u8 = Self::CERTIFICATE_VERIFIED;
 
-    /// Of what was proven.
+    /// Derives the marks from the results of the signature and owner checks.
     pub(crate) fn of(authenticity: &Authenticity, owner: &Owner) -> Self {
         let proof = authenticity.proof();
         Self {
@@ -33,7 +34,7 @@ impl Marks {
         }
     }
 
-    /// The four bits that the store keeps.
+    /// Encodes the marks in the four bits that the store keeps.
     pub(crate) fn to_bits(self) -> u8 {
         if self.signature_unread {
             return Self::SIGNATURE_UNREAD;
@@ -54,7 +55,7 @@ impl Marks {
         bits
     }
 
-    /// What the store has kept.
+    /// Decodes the marks from their stored bits.
     pub(crate) fn from_bits(bits: u8) -> Self {
         if bits == Self::KEEP_EXPIRED {
             return Self::default();

@@ -4,146 +4,151 @@ use std::time::Duration;
 use crate::mqqb::wire::{Guid, MessageClass};
 use crate::security::{AccessDenied, BadSignature, Unopened, Untrusted, WrongOwner};
 
-/// Why a message is refused. What each one means on the wire and in the metrics is [`Rejection::terms`]; what it
-/// means to the operator is its `Display`.
+/// The reason for refusing a message. [`Rejection::terms`] gives the acknowledgment class and metric label; `Display`
+/// gives the text for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// `Flags.DQ` is 0.
-    #[error("the message names no destination queue")]
+    #[error("the message has no destination queue")]
     NoDestination,
     /// No route has this queue.
     #[error("no route has the queue {name}{}{}", did_you_mean(.nearest.as_deref()), as_registered(.registered.as_ref()))]
     UnknownQueue {
         /// The destination as the sender named it.
         name: String,
-        /// A queue of this machine that it may have meant.
+        /// A similarly named queue of this machine, suggested as a correction.
         nearest: Option<String>,
-        /// What the directory has under that identifier: a queue of this machine that goes by another one here.
+        /// Path and GUID from the directory, if it lists a queue of this machine whose route has a different GUID.
         registered: Option<(String, Guid)>,
     },
-    /// The name means another machine, or a name of ours that we were not told.
+    /// The name refers to another machine, or to an alias of this one that is not configured.
     #[error("{name} is not a queue of this machine; {}", how_to_mean_this_machine(.name, .host))]
     OtherHost {
         /// The destination as the sender named it.
         name: String,
-        /// The host part.
+        /// The host part of the name.
         host: String,
     },
     /// The packet is for another queue manager: the bridge is not a router.
-    #[error("the message is for queue manager {machine}, and this is {own}; the bridge does not route")]
+    #[error(
+        "the message is for queue manager {machine}, but this is {own}; the bridge does not route to other \
+         queue managers"
+    )]
     OtherQueueManager {
-        /// Whom it is for.
+        /// The addressed queue manager.
         machine: Guid,
-        /// Our own.
+        /// The GUID of this queue manager.
         own: Guid,
     },
-    /// Journals, dead-letter queues and sub-queues take no messages from outside.
-    #[error("{name} takes no messages from other machines")]
+    /// Journals, dead-letter queues and sub-queues do not accept messages from other machines.
+    #[error("{name} does not accept messages from other machines")]
     NotADestination {
         /// The destination as the sender named it.
         name: String,
     },
-    /// A message without a transaction for a queue that takes transactional ones only.
+    /// A non-transactional message was sent to a transactional queue.
     #[error(
-        "a message that is not transactional for the queue {name}, which is; let the sender use a transaction, or write \
+        "the queue {name} is transactional, but the message is not; send it in a transaction, or set \
          from.transactional = \"both\""
     )]
     NotTransactionalMessage {
-        /// The queue.
+        /// The queue's name.
         name: String,
     },
-    /// A transactional message for a queue that is not transactional.
+    /// A transactional message was sent to a non-transactional queue.
     #[error(
-        "a transactional message for the queue {name}, which is not transactional; let the sender send without a \
-         transaction, or write from.transactional = true"
+        "the queue {name} is not transactional, but the message is; send it without a transaction, or set \
+         from.transactional = true"
     )]
     NotTransactionalQueue {
-        /// The queue.
+        /// The queue's name.
         name: String,
     },
-    /// Too many hops.
-    #[error("{hops} routing servers have passed the message on; 29 are allowed")]
+    /// The message exceeded the maximum hop count.
+    #[error("the message passed through {hops} routing servers; at most 29 are allowed")]
     HopCount {
-        /// `Flags.RC`.
+        /// The hop count from `Flags.RC`.
         hops: u8,
     },
-    /// It came too late.
+    /// The message expired before it arrived.
     #[error(
         "the message is {age:?} old and had {limit:?} to {}; if the sender's clock is wrong, raise queue_manager.clock_skew",
         .aim.in_words()
     )]
     Expired {
-        /// By the sender's clock and ours.
+        /// The time from the sender's timestamp to arrival.
         age: Duration,
-        /// What the sender gave it.
+        /// The time limit set by the sender.
         limit: Duration,
-        /// For what.
+        /// Which time limit was exceeded.
         aim: Aim,
     },
-    /// Larger than the configuration allows.
+    /// The packet exceeds the configured maximum size.
     #[error("the packet has {size} bytes; queue_manager.max_message allows {limit}")]
     TooLarge {
-        /// Its size.
+        /// The packet size in bytes.
         size: usize,
-        /// The limit.
+        /// The configured maximum in bytes.
         limit: u32,
     },
-    /// The signature does not prove what the message says.
+    /// The signature is invalid or not allowed.
     #[error("{0}")]
     BadSignature(BadSignature),
-    /// The signature is somebody else's.
-    #[error("{wrong}; the certificate is that of {certificate}{}", no_directory(*.has_directory))]
+    /// The signing certificate is not registered for the claimed sender.
+    #[error("{wrong}; the certificate belongs to {certificate}{}", no_directory(*.has_directory))]
     WrongOwner {
-        /// The certificate's names and its digest, by which directories list it.
+        /// The certificate's names, and the digest under which directories list it.
         certificate: String,
-        /// What is wrong.
+        /// Why the owner check failed.
         wrong: WrongOwner,
-        /// Whether there is a directory that could know better.
+        /// Whether a directory is configured.
         has_directory: bool,
     },
-    /// The signature is genuine, and `from.trust` does not let its certificate count.
-    #[error("{wrong}; the certificate is that of {certificate}")]
+    /// The certificate does not satisfy `from.trust`.
+    #[error("{wrong}; the certificate belongs to {certificate}")]
     Untrusted {
-        /// The certificate's names and its digest, by which directories list it.
+        /// The certificate's names, and the digest under which directories list it.
         certificate: String,
-        /// What is wrong.
+        /// Why the certificate is not trusted.
         wrong: Untrusted,
     },
-    /// Nothing proves who sent it, and the queue wants that.
+    /// The queue requires authentication, and the sender is not authenticated.
     #[error(
-        "the queue takes proven senders only (from.authenticate, or mSMQAuthenticate in the directory), and {}",
-        if *.signed { "the message is signed and names no sender whose certificate the directory could have; without a sender id only an authority in from.trust proves it" } else { "the message is not signed" }
+        "the queue accepts authenticated senders only (from.authenticate, or mSMQAuthenticate in the \
+         directory), and {}",
+        if *.signed { "the message is signed but has no sender ID to look up in the directory; without one, the \
+             certificate must be issued by an authority in from.trust" } else { "the message is not signed" }
     )]
     Unproven {
-        /// Whether there is a signature all the same.
+        /// Whether the message is signed.
         signed: bool,
     },
     /// The sender may not write to the queue.
     #[error("{list}: {denied}")]
     AccessDenied {
-        /// By which list; another one may let it in.
+        /// The access list that denied access.
         list: SendersList,
-        /// Why.
+        /// Why access was denied.
         denied: AccessDenied,
     },
-    /// The body is encrypted and can't be opened here.
+    /// The body cannot be decrypted.
     #[error("{0}")]
     Unopened(Unopened),
-    /// The body is clear and the queue takes encrypted ones only.
-    #[error("the body is not encrypted, and from.privacy, or mSMQPrivacyLevel in the directory, wants it to be")]
+    /// The queue requires encryption, and the body is not encrypted.
+    #[error("the body is not encrypted, but from.privacy, or mSMQPrivacyLevel in the directory, requires encryption")]
     NotEncrypted,
-    /// The body is encrypted and the queue takes clear ones only.
-    #[error("the body is encrypted, and from.privacy, or mSMQPrivacyLevel in the directory, allows clear ones only")]
+    /// The queue forbids encryption, and the body is encrypted.
+    #[error("the body is encrypted, but from.privacy, or mSMQPrivacyLevel in the directory, forbids encryption")]
     NotPrivate,
-    /// The route's queue is full and the route says to refuse.
+    /// The queue is full, and its route has `on_quota = "refuse"`.
     #[error("{0}")]
     QueueFull(String),
 }
 
-/// What a time limit is for.
+/// One of the two time limits of an MSMQ message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aim {
-    /// `TimeToReachQueue`. Its sender gives the message up itself.
+    /// `TimeToReachQueue`. When it passes, the sender discards the message too.
     ReachQueue,
     /// `TimeToBeReceived`.
     BeReceived,
@@ -158,7 +163,7 @@ impl Aim {
     }
 }
 
-/// Where it is written who may send to a queue. Each list that there is must let a sender in.
+/// The source of an access list for a queue. A sender must be allowed by every list that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendersList {
     /// `from.senders`.
@@ -169,7 +174,7 @@ pub enum SendersList {
     Descriptor,
 }
 
-/// As the configuration calls it.
+/// Names the list as the configuration does.
 impl fmt::Display for SendersList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -180,35 +185,36 @@ impl fmt::Display for SendersList {
     }
 }
 
-/// What a refusal means to everybody but the operator.
+/// The acknowledgment class and metric label of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// What the sender would be told.
+    /// The class of the negative acknowledgment.
     pub class: MessageClass,
-    /// The stable word for metrics and logs.
+    /// The stable label for metrics and logs.
     pub reason: &'static str,
 }
 
 impl Rejection {
-    /// Whether a transactional message has had its turn with this. One that came too late to reach its queue has not:
-    /// its sender gives it up too, and bridges the gap (A-36).
+    /// Returns whether a refused transactional message consumes its sequence number. One that exceeded
+    /// `TimeToReachQueue` does not: the sender discards it too and skips the number (A-36).
     pub const fn takes_its_turn(&self) -> bool {
         !matches!(self, Self::Expired { aim: Aim::ReachQueue, .. })
     }
 
-    /// Whether another machine is meant, or a name of this one that the bridge was not told of. A transactional message stays
-    /// with its sender then: told of a refusal, the sender deletes it.
+    /// Returns whether the message is addressed to another machine, or to an alias that is not configured. A
+    /// transactional message then stays with its sender, which would delete it on a negative acknowledgment.
     pub const fn is_for_others(&self) -> bool {
         matches!(self, Self::OtherHost { .. } | Self::OtherQueueManager { .. })
     }
 
-    /// Whether the computer that refuses a message keeps it as a dead letter, when its sender wants that. Of one that somebody
-    /// sends who may not, nothing is kept.
+    /// Returns whether the refused message is dead-lettered here if its sender requested that. Nothing is kept from a
+    /// sender that was denied access.
     pub const fn leaves_dead_letter(&self) -> bool {
         !matches!(self, Self::AccessDenied { .. })
     }
 
-    /// Whether no queue of this machine is meant. No sequence is kept for those: there is no end of names.
+    /// Returns whether the destination is not a queue of this machine. No sequence state is kept for such names,
+    /// because their number is unbounded.
     pub const fn has_no_queue(&self) -> bool {
         matches!(
             self,
@@ -220,7 +226,7 @@ impl Rejection {
         )
     }
 
-    /// What it means to everybody else.
+    /// Returns the acknowledgment class and metric label.
     pub const fn terms(&self) -> Terms {
         match self {
             Self::NoDestination => Terms::NO_DESTINATION,
@@ -246,7 +252,7 @@ impl Rejection {
     }
 }
 
-/// The table.
+/// The class and label of each kind of refusal.
 impl Terms {
     const NO_DESTINATION: Self = Self::of("no-destination", MessageClass::NACK_BAD_DST_Q);
     /// No route has the queue.
@@ -258,7 +264,7 @@ impl Terms {
     const NOT_TRANSACTIONAL_MESSAGE: Self =
         Self::of("not-transactional-message", MessageClass::NACK_NOT_TRANSACTIONAL_MSG);
     const HOP_COUNT: Self = Self::of("hop-count", MessageClass::NACK_HOP_COUNT_EXCEEDED);
-    /// The time of the message was over when it came.
+    /// The message expired before it arrived.
     pub const EXPIRED: Self = Self::of("expired", MessageClass::NACK_REACH_QUEUE_TIMEOUT);
     const TOO_LARGE: Self = Self::of("too-large", MessageClass::NACK_Q_EXCEED_QUOTA);
     const BAD_SIGNATURE: Self = Self::of("bad-signature", MessageClass::NACK_BAD_SIGNATURE);
@@ -270,10 +276,10 @@ impl Terms {
     const NOT_ENCRYPTED: Self = Self::of("not-encrypted", MessageClass::NACK_BAD_ENCRYPTION);
     const NOT_PRIVATE: Self = Self::of("privacy", MessageClass::NACK_BAD_ENCRYPTION);
     const QUEUE_FULL: Self = Self::of("queue-full", MessageClass::NACK_Q_EXCEED_QUOTA);
-    /// What comes from a foreign system and has no form in MSMQ, or can't be protected as its route says.
+    /// A message from the broker cannot be converted to MSMQ, or cannot be signed or encrypted as its route requires.
     pub const UNSENDABLE: Self = Self::of("unsendable", MessageClass::NACK_RECEIVE_REJECTED);
 
-    /// All that can become of a message from another machine.
+    /// All kinds of refusal of incoming MSMQ messages.
     pub const ALL: [Self; 19] = [
         Self::NO_DESTINATION,
         Self::UNKNOWN_QUEUE,
@@ -303,15 +309,11 @@ impl Terms {
 
 fn as_registered(registered: Option<&(String, Guid)>) -> String {
     let Some((path, guid)) = registered else { return String::new() };
-    format!("; the directory has it as {path}: write guid = \"{guid}\" into [from] of its route")
+    format!("; the directory lists it as {path}: set guid = \"{guid}\" in [from] of its route")
 }
 
 fn no_directory(has_directory: bool) -> &'static str {
-    if has_directory {
-        ""
-    } else {
-        "; there is no [directory] in which senders and their certificates could be looked up"
-    }
+    if has_directory { "" } else { "; no [directory] is configured to look up senders and their certificates" }
 }
 
 fn how_to_mean_this_machine(name: &str, host: &str) -> String {
@@ -319,7 +321,7 @@ fn how_to_mean_this_machine(name: &str, host: &str) -> String {
     if is_by_url {
         "MSMQ over HTTP is not supported; let the sender use DIRECT=OS: or DIRECT=TCP:".to_owned()
     } else if host.eq_ignore_ascii_case("private$") {
-        "the machine is missing, as in DIRECT=OS:MACHINE\\private$\\NAME".to_owned()
+        "the machine name is missing; use DIRECT=OS:MACHINE\\private$\\NAME".to_owned()
     } else {
         format!("if \"{host}\" means this machine, add it to queue_manager.accept_as and reload")
     }
