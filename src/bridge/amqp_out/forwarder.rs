@@ -32,32 +32,32 @@ pub(crate) struct Forwarder {
     pub(crate) siding: Siding,
 }
 
-/// Messages read at once where bodies are converted: the smallest one can become a mebibyte.
+/// Messages read at once on routes that convert bodies, where even a tiny message can grow to 1 MiB.
 const READ_TO_CONVERT: usize = 64;
-/// About 5 MiB for a route.
+/// Maximum number of expiry deadlines kept in memory; about 5 MiB per route.
 const MAX_DEADLINES: usize = 65_536;
-/// From this many messages in its window on, a route counts as busy.
+/// A route with at least this many messages in flight counts as busy.
 const MANY: usize = 64;
 /// How long a busy route gathers a burst. Large bursts cost bridge and broker less.
 const GATHERING: Duration = Duration::from_millis(2);
 
-/// How a forwarder ends.
+/// The signals and timeout for stopping a forwarder.
 pub(crate) struct Ending {
-    /// The route is to end; the bridge may go on without it.
+    /// Stops this route; the bridge may keep running.
     pub(crate) stop: Stop,
-    /// So is the bridge.
+    /// Signals that the whole bridge is shutting down.
     pub(crate) drain: Stop,
-    /// How long what is in flight has to be settled then.
+    /// How long to wait for outstanding confirms after a stop.
     pub(crate) patience: Duration,
 }
 
 impl Forwarder {
-    /// Runs until it is stopped, then waits for outstanding confirms. Returns whether none is missing: then the next start
-    /// knows that no message was published before.
+    /// Runs until stopped, then waits for outstanding confirms. Returns `true` if all arrived, so that the next start
+    /// need not mark any message as redelivered.
     pub(crate) async fn run(self, ending: Ending) -> bool {
         let Ending { stop, mut drain, patience } = ending;
         let mut driver = Driver::new(&self);
-        // Only the end of the bridge does not wait for a disk that hangs.
+        // Only a shutdown of the whole bridge times out on a hanging disk.
         let timeout = async {
             drain.requested().await;
             self.ground.clock.sleep(patience).await;

@@ -12,43 +12,43 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::store::Position;
 
-/// Messages that were handed over and are not settled yet, in the order of the queue.
+/// Published messages that await the broker's confirm, in queue order.
 pub(super) struct InFlight {
     settlements: FuturesOrdered<Tagged>,
     refusals: RefusalExchanges,
 }
 
-/// Messages that are not in flight any more.
+/// A batch of messages that the broker has confirmed or refused.
 pub(super) struct Settled {
     pub(super) delivered: Vec<Delivered>,
     pub(super) diverted: Vec<Diverted>,
 }
 
-/// How the delivery of one message ended.
+/// The result of publishing one message.
 #[derive(Debug)]
 pub(crate) struct Delivered {
     pub(crate) ticket: Ticket,
     pub(crate) outcome: Result<(), DeliveryError>,
 }
 
-/// Which message it was.
+/// Identifies a published message until the broker settles it.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     pub(crate) position: Position,
     pub(crate) id: MessageId,
     pub(crate) packet: Bytes,
-    /// Bytes that it counts for: a converted body may be larger than the packet.
+    /// Size counted against the memory limit. A converted body may be larger than the packet.
     pub(crate) size: usize,
-    /// When it came, in seconds since 1970 (UTC).
+    /// Arrival time in Unix seconds.
     pub(crate) received_at: u64,
-    /// When it was handed over.
+    /// When the message was passed to the connector.
     pub(crate) handed_over: Moment,
     /// The message, when its sender asked for acknowledgments.
     pub(crate) asks: Option<Box<UserMessage>>,
 }
 
 impl Ticket {
-    /// It did not go through, and its sender would be told this.
+    /// Marks the message as undeliverable, with the acknowledgment class for its sender.
     pub(crate) fn misfit(self, class: MessageClass, reason: String) -> Misfit {
         Misfit {
             position: self.position,
@@ -63,7 +63,7 @@ impl Ticket {
 }
 
 struct Tagged {
-    /// Taken when it is settled.
+    /// `None` once the result has been returned.
     ticket: Option<Ticket>,
     settlement: Settlement,
 }
@@ -75,7 +75,7 @@ impl Future for Tagged {
         let Poll::Ready(outcome) = self.settlement.as_mut().poll(context) else { return Poll::Pending };
         match self.ticket.take() {
             Some(ticket) => Poll::Ready(Delivered { ticket, outcome }),
-            // Settled before: there is nothing more to say.
+            // The result was already returned.
             None => Poll::Pending,
         }
     }
@@ -94,13 +94,13 @@ impl InFlight {
         self.settlements.push_back(Tagged { ticket: Some(ticket), settlement });
     }
 
-    /// Sends a message to a refusal exchange. It keeps its place in the window.
+    /// Sends a message to a refusal exchange. It still counts as in flight.
     pub(crate) fn divert(&mut self, misfit: Misfit, exchange: &str) {
         self.refusals.push(misfit, exchange);
     }
 
-    /// Waits for the oldest to be settled, and takes those behind it that are settled too. Never resolves while
-    /// nothing is in flight. Cancel safe.
+    /// Waits until the oldest message is settled, and returns it with the settled messages that follow it. Never
+    /// resolves while nothing is in flight. Cancel safe.
     pub(crate) async fn settled(&mut self) -> Settled {
         std::future::poll_fn(|context| {
             let mut settled = Vec::new();

@@ -1,4 +1,4 @@
-//! A stored message goes to the foreign system, and leaves the store when that has it.
+//! Publishes stored messages to the broker, and removes them from the store once they are confirmed.
 
 pub(super) mod forwarder;
 pub(super) mod in_flight;

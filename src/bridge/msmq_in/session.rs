@@ -17,43 +17,41 @@ use crate::net::{Arrival, Intake, Peer, Verdict};
 use crate::store::Stream;
 use crate::telemetry::SessionSkew;
 
-/// The desk for one session. Messages that have to be looked into are, one after the other; those behind wait for them, so
-/// that order holds within a session. Once a message could not be stored, none behind it is: the sender sends all of
-/// them again.
+/// The ingress for one session. Security checks run one message at a time and later messages wait, which preserves
+/// order. After a message fails to be stored, no later one is stored: the sender sends them all again.
 pub(crate) struct SessionDesk {
     desk: Desk,
     stream: Stream,
-    /// Messages that are being examined or wait behind one that is.
+    /// Number of messages that are being checked or are queued behind one that is.
     waiting: Arc<AtomicUsize>,
     standing: Standing,
-    /// Made with the first message that has to be examined: most sessions bring none. With its second half goes whatever waits
-    /// for its turn there.
+    /// Signals the end of the session to waiting checks. Created on first use, because most sessions need no checks.
     session: Option<(watch::Sender<()>, Session)>,
-    /// Made with the first one that can't be examined at once.
+    /// Channel to the session's worker task, which is spawned for the first message that cannot be checked inline.
     examination: Option<mpsc::UnboundedSender<Work>>,
-    /// What the messages say of their sender's clock.
+    /// The sender's clock skew, estimated from its messages.
     skew: SessionSkew,
     destinations: DestinationKeys,
 }
 
-/// A message for whoever examines those of a session.
+/// A work item for the task that runs a session's security checks.
 enum Work {
-    /// It has waited for those before it.
+    /// A message whose checks have not started.
     Waiting(Box<Judged>),
-    /// It was begun, and could not be done at once or was not admitted.
+    /// A message whose checks started inline, and either did not finish or did not admit it.
     Begun(Examining),
-    /// It can't be read, and is kept.
+    /// An unparsable packet to be stored.
     Unread(Box<Unread>),
 }
 
-/// A message that is examined, for the queue of a route.
+/// The running security checks of one message.
 type Examining = Pin<Box<dyn Future<Output = (Judged, Arc<RouteEntry>, Result<Examined, NotAdmitted>)> + Send>>;
 
-/// Bodies of a session that could not be opened, less those that could: it takes as many good ones to be trusted again.
+/// A session's failed decryptions minus its successful ones. The session is suspect while this is above zero.
 #[derive(Clone, Default)]
 struct Standing(Arc<AtomicU32>);
 
-/// However many could not be opened, so many good ones make up for them.
+/// Cap on the failure count, so that this many successful decryptions always restore trust.
 const MOST_UNOPENED: u32 = 64;
 
 impl Standing {
@@ -61,7 +59,7 @@ impl Standing {
         if self.0.load(Ordering::Acquire) == 0 { Repute::Good } else { Repute::Suspect }
     }
 
-    /// One message is examined at a time, so nobody else changes it meanwhile.
+    /// Records a decryption result. Load and store cannot race, because a session checks one message at a time.
     fn note(&self, is_sealed: bool, failure: Option<&NotAdmitted>) {
         let unopened = self.0.load(Ordering::Acquire);
         let now = match failure {
@@ -73,10 +71,10 @@ impl Standing {
     }
 }
 
-/// The longest body that is opened where it arrives. With the slowest cipher, RC2, that takes 0.15 ms.
+/// The largest body that is decrypted inline. With the slowest cipher, RC2, that takes 0.15 ms.
 const AT_ONCE: usize = 16 << 10;
 
-/// Whether examining a message keeps nobody waiting, unless it waits for somebody itself. Signatures take longer.
+/// Returns whether the checks are cheap enough to run inline. Signatures are not.
 fn is_short(message: &UserMessage) -> bool {
     !message.is_signed() && message.properties.body.len() <= AT_ONCE
 }
@@ -114,8 +112,8 @@ impl SessionDesk {
         self.session.get_or_insert_with(Session::begin).1.clone()
     }
 
-    /// Examines a message that nothing waits before. One that is admitted at once, as most are whose key is known, is spared
-    /// the way to a task and back, which costs more than opening it.
+    /// Checks a message that has none queued ahead of it. Tries inline first: with a cached session key, decryption
+    /// costs less than the round trip to a task.
     fn examine(&mut self, judged: Judged, route: Arc<RouteEntry>) {
         if !is_short(&judged.arrival.message) {
             return self.leave(Work::Waiting(Box::new(judged)));
@@ -133,8 +131,8 @@ impl SessionDesk {
         }
     }
 
-    /// Leaves a message to a task. The link bounds how much can wait there: it stops reading at two windows of messages
-    /// without a verdict.
+    /// Queues a message for the worker task. The queue is bounded because the link stops reading at two windows of
+    /// messages without a verdict.
     fn leave(&mut self, work: Work) {
         let session = self.session();
         let examination = self.examination.get_or_insert_with(|| {
@@ -185,7 +183,7 @@ impl Drop for SessionDesk {
     }
 }
 
-/// Examines the messages of a session that wait, and stores them or turns them away, in their order.
+/// The worker task of a session: checks queued messages in order, and stores or refuses them.
 struct Examination {
     desk: Desk,
     stream: Stream,
@@ -226,12 +224,13 @@ impl Examination {
                 Err(NotAdmitted::Refused(rejection)) => desk.turn_away(judged, rejection, &stream),
                 Err(NotAdmitted::Later(reason)) => {
                     Desk::hold(judged, &reason);
-                    // What waits behind must not overtake it: dropped verdicts leave it with its sender, too.
+                    // Later messages must not overtake this one. Dropping their verdicts leaves them with the sender
+                    // too.
                     return;
                 }
             }
             waiting.fetch_sub(1, Ordering::AcqRel);
-            // However many there are, others have their turn between them.
+            // Yield between messages, so that a long queue does not starve other tasks.
             tokio::task::yield_now().await;
         }
     }

@@ -1,4 +1,4 @@
-//! What the log says of messages from other machines that are not simply stored.
+//! Log events for incoming MSMQ messages.
 
 use crate::mqqb::sequence::{IncomingSequence, Turn};
 use crate::mqqb::wire::{MessageId, SenderId, UserMessage};
@@ -10,12 +10,12 @@ use super::diagnosis::Diagnosis;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::tap;
 
-/// Which message it is, where it was to go and who sent it.
+/// The log fields of an incoming message: its ID, destination and sender.
 pub(crate) struct Traces {
     pub(crate) peer: Peer,
     pub(crate) id: MessageId,
     pub(crate) destination: String,
-    /// Who sent it, as it says itself.
+    /// The sender ID that the message claims; not verified.
     pub(crate) sender: Option<String>,
 }
 
@@ -34,11 +34,11 @@ impl Traces {
         tracing::debug!(
             event = "message_stored", route = %route, queue = %self.destination, peer = %self.peer,
             source_machine = %self.id.source, message_id = %self.id,
-            "a message is in its queue"
+            "message queued"
         );
     }
 
-    /// Counts it, too. `route` is empty where there is none.
+    /// Logs and counts a refusal. `route` is empty if there is no route.
     pub(super) fn refused(&self, counters: &Counters, route: &str, rejection: &Rejection, diagnosis: &Diagnosis) {
         let terms = rejection.terms();
         counters.rejected_with(route, terms.reason, terms.class, diagnosis.advice.clone());
@@ -47,11 +47,12 @@ impl Traces {
             event = "message_refused", route = (!route.is_empty()).then_some(route), queue = %self.destination, peer = %self.peer,
             source_machine = %self.id.source, message_id = %self.id, sender_id = self.sender.as_deref(), class = %terms.class,
             outcome = terms.reason, reason = %diagnosis.reason,
-            "a message was refused"
+            "message refused"
         );
     }
 
-    /// A message that it is not the turn of is not lost: its sender has it, or it is here.
+    /// Logs and counts an out-of-order transactional message. It is not lost: either the sender still has it or it is
+    /// already stored.
     pub(crate) fn out_of_turn(
         &self,
         counters: &Counters,
@@ -66,14 +67,15 @@ impl Traces {
             Turn::Now => {}
             Turn::Past => tracing::debug!(
                 event = "message_duplicate", route, queue = %destination, peer = %peer, source_machine = %id.source, message_id = %id,
-                sequence_number = place.number, last_number = number, "a transactional message came again"
+                sequence_number = place.number, last_number = number, "duplicate transactional message ignored"
             ),
             Turn::NotYet => {
                 counters.out_of_sequence.count(GAP);
                 tracing::warn!(
                     event = "sequence_gap", route, queue = %destination, peer = %peer, source_machine = %id.source, message_id = %id,
                     sequence_number = place.number, previous_number = place.previous, last_number = number,
-                    "a transactional message came before its turn; its sender keeps it and sends those before it again"
+                    "a transactional message arrived out of order; the sender keeps it and resends the earlier \
+                     ones"
                 );
             }
             Turn::Stale => {
@@ -81,21 +83,22 @@ impl Traces {
                 tracing::warn!(
                     event = "sequence_stale", route, queue = %destination, peer = %peer, source_machine = %id.source, message_id = %id,
                     sequence_number = place.number, last_number = number,
-                    "a transactional message is of a sequence older than the one that its machine uses now; was its clock set back?"
+                    "a transactional message belongs to an older sequence than the sender's current one; check \
+                     whether the sender's clock was set back"
                 );
             }
         }
     }
 
-    /// Messages are missing before one that began its sequence in this session: the bridge has lost its state or never had
-    /// it, or the sender has given them up. `last` is how far the sequence had come.
+    /// Logs a gap before a sequence's first message in this session: the bridge lost or never had the sequence state,
+    /// or the sender discarded the messages. `last` is the previous position in the sequence.
     pub(crate) fn resumed(&self, route: &str, sequence: &InSequence, last: IncomingSequence) {
         let Self { peer, id, destination, .. } = self;
         let last_number = if last.id == sequence.place.id { last.number } else { 0 };
         tracing::warn!(
             event = "sequence_resumed", route = %route, queue = %destination, peer = %peer, source_machine = %id.source,
             message_id = %id, sequence_number = sequence.place.number, previous_number = sequence.place.previous, last_number,
-            "a sender goes on with a later message than the next one: it has none of those between any more"
+            "the sender resumed a transactional sequence after a gap; it no longer has the skipped messages"
         );
     }
 }

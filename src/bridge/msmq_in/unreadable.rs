@@ -1,5 +1,5 @@
-//! Packets that are framed well and can't be read. A sender sends such a packet again on each session, and nothing behind it:
-//! when it has come often enough it is kept as it is, and acknowledged.
+//! Handles packets that are correctly framed but cannot be parsed. The sender resends such a packet in every session,
+//! which blocks all later messages. After a few attempts it is therefore stored unchanged and acknowledged.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -19,17 +19,17 @@ use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, Unreadable, U
 use crate::net::{Peer, Verdict};
 use crate::store::{Enqueued, InSequence, NewMessage, Refusal, SetAside, StoreError, Stream};
 
-/// So often a packet comes before it is kept. A packet that was damaged on its way comes back whole.
+/// How many times a packet must arrive before it is stored. A packet damaged in transit is resent intact.
 const TIMES: u8 = 3;
-/// Addresses that such packets came from lately.
+/// Maximum number of sender addresses tracked.
 const ADDRESSES: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
-/// Packets of each: nobody can make the bridge forget those of others.
+/// Maximum number of packets tracked per address, so that one sender cannot evict the entries of others.
 const PACKETS: NonZeroUsize = NonZeroUsize::new(16).unwrap();
 
-/// What a packet and its machine are known by.
+/// Hash that identifies a packet and its sending machine.
 type Fingerprint = [u8; 32];
 
-/// How often each packet has come that could not be read, on whichever session. Cheap to clone.
+/// Counts how often each unparsable packet has arrived, across sessions. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Sightings(Arc<Mutex<LruCache<IpAddr, LruCache<Fingerprint, u8>>>>);
 
@@ -40,7 +40,7 @@ impl Default for Sightings {
 }
 
 impl Sightings {
-    /// Counts a packet; `true` when it is to be kept.
+    /// Counts a packet. Returns `true` if it has arrived often enough to be stored.
     fn note(&self, address: IpAddr, packet: Fingerprint) -> bool {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let packets = addresses.get_or_insert_mut(address, || LruCache::new(PACKETS));
@@ -60,23 +60,23 @@ fn fingerprint(packet: &Unreadable, machine: Guid) -> Fingerprint {
     hash.finalize().into()
 }
 
-/// A packet that is kept.
+/// An unparsable packet that is about to be stored.
 pub(crate) struct Unread {
     packet: Unreadable,
     fingerprint: Fingerprint,
-    /// What can be read of it.
+    /// The leading headers, if they can be parsed.
     beginning: Option<UserMessage>,
-    /// The queue that it was for, and its route, as far as that can be read.
+    /// The destination queue, if it can be parsed.
     origin: Option<String>,
     route: Option<Arc<RouteEntry>>,
-    /// Of a transactional one for a queue of a route.
+    /// Sequence position; `None` unless the packet is transactional and has a route.
     sequence: Option<InSequence>,
     peer: Peer,
     verdict: Verdict,
 }
 
 impl Unread {
-    /// `None` when the packet has not come often enough: its session is to be closed.
+    /// Returns `None` if the packet has not arrived often enough yet; the session must then be closed.
     pub(crate) fn new(
         desk: &Desk,
         packet: Unreadable,
@@ -104,7 +104,7 @@ impl Unread {
         Some(Self { packet, fingerprint, beginning, origin, route, sequence, peer, verdict })
     }
 
-    /// Keeps the packet and acknowledges it; `false` when that can't be done now, and the session ends for it.
+    /// Stores and acknowledges the packet. Returns `false` if storing failed, which ends the session.
     pub(crate) async fn keep(self, desk: &Desk, stream: &Stream) -> bool {
         let now = desk.ground.clock.unix_now();
         let stored = match desk.ground.store.queue_when_made(UNREADABLE).await {
@@ -140,7 +140,8 @@ impl Unread {
         true
     }
 
-    /// A transactional one has its turn in its sequence as one that is refused has: anybody may have sent it.
+    /// Acknowledges the packet. A transactional one advances its sequence only as a refused message does, because its
+    /// sender is not verified.
     fn acknowledge(self, desk: &Desk, stream: &Stream, now: u64) {
         let Self { beginning, sequence, peer, verdict, .. } = self;
         let Some((sequence, message)) = sequence.zip(beginning) else { return verdict.stored() };
@@ -150,7 +151,7 @@ impl Unread {
         let reply = desk.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
         desk.ground.store.refuse(refusal, move |outcome| match outcome {
             Ok(Enqueued::OutOfTurn(turn, last)) => {
-                // Somebody else's sequence does not move on with it.
+                // An unverified packet cannot advance another sender's sequence; that is not a gap.
                 if turn != Turn::NotYet || !stream.has_seen(&sequence) {
                     Traces::of(&message, peer).out_of_turn(&counters, None, &sequence, turn, last);
                 }
@@ -163,15 +164,15 @@ impl Unread {
 
     fn note_kept(&self) {
         let Self { packet, peer, .. } = self;
-        // What is sent behind it to the same queue waits for it.
+        // The sender keeps such a packet, and later messages to the same queue wait behind it.
         let stays = packet.is_transactional() && self.sequence.is_none();
         tracing::warn!(
             event = "packet_unreadable", route = self.route_name(), queue = UNREADABLE, peer = %peer,
             source_machine = %peer.queue_manager, message_id = self.message_id(), bytes = packet.frame().bytes().len(),
             outcome = if stays { "stays-with-sender" } else { "acknowledged" }, reason = %packet.why(),
-            "a packet that can't be read came again and again: it is kept as it is and acknowledged, so that its sender goes on. \
-             Nobody gets its message: look at it with mqbridge queue peek, export it for a report of the fault, and have the \
-             message sent in another way"
+            "an unparsable packet arrived repeatedly and was stored and acknowledged so that the sender can \
+             continue; its message is not delivered: inspect it with mqbridge queue peek, export it for a bug \
+             report, and have the message sent in another way"
         );
     }
 
@@ -179,7 +180,7 @@ impl Unread {
         tracing::warn!(
             event = "message_held", route = self.route_name(), queue = UNREADABLE, peer = %self.peer,
             source_machine = %self.peer.queue_manager, message_id = self.message_id(), reason = %error,
-            "a packet that can't be read could not be kept; its session is closed and the sender keeps it"
+            "cannot store an unparsable packet; its session is closed and the sender keeps the packet"
         );
     }
 
@@ -191,14 +192,14 @@ impl Unread {
         self.beginning.as_ref().map(|message| tracing::field::display(message.id()))
     }
 
-    /// An identifier that no message has.
+    /// Returns a duplicate key that cannot collide with that of a message.
     fn known_as(&self) -> MessageId {
         let [a, b, c, d, rest @ ..] = self.fingerprint;
         let source = Guid::derived(self.peer.queue_manager, &format!("unreadable {rest:?}"));
         MessageId { source, ordinal: u32::from_le_bytes([a, b, c, d]) }
     }
 
-    /// Where it was to go, and who has brought it.
+    /// Builds the set-aside record with the packet's destination and sender.
     fn reason(&self, now: u64) -> SetAside {
         const LONGEST: usize = 4096;
         let mut origin = self.origin.clone().unwrap_or_else(|| UNREADABLE.to_owned());
@@ -209,8 +210,8 @@ impl Unread {
     }
 }
 
-/// Whether the transaction header is one. Where the layout is broken it may be other bytes, and a sequence that moves on to a
-/// number that its sender never gave takes nothing from it any more: sequences are named after the time when they began.
+/// Returns whether the transaction header is plausible. In a malformed packet it may be arbitrary bytes, and advancing
+/// to a position that the sender never used would block the sequence. Sequence IDs contain their start time.
 fn has_credible_place(message: &UserMessage, now: u64) -> bool {
     const DAY: u64 = 24 * 60 * 60;
     message.transaction().is_some_and(|header| {
@@ -249,7 +250,7 @@ mod tests {
         message
     }
 
-    /// As a session gives it back that can't read it: its delivery mode is a reserved one.
+    /// Returns the packet as a session reports it when it cannot parse it, here because of a reserved delivery mode.
     fn unreadable(message: &Bytes) -> Unreadable {
         let now = Moment::default();
         let mut session = Session::acceptor(SessionSettings::new(Guid::from_wire([1; 16])), now);

@@ -34,7 +34,7 @@ impl<'a> Driver<'a> {
                 }
             }
             Action::Read { rewind, limit, bytes } => {
-                // Reads from memory never suspend, and other tasks need their turn.
+                // Reads from memory never suspend, so yield to other tasks here.
                 tokio::task::coop::consume_budget().await;
                 let messages = self.cursors.read(rewind, limit, bytes).await;
                 self.handle(Event::Read(messages.map_err(|error| error.to_string())));
@@ -66,7 +66,7 @@ impl<'a> Driver<'a> {
                     event = "message_retried", route = %config.name, queue = %self.route.queue_name,
                     source_machine = %ticket.id.source, message_id = %ticket.id,
                     elapsed_ms = millis(ground.clock.now() - ticket.handed_over), reason = %error,
-                    "the broker has not taken a message; it is handed over again"
+                    "the broker did not accept a message; it will be published again"
                 );
             }
             Action::ReportWaiting => ground.states.set(&config.name, RouteState::Waiting),
@@ -82,7 +82,7 @@ impl<'a> Driver<'a> {
     fn on_scan_failed(&mut self, error: &StoreError) {
         tracing::warn!(
             event = "expiry_check_failed", route = %self.route.config.name, reason = %error,
-            "the queue could not be checked for expired messages; the check is retried"
+            "cannot check the queue for expired messages; the check will be retried"
         );
         self.handle(Event::ScanFailed);
     }
@@ -106,7 +106,7 @@ impl<'a> Driver<'a> {
                     tracing::debug!(
                         event = "message_published", route = %route.config.name, queue = %route.queue_name,
                         source_machine = %ticket.id.source, message_id = %ticket.id, redelivered = is_repeat,
-                        "a message is handed to the broker"
+                        "message published to the broker"
                     );
                     let describe = || tap::published(&message, &ticket.packet, is_repeat);
                     ground.counters.taps.offer(&route.config.name, describe);
@@ -155,7 +155,7 @@ impl<'a> Driver<'a> {
         self.handle(Event::Answered(answers));
     }
 
-    /// Removes what a refusal exchange has, and keeps on disk what it will never take.
+    /// Removes the messages that a refusal exchange confirmed, and sets aside on disk those it permanently refused.
     async fn on_diverted(&mut self, diverted: Vec<Diverted>) {
         let siding = self.siding;
         let (mut confirmed, mut answers, mut untaken) = (Vec::new(), Vec::new(), Vec::new());
@@ -170,7 +170,7 @@ impl<'a> Driver<'a> {
                 }
                 Err(DeliveryError::Retry { reason }) => {
                     self.route.counters.retried();
-                    self.fail(position, format!("exchange {exchange:?} has not taken a refused message: {reason}"));
+                    self.fail(position, format!("exchange {exchange:?} did not accept a refused message: {reason}"));
                 }
                 Err(error) => {
                     siding.note_untaken(&mut misfit, &exchange, &error);
@@ -194,7 +194,7 @@ impl<'a> Driver<'a> {
                 event = "message_confirmed", route = %route.config.name, queue = %route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id,
                 elapsed_ms = millis(now - ticket.handed_over), age_s = age(ticket),
-                "the broker has confirmed a message"
+                "message confirmed by the broker"
             );
             answers.extend(self.siding.answers(ticket.asks.as_deref(), MessageClass::ACK_RECEIVE));
         }
@@ -209,7 +209,7 @@ impl<'a> Driver<'a> {
             route.pace.prefer_broker();
         }
         match self.siding.acknowledger.get() {
-            // Their senders are told with the removal, and wait for it.
+            // The senders are waiting for acknowledgments that the removal triggers, so do not batch it.
             _ if is_awaited => self.removals.start(confirmed, answers),
             _ if answers.is_empty() => self.removals.gather(confirmed),
             // A busy session acknowledges final acknowledgments at once, so they need not be stored. A single one may take
@@ -242,7 +242,7 @@ impl<'a> Driver<'a> {
         (ticket.misfit(class, error.to_string()), place)
     }
 
-    /// Returns the first failure.
+    /// Moves messages to their set-aside queue or exchange. Returns the first failure.
     async fn set_aside(&mut self, misfits: Vec<(Misfit, &'a Aside)>) -> Option<String> {
         let mut moves = Vec::new();
         for (mut misfit, place) in misfits {

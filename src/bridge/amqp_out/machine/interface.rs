@@ -13,12 +13,12 @@ use crate::store::Position;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(crate) max_in_flight: usize,
-    /// Messages read at once.
+    /// Maximum number of messages per read.
     pub(crate) max_read: usize,
     pub(crate) transactional_order: bool,
     pub(crate) unroutable: OnUnroutable,
     pub(crate) expiry: OnExpiry,
-    /// Deadlines kept in memory.
+    /// Maximum number of expiry deadlines kept in memory.
     pub(crate) max_deadlines: usize,
     /// Jitter for the back-off, from 0 to 1.
     pub(crate) chance: fn() -> f64,
@@ -64,11 +64,11 @@ pub(crate) struct Queued<M> {
 /// Result for a message that left the window without the broker's answer to its publish.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It is in another queue of the store.
+    /// The message was moved to another queue of the store.
     Moved,
-    /// A refusal exchange has it, and its removal has started.
+    /// A refusal exchange confirmed the message, and its removal has started.
     Diverted,
-    /// It is still in its queue.
+    /// The message is still in its queue, for the given reason.
     Failed(String),
 }
 
@@ -93,7 +93,7 @@ pub(crate) enum Event<M, T> {
     Loaded(Vec<Queued<M>>),
     /// An [`Action::Scan`] or [`Action::Load`] failed.
     ScanFailed,
-    /// Carries the size after conversion.
+    /// A message was published. Carries its size after conversion.
     Published(Position, usize),
     Answered(Vec<(Position, T, Result<(), DeliveryError>)>),
     Finished(Position, Outcome),

@@ -1,6 +1,7 @@
 //! Messages that are read and not yet published.
 //!
-//! A broker can nack one message and take the next. Order therefore allows one transactional message in flight per sender.
+//! A broker can nack one message and accept the next. To keep order, only one transactional message per sender is in
+//! flight.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};

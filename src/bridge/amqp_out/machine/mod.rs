@@ -26,11 +26,11 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
-/// Bytes of messages that a route holds in memory.
+/// Maximum bytes of messages that a route holds in memory.
 const MAX_BYTES: usize = 32 * 1024 * 1024;
 /// Bytes read from the store at once.
 pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
-/// Messages expired at once.
+/// Maximum number of messages expired in one batch.
 const EXPIRY_BATCH: usize = 256;
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct Machine<M, T> {
 enum Phase {
     Opening,
     Forwarding,
-    /// After a failure the window empties first, so that retries come behind everything published before.
+    /// After a failure, waits for all messages in flight, so that retries follow everything published before.
     Draining,
     BackingOff(Moment),
     /// The deadline for outstanding confirms; `None` once it has passed.
@@ -187,7 +187,8 @@ impl<M, T> Machine<M, T> {
         }
     }
 
-    /// Whether it waits for [`Event::Readable`]. A few large bursts cost the connector less than many small ones.
+    /// Whether the machine waits for [`Event::Readable`]. A few large bursts cost the connector less than many small
+    /// ones.
     pub(crate) fn wants_read(&self) -> bool {
         let (messages, bytes) = self.free_space();
         self.is_forwarding()
@@ -196,12 +197,12 @@ impl<M, T> Machine<M, T> {
             && bytes > MAX_BYTES / 4
     }
 
-    /// Whether it waits for [`Event::Scannable`].
+    /// Whether the machine waits for [`Event::Scannable`].
     pub(crate) fn wants_scan(&self) -> bool {
         self.settings.expiry != OnExpiry::Ignore && self.expiry.deadline().is_none()
     }
 
-    /// Whether it waits for [`Event::Locked`].
+    /// Whether the machine waits for [`Event::Locked`].
     pub(crate) const fn wants_lock(&self) -> bool {
         !self.lock.is_held && !self.lock.is_wanted
     }
@@ -218,12 +219,12 @@ impl<M, T> Machine<M, T> {
         self.in_doubt.contains(&position)
     }
 
-    /// Messages in the window: in flight, or waiting for their turn.
+    /// Returns the number of messages in the window: in flight, or read and waiting to be published.
     pub(crate) fn pending(&self) -> usize {
         self.active.len() + self.lookahead.len()
     }
 
-    /// The messages that the lock's next holder must mark as repeats.
+    /// Returns the messages that the lock's next holder must mark as redelivered.
     pub(crate) fn into_unconfirmed(mut self) -> Published {
         let in_flight = self.active.into_iter().filter(|(_, active)| active.stage == Stage::Published);
         self.in_doubt.extend(in_flight.map(|(position, _)| position));
@@ -234,7 +235,7 @@ impl<M, T> Machine<M, T> {
         self.lock.is_held && !self.lock.is_wanted
     }
 
-    /// In messages and in bytes.
+    /// Returns the free capacity of the window, in messages and in bytes.
     fn free_space(&self) -> (usize, usize) {
         let bytes = self.active_bytes + self.lookahead.bytes();
         (self.window.size().saturating_sub(self.pending()), MAX_BYTES.saturating_sub(bytes))
@@ -250,7 +251,7 @@ impl<M, T> Machine<M, T> {
         if self.phase == Phase::Opening {
             self.phase = Phase::Forwarding;
             self.cursor.is_readable = true;
-            // A failing route stays so until a message goes through.
+            // A failing route keeps that state until a message is confirmed.
             if !self.is_failing {
                 self.actions.push_back(Action::ReportForwarding);
             }
@@ -285,7 +286,7 @@ impl<M, T> Machine<M, T> {
             self.report_recovery();
         }
         for mut message in messages {
-            // A rewind finds these again.
+            // Skip messages that are in flight or being removed; a rewind reads them again.
             if self.active.contains_key(&message.position) || self.removing.contains(&message.position) {
                 self.cursor.is_readable = true;
             } else {
@@ -299,7 +300,7 @@ impl<M, T> Machine<M, T> {
         if !self.is_forwarding() {
             return None;
         }
-        // A message in a blocked connection can't be taken back when it expires.
+        // Hold back messages that can expire: once written to a blocked connection they cannot be withdrawn.
         let mut burst = self.lookahead.take_while(|message| self.link == Link::Up || message.time_left.is_none());
         for message in &mut burst {
             message.is_repeat |= self.is_in_doubt(message.position);
@@ -320,7 +321,7 @@ impl<M, T> Machine<M, T> {
                     self.start_removal(now, position);
                     dropped.push(ticket);
                 }
-                // It stays active: if it can't be set aside it is retried, and must not be overtaken.
+                // The message stays active: if it cannot be set aside it is retried, and must not be overtaken.
                 (Err(error @ DeliveryError::Refused { .. }), _)
                 | (Err(error @ DeliveryError::Unroutable { .. }), OnUnroutable::SetAside) => {
                     refused.push((ticket, error));

@@ -1,8 +1,9 @@
 //! The limit on messages in flight.
 //!
-//! A broker may nack a message that some of its queues took, so each failed publish can leave a copy.
+//! A broker may nack a message that some of its queues accepted, so each failed publish can leave a duplicate.
 
-/// Confirms that widen the window by one. The next failure then repeats at most a quarter of what went through since the last.
+/// Confirms needed to widen the window by one. The next failure then duplicates at most a quarter of the messages
+/// confirmed since the last one.
 const CONFIRMS_PER_STEP: usize = 4;
 
 #[derive(Debug)]
