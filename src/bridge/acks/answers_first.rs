@@ -1,7 +1,8 @@
-//! With `acknowledge = "confirmed"` the bridge's disk may vanish. So a sender keeps its message until the acknowledgment messages
-//! that it asked for have left the bridge, or [`DeliveryWait`] gives up.
+//! Delays the acknowledgment of a message until the acknowledgment messages that its sender requested have left the
+//! bridge, or [`DeliveryWait`] times out. With `acknowledge = "confirmed"` the bridge's disk may be lost, so the sender
+//! must keep the message until then.
 //!
-//! Final acknowledgments need nothing of this: they are before the order acknowledgment in one outgoing queue.
+//! Final acknowledgments need no delay: they precede the order acknowledgment in the same outgoing queue.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -13,11 +14,11 @@ use super::delivery_wait::DeliveryWait;
 use crate::net::{SessionEnd, Verdict};
 use crate::store::QueueId;
 
-/// Tells a sender that it may forget a message.
+/// Callback that acknowledges a message, so that its sender can delete it.
 pub(crate) type Release = Box<dyn FnOnce() + Send>;
 
-/// The messages of one session, from the first that asks for answers. They are released in their order, because an order
-/// acknowledgment covers all before it. Cheap to clone.
+/// Holds back one session's acknowledgments, starting with the first message that requests acknowledgment messages.
+/// They are released in order, because an order acknowledgment covers all earlier messages. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AnswersFirst(Arc<OnceLock<mpsc::UnboundedSender<Held>>>);
 
@@ -26,12 +27,12 @@ struct Held {
     release: oneshot::Receiver<Release>,
 }
 
-/// A message's place among them.
+/// A message's slot in its session's queue of delayed acknowledgments.
 #[derive(Default)]
 pub(crate) struct Hold(Option<oneshot::Sender<Release>>);
 
 impl AnswersFirst {
-    /// Begins to hold messages of the session that this verdict is of.
+    /// Starts delaying acknowledgments on the session that `verdict` belongs to.
     pub(crate) fn begin(&self, delivery: &Arc<DeliveryWait>, verdict: &Verdict) {
         self.0.get_or_init(|| {
             let (sender, held) = mpsc::unbounded_channel();
@@ -40,11 +41,11 @@ impl AnswersFirst {
         });
     }
 
-    /// The place of the next message, whose answers will be in this outgoing queue.
+    /// Reserves a slot for the next message, whose acknowledgment messages go to the outgoing queue `answers_in`.
     pub(crate) fn hold(&self, answers_in: Option<QueueId>) -> Hold {
         Hold(self.0.get().map(|line| {
             let (sender, release) = oneshot::channel();
-            // The line ends with its session, and then nobody is told anything.
+            // The receiver is gone only when the session has ended and nothing can be acknowledged.
             let _ = line.send(Held { answers_in, release });
             sender
         }))
@@ -52,10 +53,10 @@ impl AnswersFirst {
 }
 
 impl Hold {
-    /// The message is safe, and its answers are in their queue.
+    /// Schedules `release`. Call once the message is written or confirmed and its acknowledgment messages are queued.
     pub(crate) fn then(self, release: impl FnOnce() + Send + 'static) {
         match self.0 {
-            // Without a session it is dropped: the sender sends the message again.
+            // If the session has ended, the callback is dropped and the sender resends the message.
             Some(line) => drop(line.send(Box::new(release))),
             None => release(),
         }
@@ -66,7 +67,7 @@ async fn release_in_order(mut line: mpsc::UnboundedReceiver<Held>, delivery: Arc
     let releasing = async {
         let mut next = line.recv().await;
         while let Some(first) = next.take() {
-            // A message that could not be taken has closed the session.
+            // A message that was not accepted has already closed the session.
             let Ok(release) = first.release.await else { return };
             let (mut releases, mut queues) = (vec![release], BTreeSet::from_iter(first.answers_in));
             // Messages that are already safe wait together, so that timeouts do not add up.

@@ -20,7 +20,7 @@ impl ConsumedAcks {
         Self { last, clock }
     }
 
-    /// The order acknowledgment of a transactional message, and the final one if its sender asks for it.
+    /// Builds the order acknowledgment of a transactional message, and the final acknowledgment if requested.
     pub(crate) fn transactional(&mut self, arrival: &Arrival, sequence: IncomingSequence) -> Vec<UserMessage> {
         let (message, now) = (arrival.message.as_ref(), self.clock.unix_now());
         let to = ReturnAddress { ip: arrival.peer.address.ip().to_canonical(), direct: is_direct(message) };
@@ -31,7 +31,7 @@ impl ConsumedAcks {
         acks
     }
 
-    /// What the sender asks for in its administration queue, unless that queue is known to be on a third machine.
+    /// Builds the requested administration acknowledgments, unless their queue is known to be on a third machine.
     pub(crate) fn administrative(&mut self, arrival: &Arrival) -> Vec<UserMessage> {
         let (message, now) = (arrival.message.as_ref(), self.clock.unix_now());
         let queue = match message.admin_queue() {

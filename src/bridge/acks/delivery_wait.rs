@@ -11,7 +11,8 @@ use crate::store::{QueueId, Reader, Store};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Shared by all sessions, so that an unreachable machine costs one timeout for each outage.
+/// Waits for acknowledgment messages to be delivered. Shared by all sessions, so that an unreachable machine costs one
+/// timeout per outage.
 #[derive(Debug)]
 pub(crate) struct DeliveryWait {
     store: Store,

@@ -1,4 +1,4 @@
-//! Who is told what became of a message: acknowledgments that its sender asked for, and those that the protocol has.
+//! Builds the acknowledgments for senders: administration, order and final acknowledgments, and trace reports.
 
 pub(super) mod answers_first;
 pub(super) mod consumed;
@@ -25,42 +25,44 @@ use crate::mqqb::wire::{
 use crate::net::{Clock, Peer, Verdict};
 use crate::store::{NewMessage, QueueId, ReturnAddress};
 
-/// The acknowledger, once everything that it needs is there.
+/// Holds the acknowledger, which is set once its dependencies have started.
 pub(super) type AcknowledgerCell = Arc<OnceLock<Acknowledger>>;
 
-/// Builds administration acknowledgments (MS-MQQB 3.1.7.15) and addresses them, ready to be stored together with what
-/// they say.
+/// Builds and addresses acknowledgment messages (MS-MQQB 3.1.7.15), so that they can be stored in the same transaction
+/// as the change they report.
 #[derive(Clone, Debug)]
 pub struct Acknowledger {
     pub(super) admission: Arc<Admission>,
     pub(super) outgoing: WeakOutgoing,
     pub(super) ordinals: Ordinals,
     pub(super) clock: Clock,
-    /// `SendInsecureNacks`.
+    /// Whether to send negative acknowledgments that reveal security information (`SendInsecureNacks`).
     pub(super) insecure_nacks: bool,
     /// Where acknowledgments for transactional messages go.
     pub(super) return_addresses: ReturnAddresses,
 }
 
-/// Bytes of acknowledgments that wait for one administration queue: whoever asks for them also says where they go, and may
-/// name a machine that is never there.
+/// Quota in bytes for acknowledgments waiting for one administration queue. The sender chooses that queue, and may name
+/// an unreachable machine.
 const QUOTA: u64 = 16 << 20;
-/// Bytes of order and final acknowledgments that wait for one machine. Its senders keep their messages until those come.
+/// Quota in bytes for order and final acknowledgments waiting for one machine, which keeps its messages until they
+/// arrive.
 const ORDER_QUOTA: u64 = 1 << 30;
 
 impl Acknowledger {
-    /// Everything that the sender of `message` is told with this class: the administration acknowledgment that it asked
-    /// for, and the final one of a transactional message.
+    /// Builds all acknowledgments of this class for `message`: the requested administration acknowledgment, and the
+    /// final acknowledgment of a transactional message.
     ///
-    /// A positive final one only when it asks for that (MS-MQQB 3.1.7.2.2): to any other sender it says nothing new, for the order
-    /// acknowledgment has let it forget the message. What has come to nothing it is told always.
+    /// A negative final acknowledgment is always sent. A positive one is sent only on request (MS-MQQB 3.1.7.2.2);
+    /// other senders delete the message on the order acknowledgment.
     pub fn all(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Vec<NewMessage> {
         let final_ack = self.final_ack(message, class, None);
         self.companion(message, class, called).into_iter().chain(final_ack).collect()
     }
 
-    /// The same for a transactional message that is refused when it comes, `from` there; `None` when the final one can't be
-    /// sent. Of those anybody can send as many as he likes.
+    /// Builds all acknowledgments for a transactional message that is refused on arrival from the address `from`. They
+    /// use the smaller quota, because any peer can cause them. Returns `None` if the final acknowledgment cannot be
+    /// sent.
     pub fn all_at_once(
         &self,
         message: &UserMessage,
@@ -72,8 +74,9 @@ impl Acknowledger {
         Some(self.companion(message, class, called).into_iter().chain([final_ack]).collect())
     }
 
-    /// The final acknowledgment of a transactional message (3.1.7.17); `None` for any other, and for a class that says
-    /// nothing final. Those are never withheld.
+    /// Builds the final acknowledgment of a transactional message (MS-MQQB 3.1.7.17). Returns `None` for other messages
+    /// and for classes that are not final. Unlike insecure administration acknowledgments, these are never withheld
+    ///
     fn final_ack(
         &self,
         message: &UserMessage,
@@ -97,7 +100,8 @@ impl Acknowledger {
         })
     }
 
-    /// An order acknowledgment: the sequence of `machine`, whose last message came `from` there, has come so far.
+    /// Builds the order acknowledgment for `machine`'s sequence up to `last`. `from` is the address of its latest
+    /// message.
     pub(super) fn order_ack(
         &self,
         machine: Guid,
@@ -109,13 +113,13 @@ impl Acknowledger {
         self.to_order_queue(machine, computer, Purpose::OrderAcknowledgments, ORDER_QUOTA, build)
     }
 
-    /// The report that a traced message has come; `None` when nobody traces it, or nothing can be sent to whoever does.
+    /// Builds the arrival report for a traced message. Returns `None` if it is not traced or the report cannot be sent.
     pub fn report(&self, message: &UserMessage) -> Option<NewMessage> {
         let to = report_queue(message)?;
         let not_sent = |reason: &dyn std::fmt::Display| {
             tracing::debug!(
                 event = "report_not_sent", message_id = %message.id(), queue = %to, reason = %reason,
-                "a message is traced, and the report of it can't be sent"
+                "cannot send the trace report for a message"
             );
         };
         let queue = self.outgoing.queue(&to, Purpose::Acknowledgments).map_err(|reason| not_sent(&reason)).ok()?;
@@ -137,11 +141,11 @@ impl Acknowledger {
         let not_sent = |reason: String| {
             tracing::warn!(
                 event = "final_ack_not_sent", source_machine = %machine, reason = %reason,
-                "an acknowledgment of a transactional message can't be sent; its sender keeps the message"
+                "cannot send an order or final acknowledgment; the sender keeps its transactional message"
             );
         };
         let Some(id) = self.ordinals.try_next() else {
-            not_sent("the store does not write".to_owned());
+            not_sent("cannot allocate a message ID because the store is not writable".to_owned());
             return None;
         };
         let queue = match self.outgoing.queue(&order_queue(machine, computer), purpose) {
@@ -161,7 +165,7 @@ impl Acknowledger {
         Some(companion(queue, packet, &message, now, quota))
     }
 
-    /// Sends final acknowledgments where a session is open. Resolves to what has to be stored.
+    /// Sends final acknowledgments directly over open sessions. Resolves to those that must be stored instead.
     pub(super) fn tell(
         &self,
         acknowledgments: Vec<NewMessage>,
@@ -169,21 +173,22 @@ impl Acknowledger {
         self.outgoing.clone().tell(acknowledgments)
     }
 
-    /// What has come of a transactional message that was sent from here.
+    /// Handles an incoming order or final acknowledgment for a transactional message sent by the bridge.
     pub(super) fn take(&self, acknowledgment: &UserMessage, peer: Peer, verdict: Verdict) {
         self.outgoing.take_acknowledgment(acknowledgment, peer, verdict);
     }
 
-    /// The queue for the administration acknowledgments that the sender of `message` asks for, when they can be sent.
+    /// Returns the queue for the administration acknowledgments that `message` requests, if they can be sent.
     pub(super) fn answers_queue(&self, message: &UserMessage, called: IpAddr) -> Option<QueueId> {
         if message.properties.ack_request == AckRequest::default() {
             return None;
         }
-        // The log says why they can't be when one is due.
+        // The error is logged later, when an acknowledgment is due.
         self.queue_of(&message.admin_queue()?, called).ok().flatten()
     }
 
-    /// An administration queue of our own is one of our routes' queues, or the one that only the log reads.
+    /// Resolves an administration queue to a route's queue or an outgoing queue. Returns `None` for the bridge's own
+    /// acknowledgment queue, which is only logged.
     fn queue_of(&self, name: &FormatName, called: IpAddr) -> Result<Option<QueueId>, String> {
         match self.admission.find(name, called) {
             Ok(route) => Ok(Some(route.queue)),
@@ -192,8 +197,8 @@ impl Acknowledger {
         }
     }
 
-    /// The acknowledgment of this class for `message`, when its sender asked for it and named a queue that can be sent
-    /// to. `called` is the address of ours that the sender connected to.
+    /// Builds the administration acknowledgment of this class, if the sender requested it and named a usable queue.
+    /// `called` is the local address that the sender connected to.
     pub fn companion(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Option<NewMessage> {
         if !is_wanted(message, class) || (is_insecure(class) && !self.insecure_nacks) {
             return None;
@@ -202,11 +207,11 @@ impl Acknowledger {
         let not_sent = |reason: String| {
             tracing::warn!(
                 event = "acknowledgment_not_sent", message_id = %message.id(), class = %class, queue = %to, reason = %reason,
-                "an acknowledgment that was asked for can't be sent"
+                "cannot send a requested acknowledgment"
             );
         };
         let id = self.ordinals.try_next().or_else(|| {
-            not_sent("the store does not write".to_owned());
+            not_sent("cannot allocate a message ID because the store is not writable".to_owned());
             None
         })?;
         let now = self.clock.unix_now();
@@ -239,9 +244,9 @@ fn companion(queue: QueueId, packet: BytesMut, message: &UserMessage, now: u64, 
     }
 }
 
-/// Whether the sender asked for it. Acknowledgments are never acknowledged.
+/// Returns whether the sender requested this class. Acknowledgments are never acknowledged.
 fn is_wanted(message: &UserMessage, class: MessageClass) -> bool {
-    /// Classes from here on are about reading (MS-MQMQ 2.2.18.1.6: bit R).
+    /// The bit that marks receive acknowledgments, as opposed to arrival ones (MS-MQMQ 2.2.18.1.6: bit R).
     const ABOUT_READING: u16 = 0x4000;
     let about_reading = class.0 & ABOUT_READING != 0;
     let bit = match (class.is_negative(), about_reading) {
@@ -253,14 +258,14 @@ fn is_wanted(message: &UserMessage, class: MessageClass) -> bool {
     message.properties.ack_request.asks(bit) && !message.properties.class.is_acknowledgment()
 }
 
-/// Whether the sender of a transactional message keeps it until it knows that it was read.
+/// Returns whether the sender keeps a transactional message until it has been received from its queue.
 fn asks_for_final(message: &UserMessage) -> bool {
     message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL)
         || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL)
         || message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK))
 }
 
-/// Those that tell strangers what is there; Windows holds them back.
+/// Returns whether the class reveals queues or security settings. Windows withholds these by default.
 const fn is_insecure(class: MessageClass) -> bool {
     matches!(
         class,
@@ -272,8 +277,8 @@ const fn is_insecure(class: MessageClass) -> bool {
     )
 }
 
-/// Correlation identifier, response queue, delivery and body as 3.1.7.15 has them; label, application value, extension
-/// and priority as Windows documents them for acknowledgment messages: those of the original.
+/// Builds an administration acknowledgment. Correlation ID, response queue, delivery mode and body follow MS-MQQB
+/// 3.1.7.15. Label, application value, extension and priority are copied from the original, as Windows documents.
 fn build(original: &UserMessage, class: MessageClass, to: &FormatName, id: MessageId, now: u64) -> UserMessage {
     let machine = match to {
         FormatName::Private { machine, .. } => *machine,

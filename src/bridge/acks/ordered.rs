@@ -1,5 +1,5 @@
-//! What senders of transactional messages are told: order acknowledgments, gathered and sent when they are due, and where
-//! those and the final ones go (MS-MQQB 3.1.1.6.2, 3.1.7.17).
+//! Order and final acknowledgments for transactional messages: batching, scheduling and addressing (MS-MQQB 3.1.1.6.2,
+//! 3.1.7.17).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,11 +19,12 @@ use crate::net::{Clock, Peer, Stop};
 use crate::store::{InSequence, ReturnAddress, SequenceKey, Store, StoreError};
 use crate::telemetry::Counters;
 
-/// What sequences to one destination are kept under. Most messages of a session go where the one before went.
+/// Computes the destination part of a session's sequence keys. Caches the last one, because most messages go to the
+/// same queue.
 #[derive(Debug, Default)]
 pub(crate) struct DestinationKeys {
     last: Option<(QueueField, Guid, [u8; 16])>,
-    /// Of the machine at the other end, once it has sent something.
+    /// Keeps the peer's return address registered; set by its first message.
     presence: Option<Presence>,
 }
 
@@ -51,7 +52,7 @@ impl DestinationKeys {
 }
 
 impl DestinationKeys {
-    /// Puts down where the machine is that this session's messages come from.
+    /// Records the peer's address as the return address of its machine.
     pub(crate) fn note_machine(&mut self, addresses: &ReturnAddresses, peer: Peer) {
         if !self.presence.as_ref().is_some_and(Presence::is_latest) {
             self.presence = Some(addresses.heard(peer, self.presence.take()));
@@ -59,7 +60,7 @@ impl DestinationKeys {
     }
 }
 
-/// What pads a name on the wire is no part of it.
+/// Compares two destinations, ignoring padding on the wire.
 fn is_same_name(one: &QueueField, other: &QueueField) -> bool {
     match (one, other) {
         (QueueField::Direct(one), QueueField::Direct(other)) => one.name == other.name,
@@ -67,12 +68,12 @@ fn is_same_name(one: &QueueField, other: &QueueField) -> bool {
     }
 }
 
-/// A message's part in its sequence; `None` when it is not transactional.
+/// Returns a message's sequence and position; `None` unless transactional.
 pub(crate) fn in_sequence(message: &UserMessage, peer: Peer, keys: &mut DestinationKeys) -> Option<InSequence> {
     let header = message.transaction()?;
     let destination = keys.of(message);
     let source = message.id().source;
-    // A message may name any source: where that is only its own session says.
+    // The source can be forged, so the peer's address is used only if the peer is that source.
     let from = if peer.queue_manager == source {
         ReturnAddress { ip: peer.address.ip().to_canonical(), direct: is_direct(message) }
     } else {
@@ -86,16 +87,16 @@ pub(crate) const fn is_direct(message: &UserMessage) -> bool {
     matches!(message.user.destination, QueueField::Direct(_))
 }
 
-/// The queue for order and final acknowledgments of a machine.
+/// Returns the name of the queue for a machine's order and final acknowledgments.
 ///
-/// A sender expects them from the queue manager that it addressed (MS-MQQB 3.1.5.6). So those of a foreign `computer` have
-/// an outgoing queue of their own, with the computer's GUID in place of a sub-queue.
+/// A sender expects them from the queue manager that it addressed (MS-MQQB 3.1.5.6). Each foreign `computer` therefore
+/// has its own outgoing queue, with the computer's GUID as the sub-queue name.
 pub(crate) fn order_queue(machine: Guid, computer: Option<Guid>) -> FormatName {
     let suffix = computer.map(|computer| QueueSuffix::SubQueue(computer.to_string().replace('-', "")));
     FormatName::Private { machine, id: UserMessage::ORDER_QUEUE_ID, suffix }
 }
 
-/// The foreign computer in a name from [`order_queue`].
+/// Extracts the foreign computer's GUID from a name built by [`order_queue`].
 pub(crate) fn acknowledging_computer(name: &FormatName) -> Option<Guid> {
     let FormatName::Private { suffix: Some(QueueSuffix::SubQueue(digits)), .. } = name else { return None };
     let groups: Option<Vec<_>> =
@@ -103,15 +104,15 @@ pub(crate) fn acknowledging_computer(name: &FormatName) -> Option<Guid> {
     groups?.join("-").parse().ok()
 }
 
-/// Order acknowledgments that are to be sent. Cheap to clone. They are not kept over a crash: a sender's session ends
-/// with it, and what it sends again on the next one is acknowledged again.
+/// Pending order acknowledgments. Cheap to clone. They need not survive a crash: the sender resends in its next session
+/// and is acknowledged again.
 #[derive(Clone, Debug)]
 pub(crate) struct OrderAcks(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     due: Mutex<HashMap<SequenceKey, Due>>,
-    /// Something is due that was not.
+    /// Signals that the map is no longer empty.
     changed: Notify,
     clock: Clock,
     counters: Arc<Counters>,
@@ -131,7 +132,7 @@ impl OrderAcks {
         Self(Arc::new(Shared { due: Mutex::default(), changed: Notify::new(), clock, counters }))
     }
 
-    /// A message of this sequence came, which has come so far now.
+    /// Schedules an order acknowledgment for this sequence up to `last`.
     pub(crate) fn note(&self, sequence: &InSequence, computer: Option<Guid>, last: IncomingSequence) {
         let key = sequence.key;
         if last.number == 0 {
@@ -143,20 +144,20 @@ impl OrderAcks {
         let from = sequence.from;
         let entry =
             due.entry(key).or_insert_with(|| Due { schedule: OrderAckSchedule::new(now), last, from, computer });
-        // Messages become safe on several threads, whose notes may overtake each other.
+        // Calls come from several threads and may be out of order, so never move backwards.
         if entry.last.id != last.id || entry.last.number < last.number {
             entry.last = last;
         }
         (entry.from, entry.computer) = (from, computer);
         entry.schedule.on_message(now);
         drop(due);
-        // A deadline that is there already is no later.
+        // An existing deadline is never later than the new one, so only the first entry wakes the task.
         if is_first {
             self.0.changed.notify_one();
         }
     }
 
-    /// Sends them as they fall due, and what is left when the bridge stops.
+    /// Sends order acknowledgments when they are due, and all remaining ones when the bridge stops.
     pub(crate) async fn run(self, store: Store, acknowledger: AcknowledgerCell, mut stop: Stop) {
         loop {
             let next = self.locked().values().filter_map(|due| due.schedule.due()).min();
@@ -189,7 +190,7 @@ impl OrderAcks {
                 Ok(()) => shared.counters.outward.order_ack(),
                 Err(error) => tracing::warn!(
                     event = "order_ack_not_stored", source_machine = %key.source, reason = %error,
-                    "an order acknowledgment could not be stored; the sender sends again and gets another"
+                    "cannot store an order acknowledgment; the sender will resend and be acknowledged then"
                 ),
             });
         }
@@ -200,7 +201,7 @@ impl OrderAcks {
     }
 }
 
-/// An `OrderAck` packet: the sequence has come so far (2.2.4).
+/// Builds an `OrderAck` packet for the sequence up to `last` (MS-MQQB 2.2.4).
 pub(crate) fn order_ack(
     id: MessageId,
     now: u64,
@@ -218,7 +219,8 @@ pub(crate) fn order_ack(
     ordering(id, now, machine, to, MessageClass::ORDER_ACK, &body.encode())
 }
 
-/// A `FinalAck` packet: what became of a transactional message (2.2.5). `None` for any other message.
+/// Builds a `FinalAck` packet with the outcome of a transactional message (MS-MQQB 2.2.5). Returns `None` for other
+/// messages.
 pub(crate) fn final_ack(
     id: MessageId,
     now: u64,

@@ -1,4 +1,4 @@
-//! Report messages: where a message is on its way, for whoever traces it (MS-MQQB 1.3.6, 3.1.5.8.9).
+//! Report messages, which record the hops of a traced message (MS-MQQB 1.3.6, 3.1.5.8.9).
 
 use jiff::Timestamp;
 
@@ -7,13 +7,13 @@ use crate::mqqb::wire::{BaseHeader, FormatName, Guid, MessageClass, MessageId, Q
 /// The body type of text in UTF-16 (`VT_BSTR`).
 const TEXT: u32 = 8;
 
-/// The queue that reports about this message go to; `None` when nobody traces it.
+/// Returns the report queue of a message, or `None` if it is not traced.
 pub(crate) fn report_queue(message: &UserMessage) -> Option<FormatName> {
     let queue = message.debug.as_ref()?.queue.filter(|queue| !queue.is_null())?;
     message.base.has(BaseHeader::TRACE).then_some(FormatName::Public { queue, suffix: None })
 }
 
-/// The report that a message has come here. Express, and never traced itself.
+/// Builds the report that a message arrived here. Reports are express and never traced themselves.
 pub(crate) fn report(message: &UserMessage, id: MessageId, to: &FormatName, now: u64) -> UserMessage {
     let destination = QueueField::naming(to, Guid::NULL).unwrap_or_default();
     let mut report = UserMessage::new(id, u32::try_from(now).unwrap_or(u32::MAX), Guid::NULL, destination);
@@ -24,7 +24,7 @@ pub(crate) fn report(message: &UserMessage, id: MessageId, to: &FormatName, now:
     report
 }
 
-/// `qm-id:message-id:hops received by computer at time-date`.
+/// Formats the report's label: `qm-id:message-id:hops received by computer at time-date`.
 fn label(message: &UserMessage, now: u64) -> String {
     let MessageId { source, ordinal } = message.id();
     let computer = source.to_string().to_uppercase();

@@ -1,4 +1,5 @@
-//! Writes the rows of messages that the broker has not confirmed in time. The store has no clock to do that itself.
+//! Writes in-memory messages to disk when the broker has not confirmed them in time. The store has no clock of its own
+//! to do that.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,21 +14,22 @@ use crate::config::Acknowledge;
 use crate::net::{Clock, Stop};
 use crate::store::{HeadState, QueueId, Store, StoreError};
 
-/// How often the heads are looked at, while they have messages.
+/// Interval for checking the in-memory queue heads while they hold messages.
 const TICK: Duration = Pace::SOON;
-/// A message that is still there so many ticks after it was seen first has waited for 100 ms.
+/// Number of ticks after which an unconfirmed message is overdue (100 ms).
 const PATIENCE: usize = 4;
-/// Half a session's window: with so many messages in a head that does not move, a sender is about to wait.
+/// Half a session window. If a stalled head holds this many messages, a sender is about to block.
 const CROWD: usize = 32;
-/// How soon the disk knows what was confirmed without a row. After a crash, repeats of what it does not know are published.
+/// Maximum delay before confirms of unwritten messages are recorded on disk. After a crash, unrecorded ones may be
+/// published twice.
 const CHECKPOINT: Duration = Duration::from_secs(1);
-/// After rows could not be written.
+/// Delay after a failed write.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A head as it was at the last ticks, the latest first.
+/// The state of a queue head at recent ticks, newest first.
 type Sightings = VecDeque<HeadState>;
 
-/// Runs until `stop`.
+/// Writes overdue messages and checkpoints until `stop`.
 pub(crate) async fn write_overdue(store: Store, routes: Live<RouteTable>, clock: Clock, mut stop: Stop) {
     tokio::select! {
         () = watch(&store, &routes, clock) => {}
@@ -52,7 +54,7 @@ async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
         let mut writes = Vec::new();
         for head in store.heads() {
             let sightings = seen.entry(head.queue).or_insert(before.remove(&head.queue).unwrap_or_default());
-            // A queue whose route is gone keeps its messages on disk, whatever the route was.
+            // A queue without a route always writes its messages to disk, whatever its former route's setting.
             let route = table.by_queue(head.queue);
             if is_overdue(head, sightings)
                 && route.is_none_or(|route| route.config.from.acknowledge != Acknowledge::Confirmed)
@@ -65,7 +67,7 @@ async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
         let mut has_failed = join_all(writes).await.iter().any(Result::is_err);
         if clock.now() >= due {
             checkpoint = None;
-            // The store says what is the matter with it.
+            // The store logs its own errors.
             has_failed |= store.checkpoint().await.is_err();
         }
         if has_failed {
@@ -83,7 +85,7 @@ async fn write(store: &Store, head: HeadState, route: Option<&Arc<RouteEntry>>) 
     store.write_head(head.queue).await.inspect_err(|error| {
         tracing::warn!(
             event = "messages_not_written", route = route.map(|route| route.config.name.as_str()), count = head.messages,
-            reason = %error, "messages are neither confirmed nor on disk; their senders keep them and wait"
+            reason = %error, "cannot write unconfirmed messages to disk; their senders keep them and wait"
         );
     })?;
     if let Some(route) = route {
@@ -96,7 +98,7 @@ async fn write(store: &Store, head: HeadState, route: Option<&Arc<RouteEntry>>) 
 mod tests {
     use super::*;
 
-    /// The tick at which a head is written that has these oldest and newest messages at each.
+    /// Returns the tick at which a head is written, given its oldest and newest message at each tick.
     fn written_at(spans: impl IntoIterator<Item = (u64, u64)>) -> Option<usize> {
         let mut sightings = Sightings::new();
         spans.into_iter().position(|(oldest, newest)| {

@@ -1,4 +1,4 @@
-//! Turns a stored message into one that can be published: opens, converts, reseals and translates it.
+//! Prepares a stored message for publishing: decrypts, converts, re-encrypts and translates it.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::net::Clock;
 use crate::security::{Authenticity, Unopened};
 use crate::store::{Position, StoredMessage};
 
-/// What the messages of one burst share.
+/// The context for preparing the messages of one burst.
 pub(super) struct Preparation<'a> {
     route: &'a RouteEntry,
     clock: Clock,
@@ -32,11 +32,11 @@ pub(super) struct Preparation<'a> {
     handed_over: Moment,
 }
 
-/// Why a message is not published.
+/// The reason why a message cannot be published.
 pub(super) enum Unprepared<'a> {
-    /// It never will be, and belongs in this place.
+    /// The message is undeliverable, and goes to the given queue or exchange.
     Misfit(Misfit, &'a Aside),
-    /// Not its fault: it stays, and so do those behind it.
+    /// Re-encryption is unavailable. The message and those behind it stay in the queue.
     NotResealed(NotResealed),
 }
 
@@ -53,7 +53,7 @@ impl<'a> Preparation<'a> {
         Ok(Self { route, clock, processors, reseal, now: clock.unix_now(), handed_over: clock.now() })
     }
 
-    /// `repeated`: it may have been published before.
+    /// Builds the broker's form of a message. `repeated` means that it may have been published before.
     pub(super) async fn prepare(
         &self,
         Decoded { stored, message }: Decoded,
@@ -67,7 +67,7 @@ impl<'a> Preparation<'a> {
         let message = message.map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
         let contents = match self.open(position, &message).await {
             Ok(contents) => contents,
-            // It opened when it came: the key has been taken away since.
+            // Decryption succeeded on arrival, so the key has been removed since.
             Err(why) => {
                 return Err(misfit(Some(message), MessageClass::NACK_BAD_ENCRYPTION, why.to_string(), &config.refused));
             }
@@ -87,7 +87,7 @@ impl<'a> Preparation<'a> {
             Err(why) => {
                 let (class, place) = match why {
                     Untranslatable::Expired { .. } => (MessageClass::NACK_RECEIVE_TIMEOUT, config.dead_letters()),
-                    // So says to.extension_policy.
+                    // Refused by `to.extension_policy`.
                     Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
                     Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
                 };
@@ -126,24 +126,25 @@ impl<'a> Preparation<'a> {
         tracing::warn!(
             event = "body_unread", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
             reason = %reason,
-            "a body can't be converted: its message goes on as it came, or is set aside if to.body_policy says so"
+            "cannot convert a message body; the message is forwarded unchanged or set aside, as to.body_policy \
+             specifies"
         );
     }
 
-    /// The message goes on as it is: nobody has to act, unless the receivers need those headers.
+    /// Logs and counts an extension that could not be parsed. The message is still forwarded.
     fn mention_unparsed(&self, translated: &Message, id: MessageId) {
         if let Some(Value::Text(reason)) = translated.headers.get(UNPARSED) {
             self.route.counters.unparsed();
             tracing::warn!(
                 event = "headers_unparsed", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
                 reason = %reason,
-                "the extension of a message holds no headers that can be read: they were not unpacked, and the message \
-                 went on with the extension as it is"
+                "cannot parse headers from the message extension; the message is forwarded with the extension \
+                 unchanged"
             );
         }
     }
 
-    /// What the route may see of a body.
+    /// Returns the body, decrypted unless the route is transparent.
     async fn open(&self, position: Position, message: &UserMessage) -> Result<Contents, Unopened> {
         let Handling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
             return Ok(Contents::AsItCame);
@@ -155,14 +156,14 @@ impl<'a> Preparation<'a> {
         }
         let mut body = opener.open(message, ciphers, Asker::Route).await?;
         if message.is_encrypted() && message.is_signed() {
-            // It was verified when it came. Where two plaintexts are possible, the signature says again which it is.
+            // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
             let _ = Authenticity::of(message, &mut body, &self.route.signatures);
         }
         Ok(Contents::Clear(body))
     }
 }
 
-/// How long a message has been here. It matters only where there is a limit.
+/// Returns how long a message has been queued. The precise value is computed only if it can expire.
 pub(super) fn stay(
     route: &RouteEntry,
     clock: Clock,
@@ -176,7 +177,7 @@ pub(super) fn stay(
     Stay { since: stored.received_at, waited: waited(by_wall, steady) }
 }
 
-/// Describes a message that expired before its turn.
+/// Marks a message that expired in the queue as undeliverable.
 pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Misfit {
     let reason = message.as_ref().map_or_else(String::clone, |message| {
         let limit = message.user.time_to_be_received;
@@ -189,19 +190,19 @@ pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Mi
     Misfit { position: stored.position, id, packet: stored.frame, message, class, reason, is_repeat: false }
 }
 
-/// Whether its sender may be told what becomes of it.
+/// Returns whether the sender may need an acknowledgment of the outcome.
 fn wants_answers(message: &UserMessage) -> bool {
     message.properties.ack_request != AckRequest::default() || message.transaction().is_some()
 }
 
-/// How long a message has waited, by the clock on the wall and by one that nobody sets. That on the wall counts whole seconds, and
-/// those before the last start too; but it may have been set back meanwhile.
+/// Combines the waiting times from the wall clock and the monotonic clock. The wall clock covers the time before the
+/// last start, but has only whole seconds and may have been set back.
 fn waited(by_wall: Duration, steady: Option<Duration>) -> Duration {
     const SECOND: Duration = Duration::from_secs(1);
     match steady {
         Some(steady) if steady.abs_diff(by_wall) < SECOND => steady,
         Some(steady) => steady.max(by_wall),
-        // So new that it is not put down yet: only the second has changed.
+        // Too new for a monotonic timestamp; the wall clock merely ticked over.
         None if by_wall <= SECOND => Duration::ZERO,
         None => by_wall,
     }
@@ -218,7 +219,7 @@ mod tests {
             (1000, Some(3), 3),
             (0, Some(900), 900),
             (11_000, Some(11_400), 11_400),
-            // Set back; set forward; from before the last start.
+            // Clock set back; clock set forward; queued before the last start.
             (0, Some(11_400), 11_400),
             (3_600_000, Some(5), 3_600_000),
             (60_000, None, 60_000),

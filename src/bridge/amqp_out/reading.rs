@@ -12,7 +12,7 @@ use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::store::{Position, Reader, Store, StoreError, StoredMessage};
 
-/// Messages scanned for their deadlines at once.
+/// Number of messages read at once when scanning for expiry deadlines.
 const SCAN_BATCH: usize = 512;
 
 pub(super) struct Decoded {
@@ -45,7 +45,7 @@ impl Cursors {
                 Err(StoreError::Unreadable { position, reason }) => {
                     tracing::error!(
                         event = "message_unreadable", route = %self.route.config.name, position = %position, reason = %reason,
-                        "a stored message can't be read and is passed over; it stays in the store"
+                        "cannot read a stored message; it is skipped and stays in the store"
                     );
                     self.forwarding.skip(position);
                 }

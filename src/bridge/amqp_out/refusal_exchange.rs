@@ -1,7 +1,7 @@
 //! Publishes the packets of messages that can't be forwarded to the exchanges that `[on_failure]` names.
 //!
-//! Each exchange has an outlet of its own: a broker closes the channel over a missing exchange, and the route's other messages
-//! would lose their confirms with it.
+//! Each exchange has its own outlet: the broker closes a channel that publishes to a missing exchange, and the route's
+//! other messages would lose their confirms.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,23 +18,23 @@ use crate::mqqb::Moment;
 use crate::net::Clock;
 
 const CONTENT_TYPE: &str = "application/vnd.msmq.packet";
-/// Bursts in a row that settle nothing, before the route hears of it. A connector needs three to find the message over which the
-/// broker closes the channel.
+/// Consecutive bursts without a result before the failure is reported to the route. A connector needs three to identify
+/// the message that makes the broker close the channel.
 const ATTEMPTS: u32 = 3;
-/// For an outlet, and for the answer whether an exchange is there. Longer than a connector pauses after failures.
+/// Timeout for opening an outlet and for checking that an exchange exists. Longer than a connector's back-off.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long an exchange counts as missing. Asking costs a connection.
+/// How long a missing exchange is cached, because each check costs a connection.
 const MISSING_FOR: Duration = Duration::from_secs(5);
 
-/// How the publish of a packet ended.
+/// The result of publishing a packet to a refusal exchange.
 pub(super) struct Diverted {
     pub(super) misfit: Misfit,
     pub(super) exchange: String,
-    /// Only [`DeliveryError::Retry`] may pass.
+    /// Only [`DeliveryError::Retry`] is transient.
     pub(super) outcome: Result<(), DeliveryError>,
 }
 
-/// The packets of one route that are on their way. An exchange gets one burst at a time, and the next one gathers meanwhile.
+/// Publishes one route's undeliverable packets. Each exchange has one burst in flight while the next one accumulates.
 pub(super) struct RefusalExchanges {
     connector: Arc<dyn Connector>,
     options: OutletOptions,
@@ -46,7 +46,7 @@ pub(super) struct RefusalExchanges {
 
 struct Exchange {
     waiting: Vec<Misfit>,
-    /// `None` while it has a burst.
+    /// `None` while a burst is in flight.
     publisher: Option<Publisher>,
 }
 
@@ -60,11 +60,11 @@ impl RefusalExchanges {
         self.len
     }
 
-    /// It is published by [`Self::poll_settled`].
+    /// Queues a packet for [`Self::poll_settled`] to publish.
     pub(super) fn push(&mut self, misfit: Misfit, exchange: &str) {
         let new = || Publisher {
             connector: Arc::clone(&self.connector),
-            // A connector counts failures by this name, and those here are not the route's.
+            // The connector tracks failures by this name; keep them apart from the route's.
             options: OutletOptions { route: format!("{};exchange:{exchange}", self.options.route), ..self.options },
             clock: self.clock,
             address: Address { exchange: exchange.to_owned(), routing_key: self.options.route.clone() },
@@ -77,7 +77,7 @@ impl RefusalExchanges {
         self.len += 1;
     }
 
-    /// Publishes what waits, and gives what has ended. When that is nothing, the task is woken later.
+    /// Publishes the queued packets and returns those that have a result. If there are none, the task is woken later.
     pub(super) fn poll_settled(&mut self, context: &mut Context<'_>) -> Vec<Diverted> {
         if self.len == 0 {
             return Vec::new();
@@ -103,20 +103,20 @@ impl RefusalExchanges {
     }
 }
 
-/// Publishes to one exchange.
+/// Publishes undeliverable packets to one exchange.
 struct Publisher {
     connector: Arc<dyn Connector>,
     options: OutletOptions,
     clock: Clock,
     address: Address,
     outlet: Option<Box<dyn Outlet>>,
-    /// Until when the exchange counts as missing, and what the broker said.
+    /// Until when the exchange is considered missing, and the broker's error.
     missing: Option<(Moment, String)>,
     unsettled: Vec<Misfit>,
 }
 
 impl Publisher {
-    /// Publishes until at least one packet has ended.
+    /// Publishes until at least one packet has a final result.
     async fn settle_some(&mut self) -> Vec<Diverted> {
         let mut diverted = Vec::new();
         for attempt in 1..=ATTEMPTS {
@@ -139,7 +139,7 @@ impl Publisher {
         diverted
     }
 
-    /// The outcome of each unsettled packet, or why none was published.
+    /// Publishes the unsettled packets. Returns the result of each, or an error if none was published.
     async fn publish(&mut self) -> Result<Vec<Result<(), DeliveryError>>, DeliveryError> {
         if let Some((_, reason)) = self.missing.as_ref().filter(|(until, _)| self.clock.now() < *until) {
             return Err(DeliveryError::Refused { reason: reason.clone() });
@@ -163,26 +163,27 @@ impl Publisher {
         tokio::select! {
             biased;
             outlet = self.connector.outlet(self.options.clone()) => Ok(outlet),
-            _ = status.wait_for(|status| !status.is_connected()) => Err(DeliveryError::retry("the connection is lost")),
+            _ = status.wait_for(|status| !status.is_connected()) => Err(DeliveryError::retry("the connection to the broker was lost")),
             () = self.clock.sleep(PATIENCE) => {
                 let why = self.connector.held_up(&self.options.route);
-                Err(DeliveryError::retry(why.as_deref().unwrap_or("the broker opens no channel")))
+                Err(DeliveryError::retry(why.as_deref().unwrap_or("timed out opening a channel to the broker")))
             }
         }
     }
 
-    /// A connector reports a missing exchange as a failure that may pass, so the broker is asked.
+    /// Asks the broker whether the exchange exists, because a connector reports a missing exchange as a transient
+    /// failure.
     async fn look_for_exchange(&mut self) {
         if !self.connector.status().borrow().is_connected() {
             return;
         }
         let place = [Place::Exchange(self.address.exchange.clone())];
-        // Without an answer, the failure of the publish stands.
+        // If the broker does not answer, the publish error stays as it is.
         if let Ok(mut missing) = self.connector.missing(&place, PATIENCE).await
             && let Some(reason) = missing.pop()
         {
             self.missing = Some((self.clock.now() + MISSING_FOR, reason));
-            // No further pause before the next outlet: senders wait for it.
+            // Reset the back-off: senders are waiting for the next outlet.
             self.connector.begin(&self.options.route);
         }
     }
@@ -192,7 +193,7 @@ const fn may_pass(outcome: &Result<(), DeliveryError>) -> bool {
     matches!(outcome, Err(DeliveryError::Retry { .. }))
 }
 
-/// The message whose body is the packet. It never expires.
+/// Wraps the raw packet in a broker message that never expires.
 fn wrapped(misfit: &Misfit, address: &Address) -> Message {
     let mut headers = Headers::new();
     headers.set("msmq-refused-class", Value::Int(i64::from(misfit.class.0)));

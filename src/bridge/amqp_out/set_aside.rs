@@ -11,11 +11,11 @@ use crate::bridge::services::Ground;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
-/// Puts messages of one route aside that can't be forwarded.
+/// Moves a route's undeliverable messages to a sub-queue or the dead-letter queue.
 pub(crate) struct Siding {
     pub(crate) route: Arc<RouteEntry>,
     pub(crate) ground: Arc<Ground>,
-    /// Tells senders what was read, when they asked.
+    /// Builds the acknowledgments that senders requested.
     pub(crate) acknowledger: AcknowledgerCell,
 }
 
@@ -24,9 +24,9 @@ pub(crate) struct Misfit {
     pub(crate) position: Position,
     pub(crate) id: Option<MessageId>,
     pub(crate) packet: Bytes,
-    /// When it can be read and its sender may be told.
+    /// The decoded message, if it is readable and may need an acknowledgment.
     pub(crate) message: Option<Box<UserMessage>>,
-    /// What its sender would be told.
+    /// The class of the negative acknowledgment for its sender.
     pub(crate) class: MessageClass,
     pub(crate) reason: String,
     /// Whether the broker may have a copy from an earlier attempt.
@@ -34,21 +34,22 @@ pub(crate) struct Misfit {
 }
 
 impl Siding {
-    /// What the sender of `message` is told with this class.
+    /// Builds the acknowledgments of this class for the sender of `message`.
     pub(crate) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
-        // Names of ours that are addresses were compared when the message came.
+        // The local address only matters for names with an IP address, which were checked on arrival.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let acknowledger = message.zip(self.acknowledger.get());
         acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
     }
 
-    /// Moves each message to its sub-queue, or to the dead letters if it has none. An error says why the message stays.
+    /// Moves each message to its sub-queue, or to the dead-letter queue if none is given. On error the message stays in
+    /// its queue.
     pub(crate) async fn move_all(&self, misfits: Vec<(Misfit, Option<&str>)>) -> Vec<(Position, Result<(), String>)> {
         // All are submitted before any is awaited, so that they keep their order and share a sync.
         let mut moves = Vec::with_capacity(misfits.len());
         for (misfit, sub_queue) in misfits {
             let (to, name, answers) = if let Some(sub_queue) = sub_queue {
-                // A sub-queue is part of its queue, so the sender is told nothing.
+                // A sub-queue is part of its queue, so no acknowledgment is sent.
                 let name = self.route.sub_queue(sub_queue);
                 (self.ground.store.queue_when_made(&name).await, name, Vec::new())
             } else {
@@ -70,7 +71,7 @@ impl Siding {
         results
     }
 
-    /// Counts and logs that a message is in this queue or exchange.
+    /// Counts and logs that a message was dead-lettered to the queue or exchange `name`.
     pub(crate) fn note_dead_letter(&self, misfit: &Misfit, name: &str) {
         if misfit.class == MessageClass::NACK_RECEIVE_TIMEOUT {
             self.route.counters.expired();
@@ -79,18 +80,18 @@ impl Siding {
         tracing::warn!(
             event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
-            "a message can't be forwarded and was moved to the dead letters"
+            "cannot forward a message; it was dead-lettered"
         );
     }
 
-    /// Logs that the refusal exchange does not take a message either, and adds that to its reason.
+    /// Logs that the refusal exchange also refused a message, and appends that to the message's reason.
     pub(crate) fn note_untaken(&self, misfit: &mut Misfit, exchange: &str, why: &DeliveryError) {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %why,
-            "the exchange for refused messages does not take a message; it is kept on this disk only"
+            "the exchange for refused messages did not accept a message; it is kept in the local store only"
         );
-        misfit.reason = format!("{}; exchange {exchange:?} did not take it: {why}", misfit.reason);
+        misfit.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", misfit.reason);
     }
 
     fn note_set_aside(&self, misfit: &Misfit, name: &str) {
@@ -98,7 +99,7 @@ impl Siding {
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
-            "a message can't be forwarded and was set aside"
+            "cannot forward a message; it was set aside"
         );
     }
 
@@ -123,13 +124,13 @@ impl Siding {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
             source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %error,
-            "a message that can't be forwarded could not be set aside either; it stays where it is and holds its route"
+            "cannot forward a message or set it aside; it stays in its queue and blocks the route"
         );
-        format!("a message can't be forwarded ({}), and {name} does not take it: {error}", misfit.reason)
+        format!("cannot forward a message ({}), and cannot move it to {name}: {error}", misfit.reason)
     }
 }
 
-/// The queue manager that sent it.
+/// Returns the source queue manager as a log field.
 fn machine(id: Option<MessageId>) -> Option<DisplayValue<Guid>> {
     id.map(|id| tracing::field::display(id.source))
 }

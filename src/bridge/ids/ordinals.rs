@@ -12,8 +12,8 @@ use crate::mqqb::wire::{Guid, MessageId};
 use crate::net::Clock;
 use crate::store::{Store, StoreError};
 
-/// Identifiers for messages of our own: none is given out twice, whatever happens to the process. They are taken from
-/// the store in blocks, so that none costs a commit.
+/// Allocates IDs for the bridge's own messages. No ID is used twice, even after a crash. IDs are reserved from the
+/// store in blocks, so that allocation needs no commit.
 #[derive(Clone, Debug)]
 pub struct Ordinals {
     shared: Arc<Shared>,
@@ -30,39 +30,39 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     blocks: VecDeque<Range<u32>>,
-    /// Where the last block ends.
+    /// The end of the last reserved block.
     end: u32,
     filling: bool,
-    /// Absent if the store alone decides where blocks begin.
+    /// `None` if the store alone decides where blocks begin.
     gaps: Option<GapWatch>,
 }
 
-/// Detects that the wall clock has moved on without the process.
+/// Detects jumps of the wall clock, as after a suspend or a restored snapshot.
 pub(crate) struct GapWatch {
     clock: Clock,
     last_seen: Duration,
-    /// The gaps since the last id.
+    /// Total length of the gaps since the last ID was allocated.
     missed: Duration,
     on_gap: Box<dyn Fn() + Send>,
 }
 
-/// Numbers taken at once; what is left of them at a stop is never used.
-/// Taken anew when half are left: far more than can wait for the store at a time.
+/// IDs reserved at once; those left at shutdown are never used. The next block is requested when half remain, far more
+/// than can be needed while waiting for the store.
 const BLOCK: u32 = 65_536;
-/// More ids than a bridge uses in a second, on average.
+/// Upper bound on the average number of IDs used per second.
 const MAX_RATE: u128 = 65_536;
-/// A shorter gap is a busy machine.
+/// A shorter gap is attributed to load on the machine.
 const MIN_GAP: Duration = Duration::from_secs(10);
 
-/// At least as many ids as can be used in this time, up to 2^30. A skip never comes round to the ids that were used last,
-/// and two that differ by less than four hours end at different ids.
+/// Returns at least as many IDs as could be used in `elapsed`, up to 2^30. A skip never wraps around to the most
+/// recently used IDs, and two skips that differ by less than four hours end at different IDs.
 pub(crate) fn ids_to_skip(elapsed: Duration) -> u32 {
     let ids = elapsed.as_micros() * MAX_RATE / 1_000_000;
     (if ids < 1 << 31 { ids } else { (1 << 30) + ids % (1 << 30) }) as u32
 }
 
 impl Ordinals {
-    /// Of the queue manager `own`, beginning with a first block.
+    /// Creates the allocator for the queue manager `own`, and reserves its first block.
     pub async fn new(own: Guid, store: Store) -> Result<Self, StoreError> {
         let first = store.take_ordinals(BLOCK).await?;
         Ok(Self::with_block(own, store, first, None))
@@ -80,7 +80,7 @@ impl Ordinals {
         Self { shared: Arc::new(Shared { own, store, state: Mutex::new(state), filled: Notify::new() }) }
     }
 
-    /// The next identifier; `None` when there is none at hand because the store does not write.
+    /// Returns the next ID, or `None` if none is reserved because the store cannot write.
     pub fn try_next(&self) -> Option<MessageId> {
         let mut state = self.state();
         let mut ordinal = None;
@@ -100,7 +100,7 @@ impl Ordinals {
         ordinal.map(|ordinal| MessageId { source: self.shared.own, ordinal })
     }
 
-    /// The next identifier, once there is one. Cancel safe.
+    /// Waits until an ID is available and returns it. Cancel safe.
     pub async fn next(&self) -> MessageId {
         loop {
             let mut filled = std::pin::pin!(self.shared.filled.notified());
@@ -112,14 +112,14 @@ impl Ordinals {
         }
     }
 
-    /// Keeps idle time from looking like a gap.
+    /// Samples the clock, so that idle time is not mistaken for a gap.
     pub(crate) fn observe_clock(&self) {
         if let Some(gaps) = &mut self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).gaps {
             gaps.observe();
         }
     }
 
-    /// The next number, without taking it.
+    /// Returns the next ordinal without allocating it.
     pub(crate) fn peek(&self) -> u32 {
         self.state().next()
     }
@@ -127,7 +127,7 @@ impl Ordinals {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::take_gap) {
-            // This block needs no reservation: a start after a crash would skip it because of the time.
+            // This block needs no reservation: after a crash, the elapsed time makes the next start skip it.
             let first = state.next().wrapping_add(ids_to_skip(gap));
             state.blocks.clear();
             state.add_block(first.max(1));
@@ -142,12 +142,12 @@ impl Ordinals {
             let mut state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
             state.filling = false;
             match taken {
-                // A gap has made it obsolete.
+                // A time gap made this block obsolete.
                 Ok(_) if from.is_some_and(|from| from != state.end) => {}
                 Ok(first) => state.add_block(first),
-                // Whoever wants a number asks again; the store says what is the matter with it.
+                // The next caller retries, and the store logs its own errors.
                 Err(error) => {
-                    tracing::debug!(event = "ordinals_not_taken", reason = %error, "no numbers for messages of our own");
+                    tracing::debug!(event = "ordinals_not_taken", reason = %error, "cannot reserve message IDs in the store");
                 }
             }
             drop(state);
@@ -179,7 +179,7 @@ impl GapWatch {
         if now >= before + MIN_GAP {
             self.missed += now - before;
         }
-        // A step of the clock that is undone in time was no gap.
+        // A forward jump that is undone before the next allocation is not a gap.
         self.missed = self.missed.saturating_sub(before.saturating_sub(now));
     }
 

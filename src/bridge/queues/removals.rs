@@ -9,37 +9,37 @@ use crate::mqqb::Moment;
 use crate::net::Clock;
 use crate::store::{Keep, NewMessage, Position, QueueId, Store, StoreError};
 
-/// Messages of a removal that is tried again.
+/// Maximum number of messages per retried removal.
 const PIECE: usize = 32;
-/// How long after a failure.
+/// Delay before retrying a failed removal.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long removals that nobody waits for are gathered, and up to how many messages, so that one sync serves them all.
+/// Time and size limits for batching removals that no sender waits for, so that they share one sync.
 const GATHERING: Duration = Duration::from_millis(10);
 const GATHERED: usize = 64;
 
-/// Removals of one queue on their way to the disk. One that fails is tried again: until it succeeds its messages would
-/// go out again after a restart, marked as repeats where there is a mark, and so nothing is lost.
+/// The pending removals of one queue. Failed removals are retried. Until one succeeds, a restart would send its
+/// messages again (marked as redelivered where possible), so nothing is lost.
 pub(crate) struct Removals {
     store: Store,
     clock: Clock,
     queue: QueueId,
-    /// For copies of what is removed.
+    /// The journal that receives copies of removed messages.
     journal: Option<Keep>,
     /// The route or the destination, for the log.
     name: String,
     running: FuturesUnordered<BoxFuture<'static, Removal>>,
-    /// Messages whose removal starts at this moment.
+    /// The batch being collected, and when its removal starts.
     gathered: Option<(Moment, Vec<Position>)>,
-    /// Those that met a closed store.
+    /// Removals that were abandoned because the store was closed.
     given_up: VecDeque<Vec<Position>>,
 }
 
-/// What became of the removal of these messages.
+/// The result of removing a batch of messages.
 struct Removal {
     positions: Vec<Position>,
     companions: Vec<NewMessage>,
     journal: Option<Keep>,
-    /// How many were not kept.
+    /// On success, the number of messages that did not fit into the journal.
     result: Result<u64, StoreError>,
 }
 
@@ -49,17 +49,17 @@ impl Removals {
         Self { store, clock, queue, journal: None, name, running, gathered: None, given_up: VecDeque::new() }
     }
 
-    /// What is removed goes into this journal, as far as there is room.
+    /// Copies removed messages to this journal, up to its quota.
     pub(crate) fn keeping(self, journal: Option<Keep>) -> Self {
         Self { journal, ..self }
     }
 
-    /// Removes messages, and stores what is to be said of it in the same transaction.
+    /// Removes messages, and stores their acknowledgments in the same transaction.
     pub(crate) fn start(&self, positions: Vec<Position>, companions: Vec<NewMessage>) {
         self.start_keeping(positions, companions, self.journal);
     }
 
-    /// As [`Removals::start`], for messages that were not delivered: the journal gets none of them.
+    /// Like [`Removals::start`], but without journal copies. For messages that were not delivered.
     pub(crate) fn start_without_copies(&self, positions: Vec<Position>, companions: Vec<NewMessage>) {
         self.start_keeping(positions, companions, None);
     }
@@ -69,7 +69,7 @@ impl Removals {
         self.running.push(Box::pin(async move { Removal { positions, companions, journal, result: removal.await } }));
     }
 
-    /// Removes messages soon, together with those that follow. A journal gets them at once, to keep their order.
+    /// Adds messages to the next batch of removals. With a journal they are removed at once, to keep their order in it.
     pub(crate) fn gather(&mut self, positions: Vec<Position>) {
         let (_, gathered) = self.gathered.get_or_insert_with(|| (self.clock.now() + GATHERING, Vec::new()));
         gathered.extend(positions);
@@ -84,7 +84,8 @@ impl Removals {
         }
     }
 
-    /// As [`Removals::start`], once the companions have been tried without the store: `telling` leaves those that are to be stored.
+    /// Like [`Removals::start`], but first awaits `telling`, which sends acknowledgments directly and returns those
+    /// that must be stored.
     pub(crate) fn start_after(
         &self,
         positions: Vec<Position>,
@@ -98,7 +99,7 @@ impl Removals {
         }));
     }
 
-    /// Waits for a message that is taken out of the queue by `removal`, which tries as long as there is hope.
+    /// Tracks an externally started `removal` of one message. That future does its own retries.
     pub(crate) fn add(
         &self,
         position: Position,
@@ -114,13 +115,13 @@ impl Removals {
         }));
     }
 
-    /// Whether any is on its way.
+    /// Returns whether no removal is pending.
     pub(crate) fn is_empty(&self) -> bool {
         self.running.is_empty() && self.gathered.is_none()
     }
 
-    /// Waits for the next one to end, and says which messages are gone with it: none when it failed and is tried again.
-    /// Never resolves while none is on its way. Cancel safe.
+    /// Waits for the next removal to finish and returns the removed positions, or none if it failed and will be
+    /// retried. Never resolves while no removal is pending. Cancel safe.
     pub(crate) async fn next(&mut self) -> Vec<Position> {
         let Removal { positions, companions, journal, result } = loop {
             let due = self.gathered.as_ref().map(|(due, _)| *due);
@@ -135,7 +136,7 @@ impl Removals {
                 if let Some(Keep { quota, .. }) = self.journal.filter(|_| not_kept > 0) {
                     tracing::warn!(
                         event = "journal_full", route = %self.name, count = not_kept, quota,
-                        "the journal is full: messages were forwarded and no copies of them are kept"
+                        "the journal is full; messages were forwarded without a journal copy"
                     );
                 }
                 positions
@@ -147,7 +148,7 @@ impl Removals {
             Err(error) => {
                 tracing::warn!(
                     event = "removal_failed", route = %self.name, count = positions.len(), reason = %error,
-                    "messages that are done with could not be removed from the store yet"
+                    "cannot remove finished messages from the store; the removal will be retried"
                 );
                 self.try_again(&positions, companions, journal);
                 Vec::new()
@@ -155,14 +156,15 @@ impl Removals {
         }
     }
 
-    /// Whether nothing was given up.
+    /// Returns whether no removal was abandoned.
     pub(crate) fn is_clean(&self) -> bool {
         self.given_up.is_empty()
     }
 
-    /// In small pieces: on a full disk a small one may go through, and makes room for the next.
+    /// Retries in small batches: on a full disk a small removal may succeed and free space for the next.
     fn try_again(&self, positions: &[Position], companions: Vec<NewMessage>, journal: Option<Keep>) {
-        // The removal of a message without a row acknowledges it: that must not happen before its answers are on disk.
+        // Removing an unwritten message acknowledges it, which must not happen before its acknowledgment messages are
+        // on disk.
         let is_one = !companions.is_empty() && self.store.is_any_in_head(self.queue, positions);
         let mut companions = Some(companions);
         for piece in positions.chunks(if is_one { positions.len() } else { PIECE }) {

@@ -1,9 +1,10 @@
-//! Whether a route's broker confirms soon enough for senders to wait for it.
+//! Tracks whether a route's broker confirms fast enough for senders to wait for the confirm instead of a disk write.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-/// How often in a row the route's head had to be written; more than any count while the route does not forward.
+/// Counts how often in a row a route's in-memory messages had to be written to disk; `STOPPED` while the route is not
+/// forwarding.
 #[derive(Debug)]
 pub(crate) struct Pace(AtomicU8);
 
@@ -12,7 +13,7 @@ const SLOW: u8 = 4;
 const STOPPED: u8 = u8::MAX;
 
 impl Pace {
-    /// A message that is confirmed this soon after it came would not have needed its row.
+    /// A message confirmed within this time of its arrival would not have needed a disk write.
     pub(crate) const SOON: Duration = Duration::from_millis(25);
 
     pub(crate) const fn new() -> Self {
@@ -23,7 +24,7 @@ impl Pace {
         self.0.load(Ordering::Relaxed) < SLOW
     }
 
-    /// The route begins to forward.
+    /// Records that the route started forwarding.
     pub(crate) fn started(&self, has_backlog: bool) {
         self.0.store(if has_backlog { SLOW } else { 0 }, Ordering::Relaxed);
     }
@@ -32,12 +33,12 @@ impl Pace {
         self.0.store(STOPPED, Ordering::Relaxed);
     }
 
-    /// The broker is the better bet again: it has confirmed a message soon, or the disk takes nothing.
+    /// Resets the count, because the broker confirmed a message quickly or the disk is failing.
     pub(crate) fn prefer_broker(&self) {
         self.0.update(Ordering::Relaxed, Ordering::Relaxed, |count| if count == STOPPED { STOPPED } else { 0 });
     }
 
-    /// The head had to be written.
+    /// Records that overdue messages had to be written to disk.
     pub(crate) fn missed(&self) {
         self.0.update(Ordering::Relaxed, Ordering::Relaxed, |count| count + u8::from(count < SLOW));
     }
