@@ -7,40 +7,41 @@ use lru::LruCache;
 
 use crate::mqqb::Moment;
 
-/// RSA operations that the machines at an address may ask for before they have to wait in the slow line. A machine uses a
-/// key for minutes or hours, so that honest ones hardly ever get there; whoever brings a new key with each message does at
-/// once, over however many sessions, and whether or not the bodies open.
+/// Limits the rate of RSA operations per sender address; beyond it, senders wait in the throttled queue. A normal
+/// machine uses one key for minutes or hours and rarely reaches the limit. A sender with a new key in each message
+/// reaches it at once, across all its sessions and whether or not its bodies decrypt.
 #[derive(Debug)]
 pub(crate) struct Allowances(Mutex<LruCache<IpAddr, Allowance>>);
 
-/// Whether an address may have an operation at once.
+/// The result of taking a token from a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grant {
     Given,
-    /// All is used up.
+    /// The bucket is empty.
     Spent {
-        /// For the first time since there was plenty.
+        /// Whether this is the first refusal since the bucket was at least half full.
         is_news: bool,
     },
 }
 
-/// A token bucket: full at first, and one token more after each interval.
+/// A token bucket that starts full and gains one token per interval.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     most: u32,
     refill: Duration,
-    /// What is left at the moment `since`.
+    /// Tokens left at the time `since`.
     left: u32,
     since: Moment,
-    /// Somebody was told that nothing is left.
+    /// Whether the empty bucket has been reported.
     told: bool,
 }
 
-/// What an address has at first, and at most: keys of many machines behind it, or of one that was started anew.
+/// Bucket capacity per address; enough for many machines behind one address, or for a restarted one.
 const MOST: u32 = 64;
-/// How long it takes until it has one more.
+/// Interval at which a bucket gains a token.
 const REFILL: Duration = Duration::from_secs(1);
-/// Addresses that are remembered. A forgotten one begins anew: whoever has so many addresses does not need that.
+/// Maximum number of addresses tracked. An evicted address gets a full bucket, which gives no advantage to a sender
+/// with that many addresses.
 pub(crate) const ADDRESSES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 
 impl Allowance {
@@ -48,17 +49,17 @@ impl Allowance {
         Self { most, refill, left: most, since: now, told: false }
     }
 
-    /// How many are left.
+    /// Refills the bucket and returns the number of tokens.
     pub(crate) fn left(&mut self, now: Moment) -> u32 {
         let whiles = now.saturating_since(self.since).as_nanos() / self.refill.as_nanos().max(1);
         let refilled = whiles.min(self.most.into()) as u32;
         self.left = (self.left + refilled).min(self.most);
-        // What is over of a while counts for the next one, unless nothing is missing.
+        // Carry over the partial interval, unless the bucket is full.
         self.since = if self.left == self.most { now } else { self.since + self.refill * refilled };
         self.left
     }
 
-    /// When there will be one more.
+    /// Returns when the next token is added.
     pub(crate) fn next(&self) -> Moment {
         self.since + self.refill
     }
@@ -86,7 +87,8 @@ impl Allowances {
     }
 }
 
-/// Whom an address belongs to: with IPv6 everybody has 2^64 of them.
+/// Returns the key for rate limiting: the IPv4 address, or the /64 prefix of an IPv6 address, which one host may own
+/// entirely.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -104,7 +106,7 @@ mod tests {
         Moment::from_start(Duration::from_millis(milliseconds))
     }
 
-    /// How many operations there are before one has to wait.
+    /// Returns how many operations are granted before the bucket is empty.
     fn left(allowances: &Allowances, address: &str, now: Moment) -> usize {
         (0..1000).take_while(|_| allowances.take(address.parse().unwrap(), now) == Grant::Given).count()
     }
@@ -116,7 +118,7 @@ mod tests {
         assert_eq!(left(&allowances, one, at(0)), 64);
         assert_eq!(left(&allowances, one, at(999)), 0);
         assert_eq!(left(&allowances, other, at(999)), 64, "what one has used up is not missing to another");
-        // Asking in vain costs nothing of what comes in.
+        // A refused request does not consume later tokens.
         assert_eq!(left(&allowances, one, at(1000)), 1);
         assert_eq!(left(&allowances, one, at(2999)), 1);
         assert_eq!(left(&allowances, one, at(3000)), 1);

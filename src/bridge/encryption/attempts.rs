@@ -8,39 +8,39 @@ use tokio::sync::Notify;
 use super::allowance::{ADDRESSES, Allowance, Grant, network};
 use crate::net::Clock;
 
-/// Attempts at encrypted bodies, by the address that they come from. Whoever may try altered copies of a body as often as he
-/// likes, and learns which of them open, reads it; so each address may fail only so often. When that is used up, its bodies
-/// wait before anybody looks into them, good ones too: how long they take tells nothing of them.
+/// Limits failed decryptions per sender address. An attacker who can submit altered copies of a body without limit, and
+/// learns which ones decrypt, can recover the plaintext. Once an address has used up its failures, all its bodies wait
+/// before decryption, valid ones too, so that timing reveals nothing.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     lines: Mutex<LruCache<IpAddr, Arc<Line>>>,
     clock: Clock,
 }
 
-/// Failures of an address at first: a sender with a wrong key is noticed, and does not wait for the first of them.
+/// Failures allowed in a burst, so that a sender with a wrong key is noticed without being delayed.
 const MOST: u32 = 16;
-/// How long it takes until it may fail once more.
+/// Interval at which an address regains one allowed failure.
 const REFILL: Duration = Duration::from_secs(5);
 
-/// All bodies from an address.
+/// The decryption attempts of one address, running and waiting.
 #[derive(Debug)]
 struct Line {
     purse: Mutex<Purse>,
-    /// Held by the one whose turn is next. Given in the order of asking.
+    /// Held by the next attempt to start. The mutex is fair, so attempts start in order.
     head: tokio::sync::Mutex<()>,
-    /// Wakes that one.
+    /// Wakes the holder of `head` when an attempt ends.
     ended: Notify,
 }
 
 #[derive(Debug)]
 struct Purse {
     failures: Allowance,
-    /// Attempts under way. There are never more than may fail.
+    /// Running attempts; never more than the remaining allowed failures.
     pending: u32,
 }
 
-/// The right to look into one body. Dropped, it counts as failed.
-#[must_use = "it counts as failed"]
+/// Permission to decrypt one body. It counts as a failure when dropped, unless marked otherwise.
+#[must_use = "dropping it counts as a failed attempt"]
 #[derive(Debug)]
 pub(crate) struct Attempt {
     address: IpAddr,
@@ -54,10 +54,10 @@ impl Attempts {
         Self { lines: Mutex::new(LruCache::new(ADDRESSES)), clock }
     }
 
-    /// Waits for the turn of a body from `address`. Cancel safe.
+    /// Waits until a body from `address` may be decrypted. Cancel safe.
     pub(crate) async fn begin(&self, address: IpAddr) -> Attempt {
         let line = self.line(address);
-        // At once when nobody stands in line: also for the last messages of a session that has ended.
+        // Do not yield if uncontended, so that the last messages of an ended session still get through.
         let head = match line.head.try_lock() {
             Ok(head) => head,
             Err(_) => line.head.lock().await,
@@ -84,7 +84,7 @@ impl Attempts {
 }
 
 impl Line {
-    /// Or when there is more.
+    /// Starts an attempt, or returns the time at which the next one is allowed.
     fn try_begin(&self, clock: Clock) -> Result<(), crate::mqqb::Moment> {
         let mut purse = self.purse.lock().unwrap_or_else(PoisonError::into_inner);
         if purse.failures.left(clock.now()) <= purse.pending {
@@ -96,7 +96,7 @@ impl Line {
 }
 
 impl Attempt {
-    /// It tells nobody anything: the body opened, or something else was wrong that everybody sees.
+    /// Marks the attempt as harmless: the body decrypted, or the error reveals nothing secret.
     pub(crate) fn forgive(mut self) {
         self.failed = false;
     }
@@ -116,7 +116,8 @@ impl Drop for Attempt {
         if is_news {
             tracing::warn!(
                 event = "bodies_slowed", address = %self.address,
-                "too many encrypted bodies from an address can't be opened; all from there have to wait now"
+                "too many message bodies from this address failed to decrypt; all its encrypted messages are \
+                 now throttled"
             );
         }
     }
@@ -142,7 +143,7 @@ mod tests {
         drop(attempts.begin(address).await);
     }
 
-    /// How many seconds that takes.
+    /// Returns the duration of `work` in seconds.
     async fn seconds(attempts: &Attempts, work: impl Future<Output = ()>) -> u64 {
         let began = attempts.clock.now();
         work.await;
@@ -163,7 +164,7 @@ mod tests {
         assert_eq!(seconds(&attempts, many).await, 0, "what opens costs nothing");
         assert_eq!(seconds(&attempts, fail(&attempts, address(1))).await, 5);
         assert_eq!(seconds(&attempts, fail(&attempts, address(2))).await, 0, "another address has its own");
-        // A good one waits as well, and the next one does not when it was good.
+        // A valid body waits too, but does not delay the next one.
         let good = async || attempts.begin(address(1)).await.forgive();
         assert_eq!(seconds(&attempts, good()).await, 5);
         assert_eq!(seconds(&attempts, good()).await, 0);
@@ -171,7 +172,7 @@ mod tests {
         assert_eq!(seconds(&attempts, fail(&attempts, address(1))).await, 5);
     }
 
-    /// However many sessions try at the same time.
+    /// The limit holds across concurrent sessions.
     #[tokio::test(start_paused = true)]
     async fn attempts_at_once_are_no_more_than_may_fail() {
         let attempts = Attempts::new(Clock::start());
@@ -181,7 +182,7 @@ mod tests {
             drop(attempt);
         }));
         assert_eq!(seconds(&attempts, async { drop(all.await) }).await, 50);
-        // Good ones from a hundred sessions don't wait for time.
+        // Valid bodies from a hundred sessions are not throttled.
         let all = futures_util::future::join_all((0..100).map(|_| async {
             let attempt = attempts.begin(address(2)).await;
             tokio::task::yield_now().await;

@@ -1,6 +1,6 @@
 //! Passes decrypted bodies from admission to the forwarder, so that a message that stays in memory is decrypted once.
 //!
-//! A body is held only while its message has no row on disk. The store's memory limit therefore bounds this table, too.
+//! A body is held only while its message is not on disk. The store's memory limit therefore bounds this table, too.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

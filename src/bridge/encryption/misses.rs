@@ -1,4 +1,4 @@
-//! Which machines cause the misses of the key cache.
+//! Counts key cache misses per source machine.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -9,7 +9,8 @@ use lru::LruCache;
 
 use crate::mqqb::wire::Guid;
 
-/// Senders choose their GUIDs, so the table needs a limit. A machine that misses often is recent, and stays.
+/// Senders choose their GUIDs, so the table needs a limit. A machine that misses often is never the least recently
+/// used.
 const TRACKED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
 const NAMED: usize = 5;
 
@@ -28,7 +29,7 @@ impl Misses {
         *entry = (entry.0 + 1, address);
     }
 
-    /// The machines with the most misses, as `GUID (ADDRESS): COUNT, …`. `None` before the first miss.
+    /// Returns the machines with the most misses, as `GUID (ADDRESS): COUNT, …`; `None` before the first miss.
     pub(super) fn most(&self) -> Option<String> {
         let mut machines: Vec<_> = self.locked().iter().map(|(machine, entry)| (*machine, *entry)).collect();
         machines.sort_by_key(|(_, (misses, _))| Reverse(*misses));

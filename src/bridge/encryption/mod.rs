@@ -1,4 +1,4 @@
-//! Encrypted bodies: opened when they come, made when they go, and what that may cost.
+//! Decryption of incoming bodies, encryption of outgoing ones, and the limits on their CPU cost.
 
 pub(super) mod allowance;
 pub(super) mod attempts;

@@ -18,41 +18,41 @@ use crate::security::{
     ReceivedJwe, SealedBody, Unopened, UnwrappedKeys,
 };
 
-/// Opens encrypted bodies: with a cached key where there is one, else with RSA, where blocking is allowed. Routes that
-/// pass bodies on as they came have none of these. Cheap to clone.
+/// Decrypts message bodies, with a cached symmetric key or else an RSA operation on the CPU pool. Transparent routes
+/// have none. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Opener(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Held for writing while private keys are replaced, and for reading while the cache is asked or added to: what a key
-    /// opened that has gone does not come into the cache behind it. Never held while anybody waits.
+    /// Write-locked to replace private keys, and read-locked for cache lookups and inserts, so that a key unwrapped by
+    /// a removed private key cannot enter the cache afterwards. Never held across an await.
     keyring: RwLock<Arc<Keyring>>,
     cache: KeyCache,
     misses: Misses,
-    /// Nanoseconds of RSA.
+    /// Total time spent in RSA, in nanoseconds.
     rsa_time: AtomicU64,
-    /// RSA operations are given these in turn, so that a session full of new keys waits behind all others.
+    /// Runs RSA operations in FIFO order, so that a session with many new keys cannot starve the others.
     processors: Processors,
-    /// One of the suspects at a time.
+    /// Admits one suspect sender's RSA operation at a time.
     suspects: Semaphore,
     allowances: Allowances,
     attempts: Attempts,
     clock: Clock,
 }
 
-/// What an opener did and holds.
+/// Statistics of body decryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenerFigures {
-    /// The cache of keys of bodies.
+    /// Statistics of the symmetric key cache.
     pub cache: CacheFigures,
-    /// How long RSA operations took, together.
+    /// Total time spent in RSA operations.
     pub rsa_time: Duration,
-    /// The private keys.
+    /// The private keys in use.
     pub private_keys: Vec<Holding>,
 }
 
-/// Who asks for a body, and so for the RSA operation that it may cost.
+/// The origin of a decryption request, which is charged for any RSA operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asker {
     /// The bridge itself, for a message that was admitted.
@@ -61,25 +61,25 @@ pub(crate) enum Asker {
     Sender { address: IpAddr, repute: Repute },
 }
 
-/// Whether a sender's encrypted keys have been worth the RSA operation that each of them costs.
+/// Whether a sender's recent bodies decrypted successfully, which decides whether its RSA operations are throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repute {
-    /// As far as is known.
+    /// No recent decryption failures.
     Good,
-    /// Its last bodies could not be opened. All such senders together, and those at addresses that bring more new keys than
-    /// they are [allowed](Allowances), get a fifth of one processor: whoever makes keys up must not take RSA away from the
-    /// others.
+    /// Recent bodies failed to decrypt. Such senders, and addresses over their [rate limit](Allowances) for new keys,
+    /// share a fifth of one CPU, so that forged keys cannot starve other senders.
     Suspect,
 }
 
-/// A suspect's operation is followed by a rest of so many times its length, during which no other suspect has a turn.
+/// After a suspect sender's RSA operation, all suspects pause for this multiple of its duration.
 const REST: u32 = 4;
 
-/// How often somebody who waits for another one's RSA operation looks again when that one gave up.
+/// Maximum number of cache lookups for one body. A lookup is repeated when the RSA operation it waited for was
+/// cancelled.
 const TRIES: usize = 16;
 
 impl Opener {
-    /// With these keys.
+    /// Creates a decryptor with these private keys.
     pub(crate) fn new(keyring: Keyring, cache: KeyCache, processors: Processors, clock: Clock) -> Self {
         let inner = Inner {
             keyring: RwLock::new(Arc::new(keyring)),
@@ -95,15 +95,15 @@ impl Opener {
         Self(Arc::new(inner))
     }
 
-    /// Those that RSA has here, for others whose work takes long.
+    /// Returns the CPU pool, to share it with other expensive work.
     pub(crate) fn processors(&self) -> Processors {
         self.0.processors.clone()
     }
 
-    /// The body of a message, opened when it is encrypted.
+    /// Returns the body of a message, decrypted if necessary.
     ///
     /// # Errors
-    /// One and the same for everything that depends on the key.
+    /// All failures that depend on the key give the same error, to avoid an oracle.
     pub(crate) async fn open(
         &self,
         message: &UserMessage,
@@ -116,10 +116,10 @@ impl Opener {
         self.open_sealed(&SealedBody::of(message, policy)?, policy, asker).await
     }
 
-    /// An encrypted body, opened.
+    /// Decrypts an encrypted body.
     ///
     /// # Errors
-    /// As [`open`](Self::open).
+    /// As for [`open`](Self::open).
     pub(crate) async fn open_sealed(
         &self,
         sealed: &SealedBody,
@@ -143,10 +143,10 @@ impl Opener {
                 Lookup::Miss(flight) => {
                     let is_suspect = *standing.get_or_insert_with(|| self.is_suspect(asker));
                     if is_suspect && turn.is_none() {
-                        // Others would wait in the line of suspects together with it: whoever has the same key does the
-                        // operation himself meanwhile.
+                        // Give up the shared operation before queuing, so that other senders with the same key are not
+                        // throttled too.
                         drop(flight);
-                        // Semaphores are never closed.
+                        // The semaphore is never closed.
                         turn = Some(suspects.acquire().await.map_err(|_| Unopened::Closed)?);
                         continue;
                     }
@@ -168,8 +168,8 @@ impl Opener {
         Err(Unopened::Closed)
     }
 
-    /// What is in a text that says that it is a JWE: `Ok(None)` when it is none, or is for somebody else, and `None` when the
-    /// bridge is stopping. No key of it is kept, for each has its own.
+    /// Decrypts a JWE. Returns `Ok(None)` if the text is not a JWE or is for another recipient, and `None` if the
+    /// bridge is stopping. Its key is not cached, because each JWE has its own.
     pub(crate) async fn open_jwe(&self, text: &Bytes) -> Option<Result<Option<OpenedJwe>, BadJwe>> {
         let Inner { keyring, processors, clock, rsa_time, .. } = &*self.0;
         let keyring = Arc::clone(&keyring.read().unwrap_or_else(PoisonError::into_inner));
@@ -184,7 +184,7 @@ impl Opener {
         Some(opened)
     }
 
-    /// Waits until it is the turn of an encrypted body; a route's always is.
+    /// Waits until the sender's rate limit allows a decryption. Routes are never limited.
     pub(crate) async fn attempt(&self, asker: Asker) -> Option<Attempt> {
         match asker {
             Asker::Route => None,
@@ -192,7 +192,7 @@ impl Opener {
         }
     }
 
-    /// What the cache knows, and the private keys that there are at the same moment.
+    /// Looks up the body's key in the cache, and returns the keyring that was current at that moment.
     fn look_up(
         &self,
         sealed: &SealedBody,
@@ -203,7 +203,7 @@ impl Opener {
         (Arc::clone(&keyring), search(cache, sealed, clock.now()))
     }
 
-    /// The one lookup of a message that counts as a hit or a miss.
+    /// Does the first lookup for a message, the only one counted as a hit or a miss.
     fn look_up_on_arrival(&self, sealed: &SealedBody, address: IpAddr) -> (Arc<Keyring>, Lookup) {
         let (keyring, found) = self.look_up(sealed, KeyCache::look_up);
         if matches!(found, Lookup::Miss(_)) {
@@ -216,12 +216,12 @@ impl Opener {
         (keyring, found)
     }
 
-    /// The machines with the most misses, for the log.
+    /// Returns the machines with the most cache misses, for the log.
     pub(crate) fn most_misses(&self) -> Option<String> {
         self.0.misses.most()
     }
 
-    /// Keeps a key that `used` has opened, unless other private keys have come in the meantime.
+    /// Caches a key unwrapped with the keyring `used`, unless the keyring has been replaced since.
     fn keep(&self, used: &Arc<Keyring>, proven: &ProvenKey) {
         let Inner { keyring, cache, clock, .. } = &*self.0;
         let current = keyring.read().unwrap_or_else(PoisonError::into_inner);
@@ -230,7 +230,7 @@ impl Opener {
         }
     }
 
-    /// Opens with these private keys from now on. When one has gone, so has all that it opened.
+    /// Replaces the private keys. Clears the cache if any key was removed.
     pub(crate) fn replace(&self, keyring: Keyring) {
         let mut current = self.0.keyring.write().unwrap_or_else(PoisonError::into_inner);
         let is_all_kept = keyring.opens_all_of(&current);
@@ -240,7 +240,7 @@ impl Opener {
         }
     }
 
-    /// Does the RSA operation, and says when it began.
+    /// Unwraps the symmetric key with RSA. Also returns when the operation started.
     async fn unwrap(&self, keyring: &Arc<Keyring>, sealed: &SealedBody) -> Result<(UnwrappedKeys, Moment), Unopened> {
         let Inner { processors, clock, .. } = &*self.0;
         let (keyring, body) = (Arc::clone(keyring), sealed.clone());
@@ -255,7 +255,7 @@ impl Opener {
         Ok((keys, began))
     }
 
-    /// Whether the asker has to wait among the suspects. Each operation is taken from what its address is allowed.
+    /// Returns whether the request must be throttled. Charges one operation to the sender's address.
     fn is_suspect(&self, asker: Asker) -> bool {
         match asker {
             Asker::Route => false,
@@ -264,8 +264,8 @@ impl Opener {
                 if grant == (Grant::Spent { is_news: true }) {
                     tracing::warn!(
                         event = "keys_slowed", address = %address,
-                        "messages from an address bring a new key too often: each costs an RSA operation, and theirs have \
-                         to wait"
+                        "this address sends new symmetric keys too often; each costs an RSA operation, so its \
+                         messages are now throttled"
                     );
                 }
                 repute == Repute::Suspect || grant != Grant::Given
@@ -273,7 +273,7 @@ impl Opener {
         }
     }
 
-    /// What it did and holds.
+    /// Returns the current statistics.
     pub fn figures(&self) -> OpenerFigures {
         let Inner { keyring, cache, rsa_time, .. } = &*self.0;
         OpenerFigures {
@@ -283,7 +283,7 @@ impl Opener {
         }
     }
 
-    /// Forgets keys whose time is up.
+    /// Removes expired keys from the cache.
     pub(crate) fn sweep(&self) {
         self.0.cache.sweep(self.0.clock.now());
     }
@@ -310,7 +310,7 @@ mod tests {
         }
     }
 
-    /// From a machine of that number.
+    /// Returns an encrypted message from the machine with this number.
     fn sealed(machine: u32, sealing: &SealingKey) -> UserMessage {
         let id = MessageId { source: Guid::derived(Guid::NULL, &machine.to_string()), ordinal: 1 };
         let mut message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));
@@ -331,7 +331,7 @@ mod tests {
         Opener::new(Keyring::new(key), KeyCache::new(limits(100, 100)), Processors::new(1), Clock::start())
     }
 
-    /// Also when the RSA operation began before it went: nobody joins it, and nothing of it is kept.
+    /// An RSA operation that started before its key was removed is neither joined nor cached.
     #[tokio::test]
     async fn what_a_retired_key_has_opened_goes_with_it() {
         let (old, new) =
@@ -376,8 +376,8 @@ mod tests {
         let open = async |asker| {
             opener.open(&sealed(1, &sealing_key(&key)), &CipherPolicy::default(), asker).await.unwrap();
         };
-        // Whoever has brought too many keys is one of them, whether or not they were good. In an hour: none that is used up
-        // comes back while this takes its time.
+        // An address over its rate limit is suspect even if its keys are valid. Draining the bucket an hour ahead keeps
+        // it from refilling during the test.
         let (address, in_an_hour) = (IpAddr::from([192, 0, 2, 2]), clock.now() + Duration::from_hours(1));
         while opener.0.allowances.take(address, in_an_hour) == Grant::Given {}
         let (greedy, bad, good) = (sender(2, Repute::Good), sender(3, Repute::Suspect), sender(1, Repute::Good));
@@ -393,7 +393,7 @@ mod tests {
             open(Asker::Route).await;
         };
         tokio::pin!(suspects);
-        // In order, whatever the time: the last of the suspects has its turn behind both of the others.
+        // Independent of timing: the last suspect is queued behind both other requests.
         tokio::select! {
             biased;
             _ = &mut suspects => unreachable!("they were through first"),
@@ -402,7 +402,7 @@ mod tests {
         suspects.await;
     }
 
-    /// However long the line of suspects is, and whoever has used the key first.
+    /// This holds however long the throttled queue is, and whichever sender used the key first.
     #[tokio::test]
     async fn nobody_waits_for_a_suspect_that_has_the_same_key() {
         let key = PrivateKey::generate(&mut rand::rng()).unwrap();

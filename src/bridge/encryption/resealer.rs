@@ -9,44 +9,44 @@ use crate::directory::{NoKey, Unavailable};
 use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use crate::security::{CannotSeal, CannotSealJwe, Cipher, ClearBody, Jwe, PublicKey};
 
-/// Encrypts what a route has opened for another machine: the foreign system never sees it in clear. Cheap to clone.
+/// Re-encrypts a route's decrypted bodies for another machine, so that the broker never sees plaintext. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Resealer {
     reseal: Arc<Reseal>,
     sealer: Sealer,
-    /// The last key that was said to be too short.
+    /// The last key that was logged as too short.
     short: Arc<Mutex<Option<PublicKey>>>,
 }
 
-/// Whom it is done for now: the directory may say something else later.
+/// The recipient's current key for re-encryption. The directory may return a different one later.
 #[derive(Clone, Debug)]
 pub(crate) enum ResealKey {
-    /// In MSMQ's own form.
+    /// Encrypt in MSMQ's own format.
     Msmq(Receiver),
-    /// As JWE.
+    /// Encrypt as a JWE.
     Jwe(PublicKey),
 }
 
-/// Why a body can't be encrypted again. Its route waits until it can.
+/// The reason why a body cannot be re-encrypted. The route waits and retries.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotResealed {
-    /// Nobody knows the key now.
+    /// The directory is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// There is no such machine.
+    /// The directory does not list the machine.
     #[error("security.reseal_for: the directory has no machine {0}")]
     NoMachine(String),
-    /// The machine has no key.
+    /// The machine has no suitable key.
     #[error("security.reseal_for: {0}")]
     NoKey(#[from] NoKey),
-    /// The key is of no use.
-    #[error("a body can't be encrypted again: {0}")]
+    /// Encryption in MSMQ's format failed.
+    #[error("cannot re-encrypt a message body: {0}")]
     Seal(#[from] CannotSeal),
-    /// The same.
-    #[error("a body can't be encrypted again: {0}")]
+    /// Encryption as a JWE failed.
+    #[error("cannot re-encrypt a message body: {0}")]
     Jwe(#[from] CannotSealJwe),
-    /// The task was taken away.
-    #[error("a body was not encrypted again: the bridge is stopping")]
+    /// The task was cancelled.
+    #[error("cannot re-encrypt a message body: the bridge is stopping")]
     Stopping,
 }
 
@@ -55,7 +55,7 @@ impl Resealer {
         Self { reseal: Arc::new(reseal), sealer, short: Arc::default() }
     }
 
-    /// The key of the machine, as the directory has it now.
+    /// Looks up the recipient's current key in the directory.
     pub(crate) async fn key(&self) -> Result<ResealKey, NotResealed> {
         let Reseal { machine: name, form } = &*self.reseal;
         let machine = self.sealer.locator().machine_by_name(name).await?;
@@ -70,8 +70,8 @@ impl Resealer {
         })
     }
 
-    /// Says once of each key that it is shorter than a JWE's may be. It is used all the same: its receiver has no other one,
-    /// and opens what comes.
+    /// Warns once per key if it is shorter than JWE requires. The key is still used, because the recipient has no
+    /// other.
     fn mention_short(&self, key: &PublicKey) {
         let (bits, least) = (key.bits(), PublicKey::MIN_JWE_BITS);
         if bits >= least {
@@ -81,12 +81,13 @@ impl Resealer {
         if said.as_ref() != Some(key) {
             tracing::warn!(
                 event = "jwe_key_short", machine = %self.reseal.machine, bits, least,
-                "bodies are encrypted as JWE for a key that is too short (RFC 7518 4.3); give the machine a longer one"
+                "the recipient's key is shorter than JWE requires (RFC 7518 4.3) and is used anyway; give the \
+                 machine a longer key"
             );
         }
     }
 
-    /// Encrypts the body of `message`, which has been opened, or what it was converted to.
+    /// Encrypts the decrypted body of `message`, or its converted form.
     pub(in crate::bridge) async fn seal(
         &self,
         key: &ResealKey,
@@ -111,7 +112,7 @@ impl Resealer {
     }
 }
 
-/// The message with another body, which its signature does not cover.
+/// Returns the message with a new body, and without the signature, which no longer matches.
 fn unsigned(message: &UserMessage, body: Bytes) -> UserMessage {
     let mut message = message.clone();
     (message.security, message.multi_queue) = (None, None);
@@ -119,7 +120,7 @@ fn unsigned(message: &UserMessage, body: Bytes) -> UserMessage {
     message
 }
 
-/// The message as it was before it was encrypted, its signature still in it.
+/// Returns the message as it was before encryption, including its signature.
 fn in_clear(message: &UserMessage, body: &ClearBody) -> UserMessage {
     let mut message = message.clone();
     let body_type = message.properties.body_type;

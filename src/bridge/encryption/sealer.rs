@@ -11,20 +11,20 @@ use crate::security::{
     SignatureForm, SignatureVersion, Signer,
 };
 
-/// What this queue manager signs with.
+/// The signing key and certificate of this queue manager.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// Its key.
+    /// The private key.
     pub key: PrivateKey,
-    /// The certificate with the public half.
+    /// The certificate with the matching public key.
     pub certificate: Certificate,
 }
 
-/// Signs and encrypts what is sent from here (MS-MQQB 3.1.7.1.4, 3.1.7.1.5). Cheap to clone.
+/// Signs and encrypts outgoing MSMQ messages (MS-MQQB 3.1.7.1.4, 3.1.7.1.5). Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Sealer(Arc<Inner>);
 
-/// What a sealer does where blocking is allowed.
+/// The shared state for signing and encrypting on the CPU pool.
 #[derive(Debug)]
 pub(crate) struct Inner {
     own: Guid,
@@ -35,20 +35,20 @@ pub(crate) struct Inner {
     clock: Clock,
 }
 
-/// Why a message does not go out as its route wants it.
+/// The reason why a message cannot be signed or encrypted as its route requires.
 #[derive(Debug)]
 pub(crate) enum Unsealed {
-    /// It never will, and the fault is its own.
+    /// A permanent error caused by the message itself.
     Refused(String),
-    /// Its destination lacks something that the configuration or the directory can give it.
+    /// The destination lacks an entry or key in the configuration or the directory.
     Lacking(String),
-    /// Nobody can say now, or the bridge itself lacks something.
+    /// A transient error, or the bridge's own credentials are missing.
     Later(String),
 }
 
 impl Unsealed {
-    /// Whether the message waits. What its destination lacks is waited for where a route has no other one; where each message
-    /// names its own, it would keep back those for all others.
+    /// Returns whether the message waits and is retried. A missing destination key is waited for only on a route with a
+    /// fixed destination; otherwise it would block the messages for all other destinations.
     pub(crate) const fn is_waited_for(&self, destination: &Destination) -> bool {
         match self {
             Self::Refused(_) => false,
@@ -57,7 +57,7 @@ impl Unsealed {
         }
     }
 
-    /// In words.
+    /// Returns the reason as text.
     pub(crate) fn into_reason(self) -> String {
         match self {
             Self::Refused(reason) | Self::Lacking(reason) | Self::Later(reason) => reason,
@@ -65,7 +65,7 @@ impl Unsealed {
     }
 }
 
-/// Whom a body is encrypted for.
+/// The machine, key and cipher for which a body is encrypted.
 #[derive(Clone, Debug)]
 pub(crate) struct Receiver {
     pub(crate) machine: Guid,
@@ -93,13 +93,13 @@ impl Sealer {
         Self(Arc::new(Inner { own, credentials, locator, keys, processors, clock }))
     }
 
-    /// Signs with these from now on.
+    /// Replaces the signing credentials.
     pub(crate) fn replace(&self, credentials: Option<Credentials>) {
         *self.0.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials.map(Arc::new);
     }
 
-    /// The message as its route wants it: signed by this queue manager, then encrypted for the machine of
-    /// `destination`. Everything else of it must be complete.
+    /// Signs the message as this queue manager, then encrypts it for the machine of `destination`, as `protection`
+    /// requires. All other fields must be final.
     pub(crate) async fn seal(
         &self,
         mut message: UserMessage,
@@ -119,8 +119,8 @@ impl Sealer {
             if let Some(receiver) = receiver {
                 inner.encrypt(&mut message, &receiver).map_err(|why| match why {
                     CannotSeal::Failed => Unsealed::Later(why.to_string()),
-                    CannotSeal::NoSuchCipher { .. } => Unsealed::Lacking(format!("it can't be encrypted: {why}")),
-                    CannotSeal::Encrypted => Unsealed::Refused(format!("it can't be encrypted: {why}")),
+                    CannotSeal::NoSuchCipher { .. } => Unsealed::Lacking(format!("cannot encrypt the message: {why}")),
+                    CannotSeal::Encrypted => Unsealed::Refused(format!("cannot encrypt the message: {why}")),
                 })?;
             }
             Ok(message)
@@ -128,7 +128,7 @@ impl Sealer {
         sealed.await.unwrap_or_else(|| Err(Unsealed::Later("the bridge is stopping".to_owned())))
     }
 
-    /// Whether there is what any message of a route takes, wherever its route says where it goes.
+    /// Checks that a route has its signing credentials and, for a fixed destination, the recipient's key.
     pub(crate) async fn check(&self, destination: &Destination, protection: Protection) -> Result<(), Unsealed> {
         let Protection::Own { sign, encrypt } = protection else { return Ok(()) };
         if let (Some(cipher), Destination::Fixed(name)) = (encrypt, destination) {
@@ -140,7 +140,7 @@ impl Sealer {
         Ok(())
     }
 
-    /// Does `work` where blocking is allowed, as soon as it is its turn. `None` only when the runtime ends.
+    /// Runs `work` on the CPU pool. Returns `None` only if the runtime is shutting down.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Inner) -> T + Send + 'static,
@@ -156,17 +156,17 @@ impl Sealer {
     async fn receiver(&self, destination: &FormatName, cipher: Cipher) -> Result<Receiver, Unsealed> {
         let machine = self.0.locator.machine(destination).await?.ok_or_else(|| {
             Unsealed::Lacking(format!(
-                "it can't be encrypted: the directory has no machine of {destination} (by its name, not by an address), \
-                 and so no key for it"
+                "cannot encrypt the message: the directory has no machine for {destination}, and so no key; the \
+                 destination must give the machine's name, not its address"
             ))
         })?;
         Receiver::of(&machine, cipher).map_err(|why| no_key(&machine, &why))
     }
 }
 
-/// Of a machine whose published keys are damaged nobody knows whether it has one.
+/// Treats a missing key as transient if the machine's published keys are damaged, because it may have one.
 fn no_key(machine: &Machine, why: &NoKey) -> Unsealed {
-    let why = format!("it can't be encrypted: {why}");
+    let why = format!("cannot encrypt the message: {why}");
     if machine.has_damaged_keys { Unsealed::Later(why) } else { Unsealed::Lacking(why) }
 }
 
@@ -174,7 +174,7 @@ impl Inner {
     fn credentials(&self) -> Result<Arc<Credentials>, Unsealed> {
         let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
         credentials
-            .ok_or_else(|| Unsealed::Later("it can't be signed: there is no certificate to sign with".to_owned()))
+            .ok_or_else(|| Unsealed::Later("cannot sign the message: the bridge has no signing certificate".to_owned()))
     }
 
     fn sign(&self, message: &mut UserMessage, form: SignatureForm) -> Result<(), Unsealed> {
@@ -189,13 +189,13 @@ impl Inner {
         let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
         signer.sign(message, SignatureVersion::V2, &mut rand::rng()).map_err(|why| match why {
             CannotSign::Failed(_) => Unsealed::Later(why.to_string()),
-            // The bridge's own, and no message's.
-            CannotSign::OtherKey => Unsealed::Later(format!("it can't be signed: {why}")),
-            why => Unsealed::Refused(format!("it can't be signed: {why}")),
+            // The bridge's credentials are at fault, not the message.
+            CannotSign::OtherKey => Unsealed::Later(format!("cannot sign the message: {why}")),
+            why => Unsealed::Refused(format!("cannot sign the message: {why}")),
         })
     }
 
-    /// Encrypts the body for `receiver`, with a key that was made for it lately or now.
+    /// Encrypts the body for `receiver`, with a cached or newly generated symmetric key.
     pub(crate) fn encrypt(&self, message: &mut UserMessage, receiver: &Receiver) -> Result<(), CannotSeal> {
         let Receiver { machine, key, provider, cipher } = receiver;
         let key = self.keys.key_for(*machine, key, *provider, *cipher, self.clock.now(), &mut rand::rng());
@@ -204,7 +204,7 @@ impl Inner {
 }
 
 impl Receiver {
-    /// The machine, with its key for a cipher.
+    /// Selects the machine's public key for `cipher`.
     pub(crate) fn of(machine: &Machine, cipher: Cipher) -> Result<Self, NoKey> {
         let (provider, key) = machine.key_for(cipher)?;
         Ok(Self { machine: machine.guid, key: key.clone(), provider, cipher })
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
     use crate::directory::PublicKeys;
 
-    /// Somebody reads it at three in the morning.
+    /// The error must tell the operator which machine lacks which key.
     #[test]
     fn a_machine_without_the_key_is_named() {
         let key = |bits| {

@@ -1,4 +1,4 @@
-//! Which queue has which route, and by which names.
+//! The route table, which maps every name of a queue to its route.
 
 pub(super) mod admission;
 pub(super) mod foreign;
@@ -35,56 +35,58 @@ use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, 
 use crate::store::{Keep, QueueId, Store, StoreError};
 use crate::telemetry::RouteCounters;
 
-/// A route that runs.
+/// The runtime state of a route from MSMQ to a broker.
 #[derive(Debug)]
 pub struct RouteEntry {
-    /// What the operator asked for.
+    /// The route's configuration.
     pub config: config::Route,
     /// The settings that `config` has no field for.
     pub(crate) options: RouteOptions,
-    /// The foreign computer that has its queue.
+    /// The foreign computer that owns the queue, if any.
     pub(super) computer: Option<Arc<Computer>>,
-    /// Its queue as operators name it, with the foreign computer.
+    /// The queue's display name, including the foreign computer.
     pub(super) queue_name: String,
-    /// The same in lower case, as the store has it.
+    /// The queue's name in the store: `queue_name` in lower case.
     pub(super) path: String,
-    /// Its queue in the store.
+    /// The queue's ID in the store.
     pub queue: QueueId,
-    /// The number in `PRIVATE=guid\number` that the route or the store gives it; senders may use that of the directory, too.
+    /// The number in `PRIVATE=guid\number`, configured or assigned by the store. Senders may also use the directory's
+    /// number.
     pub private_id: u32,
-    /// The identifier in `PUBLIC=guid` that the route or its name gives it; senders may use that of the directory, too.
+    /// The GUID in `PUBLIC=guid`, configured or derived from the queue's name. Senders may also use the directory's
+    /// GUID.
     pub guid: Guid,
-    /// Forgiven when a sender's clock is judged.
+    /// Tolerance for the sender's clock in expiry checks.
     pub clock_skew: Duration,
-    /// What the bridge does with what is inside.
+    /// Whether and how the route decrypts bodies.
     pub handling: Handling,
-    /// What a signature must be worth.
+    /// The minimum requirements for signatures.
     pub signatures: SignaturePolicy,
-    /// Whose certificates count beside those in the directory; `None`: everybody's.
+    /// The authorities trusted in addition to the directory; `None` accepts any certificate.
     pub trust: Option<Trust>,
-    /// Who may send, by the route and by the directory: every list must let the sender in. None for everyone. A directory
-    /// that is read anew may say something else.
+    /// The access lists from the route and the directory. A sender must be allowed by all of them; no list allows
+    /// everyone. Replaced when the directory is reloaded.
     pub access: Live<Vec<(SendersList, AccessList)>>,
-    /// What it is in a directory that is kept elsewhere, whose list is asked for with each message.
+    /// The queue's object in an external directory, whose access list is looked up for each message.
     pub object: Option<Arc<QueueObject>>,
-    /// Where replies to its messages go.
+    /// Maps the response queues of messages to reply addresses.
     pub replies: Live<ReplyAddresses>,
-    /// What it has done.
+    /// The route's counters.
     pub counters: Arc<RouteCounters>,
-    /// For copies of what was forwarded.
+    /// The journal that receives copies of forwarded messages.
     pub(super) journal: Option<Keep>,
-    /// Whose turn it is with the messages of its queue.
+    /// The lock that the forwarder and operators take to read the queue.
     pub(super) floor: Floor,
-    /// Whether its broker keeps up.
+    /// Tracks whether the broker confirms fast enough to skip disk writes.
     pub(super) pace: Pace,
     /// Bodies that admission has decrypted for the forwarder.
     pub(super) decrypted: DecryptedBodies,
-    /// What directories have had of the queues here.
+    /// The queue GUIDs and numbers learned from directories.
     pub(super) records: Records,
 }
 
 impl RouteEntry {
-    /// Makes a route ready. What is known of its queue and counted under its name goes on.
+    /// Builds a route's entry, keeping the queue state and counters from the previous table.
     fn begin(
         config: config::Route,
         options: &Options,
@@ -145,7 +147,8 @@ impl RouteEntry {
         })
     }
 
-    /// The names that senders can use besides the direct one, on the queue manager `own`: private queues have no public one.
+    /// Returns the queue's format names other than the direct one, on the queue manager `own`. Private queues have no
+    /// public name.
     pub(super) fn format_names(&self, own: Guid) -> Vec<FormatName> {
         let (from, path) = (&self.config.from, self.path());
         let id = from.private_id.or_else(|| self.records.private_id_of(&path)).unwrap_or(self.private_id);
@@ -156,59 +159,58 @@ impl RouteEntry {
         std::iter::once(private).chain(public).collect()
     }
 
-    /// Its queue, as the store knows it.
+    /// Returns the queue's name in the store.
     pub(super) fn path(&self) -> String {
         self.path.clone()
     }
 
-    /// The GUID of the queue manager that has its queue; `own` is the bridge's.
+    /// Returns the GUID of the queue manager that owns the queue; `own` is the bridge's.
     pub(super) fn queue_manager(&self, own: Guid) -> Guid {
         self.computer.as_ref().map_or(own, |computer| computer.current_guid(&self.records))
     }
 
-    /// The name of that queue manager; `own` is the bridge's.
+    /// Returns the name of the queue manager that owns the queue; `own` is the bridge's.
     fn machine<'a>(&'a self, own: &'a str) -> &'a str {
         self.computer.as_ref().map_or(own, |computer| &computer.config.name)
     }
 
-    /// What [`Self::path`] begins with for a foreign computer; otherwise empty.
+    /// Returns the foreign computer's prefix of [`Self::path`]; empty for the bridge's own queues.
     pub(super) fn prefix(&self) -> &str {
         self.computer.as_ref().map_or("", |computer| &computer.prefix)
     }
 
-    /// The name of a sub-queue of its queue, as the store knows it.
+    /// Returns the store's name for a sub-queue of the route's queue.
     pub(super) fn sub_queue(&self, name: &str) -> String {
         format!("{};{name}", self.path())
     }
 }
 
-/// What the directory says of who may send to a queue of ours.
+/// The directory's access control for a local queue.
 #[derive(Clone, Debug)]
 pub enum Listed {
-    /// This, until the directory is read anew.
+    /// A fixed access list, valid until the directory is reloaded.
     List(AccessList),
-    /// It has to be asked each time, by this name.
+    /// The access list must be looked up for each message under this path.
     At(PathName),
 }
 
-/// The route's security mode. A transparent route has nothing to open a body with: it can't be forgotten to pass it on as
-/// it came.
+/// The route's security mode. A transparent route has no decryptor, so it cannot decrypt a body by mistake.
 #[derive(Clone, Debug)]
 pub enum Handling {
-    /// Bodies pass as they came.
+    /// Bodies are forwarded unchanged.
     Transparent,
-    /// Bodies are opened.
+    /// Encrypted bodies are decrypted.
     NonTransparent {
-        /// What opens them.
+        /// Decrypts the bodies.
         opener: Opener,
-        /// Which ones.
+        /// The allowed ciphers and key sizes.
         ciphers: CipherPolicy,
-        /// What encrypts them again, where the route asks for that.
+        /// Re-encrypts the bodies, if the route is configured to.
         resealer: Option<Resealer>,
     },
 }
 
-/// The routes by every name that a sender can use.
+/// The routes, indexed by every name that a sender can use.
 #[derive(Clone, Debug, Default)]
 pub struct RouteTable {
     entries: Vec<Arc<RouteEntry>>,
@@ -224,67 +226,69 @@ pub struct RouteTable {
     source: Source,
 }
 
-/// What all routes stand on.
+/// The settings and services shared by all routes.
 #[derive(Clone, Debug)]
 pub struct Foundation {
-    /// This queue manager.
+    /// The GUID of this queue manager.
     pub own: Guid,
-    /// Forgiven when a sender's clock is judged.
+    /// Tolerance for the sender's clock in expiry checks.
     pub clock_skew: Duration,
-    /// Where their queues are.
+    /// The store that holds the routes' queues.
     pub store: Store,
-    /// Where replies go.
+    /// Maps the response queues of messages to reply addresses.
     pub replies: Live<ReplyAddresses>,
-    /// What opens bodies.
+    /// Decrypts bodies.
     pub opener: Opener,
-    /// What encrypts them again.
+    /// Re-encrypts bodies.
     pub sealer: Sealer,
 }
 
-/// The routes contradict each other.
+/// An error while building the route table.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteTableError {
-    /// The store has no room for a queue.
+    /// The store cannot create or open a queue.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The authorities that a route trusts can't be read.
+    /// The certificates in a route's `from.trust` cannot be read.
     #[error("route {route}: from.trust: {why}")]
     Trust {
-        /// The route.
+        /// The route's name.
         route: String,
-        /// A sentence about a file.
+        /// Which file failed, and why.
         why: String,
     },
-    /// Making them ready has come to no end.
-    #[error("the routes could not be made ready: {0}; this is a defect, please report it")]
+    /// The task that builds the table panicked or was cancelled.
+    #[error("cannot build the route table: {0}; this is a bug, please report it")]
     Lost(String),
-    /// Two queues would have one number.
+    /// Two routes have the same private queue number.
     #[error(
-        "route {second}: the private queue number {id:#x} belongs to route {first}; set from.private_id to a free one"
+        "route {second}: the private queue number {id:#x} belongs to route {first}; set from.private_id to an \
+         unused number"
     )]
     PrivateId {
-        /// The number.
+        /// The private queue number.
         id: u32,
-        /// Who has it.
+        /// The route that already has the number.
         first: String,
-        /// Who wants it.
+        /// The route that conflicts with it.
         second: String,
     },
 }
 
-/// Private queue numbers that the configuration does not fix begin here: below are MSMQ's own queues, such as
-/// `order_queue$` with 4.
+/// The first automatically assigned private queue number. Lower ones are for MSMQ's own queues, such as 4 for
+/// `order_queue$`.
 pub const FIRST_PRIVATE_ID: u32 = 0x100;
-/// In those of new queues whose number senders know as another one's, by a directory.
+/// Bit set in a new queue's number if a directory already lists that number for another queue.
 const ANOTHER_NUMBER: u32 = 0x4000_0000;
 
-/// The number of a queue that the configuration gives none. `id` is the store's number for it.
+/// Returns the private queue number for a queue that has none configured. `id` is the store's number for it.
 pub(super) fn private_id(id: u32, path: &str, records: &Records) -> u32 {
     let is_another_ones = records.queue_of_private_id(prefix_of(path), id).is_some_and(|known| known != path);
     if is_another_ones { id | ANOTHER_NUMBER } else { id }
 }
 
-/// Asks for all new queues at once, so that they share their commits. [`RouteEntry::begin`] waits for each and reports a failure.
+/// Requests all new queues at once, so that they share commits. [`RouteEntry::begin`] waits for each and reports
+/// failures.
 fn request_queues(routes: &[config::Route], options: &Options, store: &Store) {
     for route in routes {
         let path = options.foreign.queue_name(route).to_lowercase();
@@ -296,16 +300,15 @@ fn request_queues(routes: &[config::Route], options: &Options, store: &Store) {
 }
 
 impl RouteTable {
-    /// Makes the routes ready: each gets its queue in the store and the numbers that its names need. Those that the
-    /// configuration does not fix follow from the queue's number in the store and from our own identifier, and so
-    /// stay what they are.
+    /// Builds the table, creating each route's queue in the store. Queue numbers and GUIDs that are not configured are
+    /// derived from the queue's number in the store and this queue manager's GUID, so they are stable.
     ///
-    /// What is as it was `before` stays the very same entry, unless it has to be `renewed`; and a queue that was there before
-    /// keeps what is known of it. For those that stay, what the directory has `listed` is not in force before
+    /// A route that is unchanged from `before` keeps its entry, unless `renewed` returns `true` for it, and an existing
+    /// queue keeps its state. For entries that are kept, the access lists in `listed` take effect only with
     /// `RouteTable::list`.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// Returns every error found.
     pub fn build(
         routes: Vec<config::Route>,
         on: &Foundation,
@@ -316,7 +319,7 @@ impl RouteTable {
         Self::build_with(routes, &Options::default(), on, listed, before, renewed)
     }
 
-    /// [`Self::build`] with the options of the routes.
+    /// Like [`Self::build`], with per-route options.
     pub(crate) fn build_with(
         routes: Vec<config::Route>,
         options: &Options,
@@ -372,8 +375,8 @@ impl RouteTable {
         Ok(())
     }
 
-    /// Lets in whom the routes and what the directory has `listed` let in, and nobody else. For the rest the directory is asked
-    /// anew.
+    /// Replaces each route's access lists with those from its configuration and `listed`, and refreshes the entries
+    /// from an external directory.
     pub(super) fn list(&self, listed: &BTreeMap<String, Listed>) {
         for entry in &self.entries {
             entry.access.replace(access_lists(&entry.config, listed.get(&entry.path)));
@@ -381,37 +384,38 @@ impl RouteTable {
         self.source.ask_anew(self);
     }
 
-    /// What directories have had of the queues here.
+    /// Returns the queue GUIDs and numbers learned from directories.
     pub(super) const fn records(&self) -> &Records {
         &self.records
     }
 
-    /// Where that is asked for.
+    /// Returns the directory source from which queue GUIDs and numbers are learned.
     pub(super) const fn source(&self) -> &Source {
         &self.source
     }
 
-    /// All routes, in the order of their names.
+    /// Returns all routes, sorted by name.
     pub fn entries(&self) -> &[Arc<RouteEntry>] {
         &self.entries
     }
 
-    /// Whose turn it is with the queues.
+    /// Returns the reader locks of the queues.
     pub(super) const fn floors(&self) -> &Floors {
         &self.floors
     }
 
-    /// The route of a queue that is named by its path on this machine, in any case.
+    /// Returns the route of a local queue path, ignoring case.
     pub fn by_path(&self, path: &QueuePath) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_path.get(&path.to_string().to_lowercase())?)
     }
 
-    /// The route of `PRIVATE=own\id`. What a route or the store gives counts before what a directory has or had.
+    /// Returns the route of `PRIVATE=own\id`. Configured and store-assigned numbers take precedence over those from a
+    /// directory.
     pub fn by_private_id(&self, id: u32) -> Option<&Arc<RouteEntry>> {
         self.by_number("", id)
     }
 
-    /// The same on the computer with this prefix.
+    /// Returns the route of a private queue number on the computer with this prefix.
     pub(super) fn by_number(&self, prefix: &str, id: u32) -> Option<&Arc<RouteEntry>> {
         self.numbered(prefix, id).or_else(|| self.of_path(&self.records.queue_of_private_id(prefix, id)?))
     }
@@ -420,60 +424,64 @@ impl RouteTable {
         &self.foreign
     }
 
-    /// The name in the store of the queue that a direct name means, if it is for this bridge.
+    /// Returns the store's name for the queue of a direct name, assuming that it is addressed to this bridge.
     pub(super) fn path_of(&self, name: &DirectName) -> String {
         let prefix = self.foreign.of_direct(name).map_or("", |computer| &computer.prefix);
         format!("{prefix}{}", name.queue).to_lowercase()
     }
 
-    /// The route to which itself or the store gives this number.
+    /// Returns the route with this configured or store-assigned number, ignoring directories.
     pub(super) fn numbered(&self, prefix: &str, id: u32) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_private_id.get(&(prefix.to_owned(), id))?)
     }
 
-    /// The route of `PUBLIC=guid`, the same way.
+    /// Returns the route of `PUBLIC=guid`. Configured and derived GUIDs take precedence over those from a directory.
     pub fn by_guid(&self, guid: Guid) -> Option<&Arc<RouteEntry>> {
         let given = self.by_guid.get(&guid).and_then(|index| self.entries.get(*index));
         given.or_else(|| self.of_path(&self.records.queue_of_guid(guid)?))
     }
 
-    /// The route of this name.
+    /// Returns the route with this name.
     pub(super) fn by_name(&self, name: &str) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_name.get(name)?)
     }
 
-    /// The route of a queue of the store.
+    /// Returns the route of a queue ID in the store.
     pub(super) fn by_queue(&self, queue: QueueId) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_queue.get(&queue)?)
     }
 
-    /// The route of a queue by its name in the store.
+    /// Returns the route of a queue name in the store.
     pub(super) fn of_path(&self, path: &str) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_path.get(path)?)
     }
 
-    /// Why nobody can say now whether `PUBLIC=guid` is a queue of this machine; `None` when it is known.
+    /// Returns the reason if it cannot be determined yet whether `PUBLIC=guid` is a local queue.
     pub(super) fn undecided(&self, guid: Guid) -> Option<String> {
         let open = self.entries.iter().filter(|entry| entry.config.from.guid.is_none());
         let mut objects = open.filter_map(|entry| entry.object.as_ref());
         let (path, why) = objects.find_map(|object| Some((&object.path, object.silence()?)))?;
-        Some(format!("PUBLIC={guid:X} may be queue {path}, and the directory has not said so yet: {why}"))
+        Some(format!(
+            "cannot tell yet whether PUBLIC={guid:X} is queue {path}, because the directory has not answered: \
+             {why}"
+        ))
     }
 
-    /// The queue that the directory has as `PUBLIC=guid`, and that is another one here; nobody is asked for that.
+    /// Returns the queue that the directory lists as `PUBLIC=guid` although its route has another GUID. Uses cached
+    /// answers only.
     pub fn registered_as(&self, guid: Guid) -> Option<&PathName> {
         let objects = self.entries.iter().filter_map(|entry| entry.object.as_ref());
         objects.filter(|object| object.other_guid() == Some(guid)).map(|object| &object.path).next()
     }
 
-    /// The queue whose name comes nearest, when one comes near.
+    /// Returns the most similar queue name, if one is close enough to suggest.
     pub fn nearest(&self, path: &QueuePath) -> Option<String> {
         self.nearest_to(&path.to_string().to_lowercase())
     }
 
-    /// The same for a name in the store.
+    /// Like [`Self::nearest`], for a queue name in the store.
     pub(super) fn nearest_to(&self, wanted: &str) -> Option<String> {
-        // The most likely mistake of all.
+        // The most common mistake is to omit `private$\`.
         let (prefix, queue) = wanted.split_at(prefix_of(wanted).len());
         let private = format!("{prefix}private$\\{queue}");
         if self.by_path.contains_key(&private) {
@@ -522,7 +530,7 @@ fn trust(config: &config::Route) -> Result<Option<Trust>, RouteTableError> {
     read.map(Some).map_err(|why| RouteTableError::Trust { route: config.name.clone(), why })
 }
 
-/// Who may send by a route, and by what the directory has listed.
+/// Collects a route's access lists from its configuration and from the directory.
 fn access_lists(config: &config::Route, listed: Option<&Listed>) -> Vec<(SendersList, AccessList)> {
     let of_route = config.from.senders.access_list().map(|list| (SendersList::Route, list));
     let of_directory = match listed {
@@ -532,9 +540,8 @@ fn access_lists(config: &config::Route, listed: Option<&Listed>) -> Vec<(Senders
     of_route.into_iter().chain(of_directory).collect()
 }
 
-/// What the directory says of who may send to the queues of these routes of the queue manager `name`, by their paths in lower
-/// case. One that is kept elsewhere is not asked now: it need not be there when the bridge starts, and says something else
-/// tomorrow.
+/// Returns the directory's access control for these routes on the queue manager `name`, keyed by lower-case queue path.
+/// An external directory is not queried here: it may be unreachable at startup, and its answers change.
 pub(super) async fn listed_access(
     routes: &[config::Route],
     options: &Options,
@@ -548,7 +555,7 @@ pub(super) async fn listed_access(
         let machine = options.foreign.machine_of(&route.name, name).to_owned();
         let path = PathName { machine, queue: route.from.queue.clone() };
         if directory.is_kept_elsewhere() {
-            // Private queues are in none of those.
+            // External directories do not list private queues.
             if !path.is_private() {
                 listed.insert(identity, Listed::At(path));
             }
@@ -562,7 +569,7 @@ pub(super) async fn listed_access(
     Ok(listed)
 }
 
-/// Whether a queue of this path can be sent to from outside: journals and sub-queues can't.
+/// Returns whether other machines can send to this path. Journals, sub-queues and system queues are not destinations.
 pub(super) const fn is_destination(path: &QueuePath) -> bool {
     !matches!(
         path,

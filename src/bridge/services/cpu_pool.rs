@@ -3,41 +3,40 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The pool of processors for what takes long and waits for nothing: RSA, hashes and ciphers of long bodies, and what an
-/// operator wants to see. All that does such work shares it, and the last processor is not in it, so that everything else goes
-/// on. Work gets them in the order of asking. Cheap to clone.
+/// A pool for CPU-bound work: RSA, hashing and encrypting large bodies, and inspecting messages for operators. It
+/// leaves one CPU free for everything else. Jobs run in FIFO order. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Processors(Arc<Semaphore>);
 
 impl Processors {
-    /// All of this machine but one; at least one.
+    /// Creates a pool with all CPUs but one, and at least one.
     pub(crate) fn all_but_one() -> Self {
         Self::new(std::thread::available_parallelism().map_or(1, NonZeroUsize::get).saturating_sub(1))
     }
 
-    /// So many at once; at least one.
+    /// Creates a pool that runs `count` jobs at once, and at least one.
     pub(crate) fn new(count: usize) -> Self {
         Self(Arc::new(Semaphore::new(count.max(1))))
     }
 
-    /// Does `work` where blocking is allowed, when its turn has come. `None` when it panicked.
+    /// Waits for a permit, then runs `work` on a blocking thread. Returns `None` if it panicked.
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let permit = self.permit().await;
-        // It goes on when nobody waits for it any more, and so it has the permit itself.
+        // The job owns the permit, because it keeps running if the caller is cancelled.
         tokio::task::spawn_blocking(move || with(permit, work)).await.ok()
     }
 
-    /// The same on this thread, which may wait.
+    /// Blocks until a permit is free, then runs `work` on the current thread.
     pub(crate) fn run_here<T>(&self, work: impl FnOnce() -> T) -> T {
         with(futures_executor::block_on(self.permit()), work)
     }
 
-    /// `None` only of a semaphore that is closed, and this one never is.
+    /// Acquires a permit. `None` would mean a closed semaphore, which cannot happen.
     async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0).acquire_owned().await.ok()
     }
 
-    /// Nothing is done while this is kept.
+    /// Blocks the pool until the returned guard is dropped.
     #[cfg(test)]
     pub(crate) async fn stop(&self) -> impl Drop + use<> {
         let all = u32::try_from(self.0.available_permits()).unwrap_or(1);

@@ -5,26 +5,26 @@ use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 use crate::store::{Position, QueueId};
 
-/// A lock on the reading end of a queue that goes somewhere else: a route's, or one for another machine. While any
-/// is on its way whoever sends it, the forwarder or the courier, has the floor; an operator who moves or purges asks for it,
-/// and gets it once every message on its way is settled and removed. So nothing that was confirmed is moved, and nothing that
-/// was moved is handed over. Cheap to clone.
+/// The lock on the reading end of a route's queue or an outgoing queue. The forwarder or sender holds it while messages
+/// are in flight. An operator who moves or purges messages gets it once all of them are settled and removed, so that no
+/// confirmed message is moved and no moved message is sent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Floor {
     published: Arc<Mutex<Published>>,
     askers: watch::Sender<usize>,
 }
 
-/// Messages that were handed over and neither confirmed nor returned: published again, they are marked as repeats.
+/// Messages that were published but neither confirmed nor returned. They are marked as redelivered when published
+/// again.
 pub(crate) type Published = HashSet<Position>;
 
-/// The floor, as an operator has it.
+/// An operator's guard on a queue's reader lock.
 pub(crate) struct Taken {
     pub(crate) published: OwnedMutexGuard<Published>,
     _asks: Asks,
 }
 
-/// Counted as somebody who waits for the floor or has it.
+/// Counts an operator as waiting for or holding the lock, until dropped.
 struct Asks(watch::Sender<usize>);
 
 impl Floor {
@@ -32,17 +32,17 @@ impl Floor {
         Self { published: Arc::default(), askers: watch::Sender::new(0) }
     }
 
-    /// For whoever sends. Who asks first gets it first. Cancel safe.
+    /// Acquires the lock for a forwarder or sender, in FIFO order. Cancel safe.
     pub(crate) async fn enter(&self) -> OwnedMutexGuard<Published> {
         Arc::clone(&self.published).lock_owned().await
     }
 
-    /// How many operators ask for it or have it.
+    /// Subscribes to the number of operators who wait for or hold the lock.
     pub(crate) fn askers(&self) -> watch::Receiver<usize> {
         self.askers.subscribe()
     }
 
-    /// For an operator: what is on its way is finished first. Cancel safe.
+    /// Acquires the lock for an operator, after the messages in flight are settled. Cancel safe.
     pub(crate) async fn take(&self) -> Taken {
         self.askers.send_modify(|askers| *askers += 1);
         let asks = Asks(self.askers.clone());
@@ -50,8 +50,8 @@ impl Floor {
     }
 }
 
-/// The floors of the queues of routes. A queue keeps its own whatever becomes of its route: what one forwarder has handed over
-/// the next one knows. Cheap to clone.
+/// The reader locks of the routes' queues. A lock outlives its route, so that the next forwarder knows what the last
+/// one left unconfirmed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Floors(Arc<std::sync::Mutex<HashMap<QueueId, Floor>>>);
 
@@ -60,7 +60,7 @@ impl Floors {
         self.locked().entry(queue).or_insert_with(Floor::new).clone()
     }
 
-    /// Whether nothing that was handed over is without an answer, of all those that nobody sends any more.
+    /// Waits for each lock, and returns whether no queue has unconfirmed messages.
     pub(crate) async fn are_clean(&self) -> bool {
         let floors: Vec<_> = self.locked().values().cloned().collect();
         for floor in floors {
@@ -72,7 +72,7 @@ impl Floors {
     }
 
     fn locked(&self) -> std::sync::MutexGuard<'_, HashMap<QueueId, Floor>> {
-        // Each change is a single step.
+        // Poisoning is harmless: each update is a single step.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -83,10 +83,10 @@ impl Drop for Asks {
     }
 }
 
-/// Resolves when somebody asks for the floor. Cancel safe.
+/// Resolves when an operator requests the lock. Cancel safe.
 pub(crate) async fn asked_for(askers: &mut watch::Receiver<usize>) {
     if askers.wait_for(|askers| *askers > 0).await.is_err() {
-        // Nobody is left who could ask.
+        // The lock was dropped, so no request can come.
         std::future::pending::<()>().await;
     }
 }
