@@ -57,7 +57,7 @@ pub struct OpenerFigures {
 pub(crate) enum Asker {
     /// The bridge itself, for a message that was admitted.
     Route,
-    /// A sender at an address.
+    /// A sender, identified by its IP address.
     Sender { address: IpAddr, repute: Repute },
 }
 

@@ -1,4 +1,4 @@
-//! What the directory has of the queues here: the numbers that senders find there, who may send, and which messages.
+//! Tracks the directory's entries for local queues: their GUIDs and numbers, access lists and security requirements.
 
 mod records;
 
@@ -18,25 +18,25 @@ use crate::net::{Clock, Stop};
 pub(in crate::bridge) use self::records::Records;
 pub(super) use self::records::Shown;
 
-/// The object of a route's public queue in a directory that is kept elsewhere.
+/// The object of a route's public queue in an external directory, such as Active Directory.
 #[derive(Debug)]
 pub struct QueueObject {
-    /// By what it is asked for.
+    /// The path name under which it is looked up.
     pub path: PathName,
     known: Mutex<Known>,
 }
 
 #[derive(Debug)]
 struct Known {
-    /// What the directory said last: how it stands, and its identifier.
+    /// The latest lookup result: whether it matches the route, and the queue's GUID.
     last: Option<(Standing, Option<Guid>)>,
-    /// Whether the directory has ever shown it.
+    /// Whether the directory has ever returned the object.
     was_shown: bool,
-    /// Why the directory has said nothing since the bridge began or was told to ask anew; `None` when it has.
+    /// Why there is no answer since startup or the last refresh; `None` if the directory has answered.
     silence: Option<String>,
 }
 
-const BEING_ASKED: &str = "it is being asked";
+const BEING_ASKED: &str = "the lookup is in progress";
 
 impl QueueObject {
     pub(crate) fn new(path: PathName) -> Self {
@@ -44,14 +44,14 @@ impl QueueObject {
         Self { path, known: Mutex::new(known) }
     }
 
-    /// Takes what the directory called `directory` says of it. Warns when that is not as it should be and was not so before.
+    /// Records a lookup result, and warns if the object has just become missing or inconsistent with the route.
     fn note(&self, route: &RouteEntry, answer: Answer<Queue>, directory: &dyn Directory) -> Answer<Queue> {
         let mut known = self.known();
         let found = answer.inspect_err(|unavailable| known.silence = Some(unavailable.to_string()))?;
         known.silence = None;
         let guid = found.as_ref().and_then(|queue| queue.guid);
         let fixed = route.config.from.guid;
-        // Without one in the route the queue goes by the directory's.
+        // Without a configured GUID, the queue uses the directory's.
         let ours = fixed.or(guid).unwrap_or(route.guid);
         let standing = Standing::of_queue(found.as_deref(), ours);
         if known.last != Some((standing, guid)) {
@@ -79,43 +79,44 @@ impl QueueObject {
         match standing {
             Standing::Missing if was_shown => tracing::warn!(
                 event = "queue_not_in_directory", route = %route, queue = %self.path, reason = %self.hidden().reason,
-                "the directory shows the object of a public queue no more; what is sent to it stays with its senders"
+                "the directory no longer returns the object of a public queue; messages for it stay with their \
+                 senders"
             ),
             Standing::Missing => tracing::warn!(
                 event = "queue_not_in_directory", route = %route, queue = %self.path, reason = %complaint,
-                "the directory says nothing of who may send to a public queue"
+                "a public queue has no object in the directory, so no directory access list applies to it"
             ),
             Standing::Agrees | Standing::Differs(_) => tracing::warn!(
                 event = "guid_differs", route = %route, queue = %self.path, reason = %complaint,
-                "the directory has a queue under another identifier"
+                "the directory lists a different GUID for a queue"
             ),
         }
     }
 
-    /// That the directory has shown it and does not show it now. Whether somebody has deleted it, or has taken the right to read
-    /// it, or another domain controller does not have it yet, looks the same: that lets nobody in whom its list has kept out.
+    /// Returns the error for an object that has disappeared. Deletion, a revoked read permission and replication lag
+    /// look the same, so the queue must not open up to senders that its access list denied.
     fn hidden(&self) -> Unavailable {
         Unavailable {
             reason: format!(
-                "it has shown an object of queue {} and shows none now: give the login of [directory] the right to read it, or make \
-                 it again with mqbridge directory register; if it was deleted for good, write in_directory = false into [from] of \
-                 the route, and its senders alone decide",
+                "the object of queue {} was visible before and is now missing: give the [directory] account \
+                 permission to read it, or recreate it with mqbridge directory register; if it was deleted on \
+                 purpose, set in_directory = false in [from] of the route, so that only from.senders applies",
                 self.path
             ),
         }
     }
 
-    /// What it said before the bridge was told to ask anew may have changed.
+    /// Marks the last answer as stale until the next lookup.
     fn ask_anew(&self) {
         self.known().silence = Some(BEING_ASKED.to_owned());
     }
 
-    /// Why nobody can say now by which identifier the directory has it.
+    /// Returns the reason if the queue's GUID in the directory is not known yet.
     pub(crate) fn silence(&self) -> Option<String> {
         self.known().silence.clone()
     }
 
-    /// The identifier under which the directory has it, when the route fixes another one; nobody is asked for that.
+    /// Returns the directory's GUID for the queue if it differs from the configured one. Uses the last answer only.
     pub(crate) fn other_guid(&self) -> Option<Guid> {
         match self.known().last {
             Some((Standing::Differs(guid), _)) => Some(guid),
@@ -129,8 +130,8 @@ impl QueueObject {
 }
 
 impl RouteEntry {
-    /// What a directory that is kept elsewhere has of its queue; `None` when it never had anything. `is_anew` is for whoever is
-    /// about to refuse a message by it.
+    /// Looks up the route's queue in an external directory; `None` if it was never listed. Set `is_anew` to bypass the
+    /// cache before refusing a message.
     pub(crate) async fn ask(&self, directory: &dyn Directory, is_anew: bool) -> Answer<Queue> {
         let Some(object) = &self.object else { return Ok(None) };
         let answer = if is_anew {
@@ -144,22 +145,23 @@ impl RouteEntry {
     }
 }
 
-/// Where it is asked what there is of the queues here. Cheap to clone.
+/// The directory from which the entries of local queues are refreshed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Source(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The directory and the name of the queue manager, once the bridge runs.
+    /// The directory and the queue manager's name; set when the bridge starts.
     asked: OnceLock<(Arc<dyn Directory>, String)>,
-    /// Whose queues they are.
+    /// The routes whose queues are looked up.
     routes: Mutex<Vec<Arc<RouteEntry>>>,
     computers: Mutex<Computers>,
     is_to_ask: Notify,
 }
 
 impl Source {
-    /// Has the directory asked anew for the queues of these routes. One that is ours alone answers at once.
+    /// Refreshes the entries of these routes' queues: at once from a file directory, in the background from an external
+    /// one.
     pub(crate) fn ask_anew(&self, routes: &RouteTable) {
         let Some((directory, name)) = self.0.asked.get() else { return };
         if !directory.is_kept_elsewhere() {
@@ -178,7 +180,7 @@ impl Source {
     }
 }
 
-/// Takes over the numbers that a directory in memory has for the queues of these routes, but for those whose number is fixed.
+/// Adopts the queue GUIDs and numbers from an in-memory directory, except where they are fixed by the route.
 pub(crate) fn take_over(
     routes: &RouteTable,
     directory: &dyn Directory,
@@ -191,15 +193,18 @@ pub(crate) fn take_over(
         let path = PathName { machine: route.machine(name).to_owned(), queue: from.queue.clone() };
         let Some(Ok(Some(queue))) = directory.queue_by_path(&path).now_or_never() else { continue };
         let private_id = queue.private_id.filter(|_| !is_fixed(route));
-        // It stays with whom a route or the store gives it: senders may use it.
+        // A configured or store-assigned number keeps its queue, because senders may already use it.
         let other =
             private_id.and_then(|id| routes.numbered(route.prefix(), id)).filter(|other| !Arc::ptr_eq(other, route));
         if let (Some(id), Some(other)) = (private_id, other) {
-            let reason =
-                format!("{id} is the number of route {} here: give one of them another private_id", other.config.name);
+            let reason = format!(
+                "private queue number {id} already belongs to route {}; give one of the two queues another \
+                     private_id",
+                other.config.name
+            );
             tracing::warn!(
                 event = "number_taken", route = %route.config.name, queue = %path, reason = %reason,
-                "the directory has a private queue under the number of another one"
+                "the directory assigns a private queue a number that another queue already has"
             );
             route.records.release(route.prefix(), id);
         }
@@ -210,11 +215,11 @@ pub(crate) fn take_over(
         };
         route.records.learn(&route.path(), shown);
     }
-    // It is written all the same, and read anew with the directory.
+    // The write runs without being awaited. If it is lost, the values are read from the directory again.
     drop(routes.records().save());
 }
 
-/// Looks now and then at what a directory that is kept elsewhere has of ours. Nobody waits for that.
+/// Background task that periodically looks up the bridge's own objects in an external directory.
 pub(crate) struct OwnObjects {
     directory: Arc<dyn Directory>,
     source: Source,
@@ -223,14 +228,14 @@ pub(crate) struct OwnObjects {
     clock: Clock,
 }
 
-/// Between two looks. The directory's cache answers most of them.
+/// Interval between lookups. Most are answered from the directory cache.
 const EVERY: Duration = Duration::from_mins(1);
-/// The same while the directory can't be asked, and what is sent to identifiers that nobody knows waits for it.
+/// Retry interval while the directory is unavailable; messages for unknown GUIDs are held meanwhile.
 const WHILE_AWAY: Duration = Duration::from_secs(5);
 
 impl OwnObjects {
-    /// Those of the queue manager `name` and of the routes. What a directory that is ours alone has of them is known at once,
-    /// and when it is read anew.
+    /// Connects the routes to the directory, and returns the task for the queue manager `name` and its routes. Returns
+    /// `None` without an external directory: a file is read at once and on each reload.
     pub(crate) fn of(
         directory: Option<Arc<dyn Directory>>,
         routes: &Live<RouteTable>,
@@ -241,7 +246,7 @@ impl OwnObjects {
         let directory = directory?;
         let (table, name) = (routes.now(), name.to_owned());
         let source = table.source().clone();
-        // Nobody else has set it: these are the routes of one bridge.
+        // Cannot be set already, because the route table belongs to one bridge.
         let _ = source.0.asked.set((Arc::clone(&directory), name.clone()));
         source.ask_anew(&table);
         directory.is_kept_elsewhere().then(|| Self { directory, source, name, guid, clock })
@@ -264,7 +269,7 @@ impl OwnObjects {
         }
     }
 
-    /// What the directory can't say now it is asked the next time. Gives whether it has said everything.
+    /// Looks up all objects once. Returns whether the directory answered every query.
     async fn look(&self, before: &mut Standing) -> bool {
         if let Ok(machine) = self.directory.machine_by_name(&self.name).await {
             let standing = Standing::of_manager(machine.as_deref(), self.guid);
@@ -272,7 +277,7 @@ impl OwnObjects {
             if let Some(reason) = complaint.filter(|_| standing != *before) {
                 tracing::warn!(
                     event = "guid_differs", reason = %reason,
-                    "the directory has this queue manager under another identifier"
+                    "the directory lists a different GUID for this queue manager"
                 );
             }
             *before = standing;
@@ -281,7 +286,7 @@ impl OwnObjects {
         let knows_computers = computers.learn_guids(self.directory.as_ref()).await;
         let routes = self.source.routes();
         for route in &routes {
-            // What is wrong with it is said where it is noted.
+            // Problems are logged when the answer is recorded.
             let _ = route.ask(self.directory.as_ref(), false).await;
         }
         knows_computers

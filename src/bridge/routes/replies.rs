@@ -6,18 +6,18 @@ use crate::bridge::translate::LeadsTo;
 use crate::config::{Destination, ForeignComputers, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
-/// Where replies to a message go on the other side: the foreign address that leads to its response queue.
+/// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
 #[derive(Debug, Default)]
 pub struct ReplyAddresses {
-    /// By the response queue's name in lower case.
+    /// Broker queues by the response queue's lower-case format name.
     fixed: HashMap<String, String>,
-    /// The queue of a route that sends wherever its messages say.
+    /// The broker queue of a route that sends each message to its own reply-to address.
     anywhere: Option<String>,
 }
 
 impl ReplyAddresses {
-    /// Of these routes; the first one counts when several lead to a queue. `spellings` gives the other names that a
-    /// queue is known under.
+    /// Builds the map from these routes; the first one wins if several deliver to the same queue. `spellings` returns a
+    /// queue's other format names.
     pub fn new(routes: &[ReturnRoute], spellings: impl Fn(&FormatName) -> Vec<FormatName>) -> Self {
         let mut addresses = Self::default();
         for route in routes {
@@ -35,28 +35,28 @@ impl ReplyAddresses {
         addresses
     }
 
-    /// The foreign address for replies to `queue`.
+    /// Returns the broker address for replies to `queue`.
     pub fn of(&self, queue: &FormatName) -> Option<&str> {
         self.fixed.get(&identity(queue)).or(self.anywhere.as_ref()).map(String::as_str)
     }
 }
 
-/// The text by which two names are told apart: MSMQ compares them without regard to case.
+/// Returns the lookup key for a name. MSMQ compares names case-insensitively.
 fn identity(name: &FormatName) -> String {
     name.to_string().to_lowercase()
 }
 
-/// Which of our queues leads to which foreign address, of the routes whose routing key is fixed.
+/// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.
 #[derive(Debug, Default)]
 pub struct OwnQueues(HashMap<(String, String), FormatName>);
 
 impl OwnQueues {
-    /// Of these routes, as queues of the machine `name`.
+    /// Builds the map from these routes, as queues of the machine `name`.
     pub fn new(name: &str, routes: &[Route]) -> Self {
         Self::with_foreign(name, routes, &ForeignComputers::default())
     }
 
-    /// The same where some routes have queues of foreign computers.
+    /// Like [`Self::new`], where some queues belong to foreign computers.
     pub(crate) fn with_foreign(name: &str, routes: &[Route], foreign: &ForeignComputers) -> Self {
         let mut queues = HashMap::new();
         for route in routes {

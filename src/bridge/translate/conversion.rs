@@ -1,4 +1,4 @@
-//! Bodies in the form that `to.body` asks for.
+//! Converts bodies to the format that `to.body` selects.
 
 use std::fmt::Display;
 
@@ -12,12 +12,12 @@ use crate::mqqb::wire::MAX_PACKET_SIZE;
 /// Up to this size a conversion takes about as long as handing it to another thread.
 const INLINE_BYTES: usize = 8 * 1024;
 
-/// What became of a body on its way to AMQP.
+/// The result of converting a body for AMQP.
 #[derive(Debug)]
 pub(in crate::bridge) enum Conversion {
-    /// The route asks for none.
+    /// The route does not convert bodies.
     AsIs,
-    /// It is JSON or plain text already.
+    /// The body is already JSON or plain text.
     Needless {
         content_type: &'static str,
     },
@@ -42,7 +42,7 @@ impl Conversion {
         }
     }
 
-    /// The same, without blocking the runtime.
+    /// Like [`Self::of`], but converts large bodies on the CPU pool.
     pub(in crate::bridge) async fn run(body: Bytes, body_type: u32, wanted: Wanted, processors: &Processors) -> Self {
         by_size(body.len(), processors, move || Self::of(&body, body_type, wanted)).await.unwrap_or_else(Self::unread)
     }
@@ -52,7 +52,7 @@ impl Conversion {
     }
 }
 
-/// The delivery as if it had been published in the form for Windows, or why it has no such form.
+/// Returns the delivery with its body converted to the `target` format for Windows, or the reason why that failed.
 pub(in crate::bridge) async fn for_windows(
     incoming: &Incoming,
     target: Target,
@@ -79,7 +79,7 @@ async fn by_size<T: Send + 'static>(
     if size <= INLINE_BYTES {
         return Ok(convert());
     }
-    processors.run(convert).await.ok_or("its conversion was broken off")
+    processors.run(convert).await.ok_or("the conversion was aborted")
 }
 
 #[cfg(test)]

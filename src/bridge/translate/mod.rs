@@ -1,6 +1,6 @@
-//! The one place that knows both message worlds: the table "AMQP form of a message" of the interface, read forwards by
-//! [`to_amqp`] and backwards by [`to_msmq`]. Body, extension, label, identifiers, priority and application value come back
-//! byte for byte, unless a route converts bodies.
+//! Translates between MSMQ and AMQP messages; no other module knows both forms. [`to_amqp`] implements the manual's
+//! table "AMQP form of a message", and [`to_msmq`] its inverse. Body, extension, label, identifiers, priority and
+//! application value survive a round trip byte for byte, unless a route converts bodies.
 
 mod carried;
 mod conversion;

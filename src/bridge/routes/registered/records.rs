@@ -1,4 +1,5 @@
-//! What directories have had of the queues here, kept in the state: senders go on using it while no directory can be asked.
+//! Persists the queue GUIDs and numbers learned from directories, because senders keep using them while the directory
+//! is unreachable.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -12,7 +13,7 @@ use crate::bridge::routes::foreign::prefix_of;
 use crate::mqqb::wire::Guid;
 use crate::store::{Note, Store, StoreError, Subject};
 
-/// The records of all queues, by their paths in lower case. Cheap to clone; all clones see what is learnt.
+/// The GUIDs and numbers learned from directories, by lower-case queue path. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(in crate::bridge) struct Records(Arc<Inner>);
 
@@ -20,7 +21,7 @@ pub(in crate::bridge) struct Records(Arc<Inner>);
 struct Inner {
     store: Option<Store>,
     known: RwLock<Known>,
-    /// Whether something of it is not on disk: messages ask for that, and it is seldom so.
+    /// Whether any record is unsaved. Checked for each message, and rarely set.
     is_news: AtomicBool,
 }
 
@@ -28,30 +29,30 @@ struct Inner {
 struct Known {
     of: HashMap<String, Record>,
     by_guid: HashMap<Guid, String>,
-    /// By the prefix of the computer and the number.
+    /// Keyed by computer prefix and private queue number.
     by_private_id: HashMap<(String, u32), String>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Record {
-    /// Under which name in which directory it was there last.
+    /// The name and directory under which the queue was last seen.
     shown_as: Option<String>,
-    /// By which senders have known it, the newest first.
+    /// The GUIDs that senders may know for the queue, newest first.
     guids: Vec<Guid>,
     private_ids: Vec<u32>,
     is_saved: bool,
 }
 
-/// What a directory has of a queue.
+/// A queue's identifiers as listed in a directory.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::bridge::routes) struct Shown<'a> {
-    /// Its name, and that of the directory.
+    /// The queue's name and the directory's name.
     pub(in crate::bridge::routes) shown_as: &'a str,
     pub(in crate::bridge::routes) guid: Option<Guid>,
     pub(in crate::bridge::routes) private_id: Option<u32>,
 }
 
-/// A record on disk.
+/// The stored form of a record.
 #[derive(Debug, Deserialize, Serialize)]
 struct Saved {
     version: u8,
@@ -60,13 +61,13 @@ struct Saved {
     private_ids: Vec<u32>,
 }
 
-/// One of another version is as good as none.
+/// Format version. Records of another version are ignored.
 const VERSION: u8 = 1;
-/// Numbers of a queue that are kept.
+/// Maximum number of former GUIDs or numbers kept per queue.
 const MOST: usize = 16;
 
 impl Records {
-    /// Those of the state.
+    /// Loads the records from the store.
     pub(in crate::bridge) fn load(store: &Store) -> Result<Self, StoreError> {
         let mut known = Known::default();
         for (queue, value) in store.notes(Subject::Queue)? {
@@ -81,37 +82,37 @@ impl Records {
         Ok(Self(Arc::new(Inner { store: Some(store.clone()), known, is_news })))
     }
 
-    /// Whether they are those of a state.
+    /// Returns whether the records were loaded from a store.
     pub(in crate::bridge) fn are_loaded(&self) -> bool {
         self.0.store.is_some()
     }
 
-    /// The queue that a directory has or had as `PUBLIC=guid`.
+    /// Returns the queue that a directory lists, or once listed, as `PUBLIC=guid`.
     pub(in crate::bridge) fn queue_of_guid(&self, guid: Guid) -> Option<String> {
         self.known().by_guid.get(&guid).cloned()
     }
 
-    /// The queue that a directory has or had under this number, on the computer with this prefix.
+    /// Returns the queue that a directory lists, or once listed, under this number on the computer with this prefix.
     pub(in crate::bridge) fn queue_of_private_id(&self, prefix: &str, id: u32) -> Option<String> {
         self.known().by_private_id.get(&(prefix.to_owned(), id)).cloned()
     }
 
-    /// The last identifier that a directory had for a queue.
+    /// Returns the latest GUID that a directory listed for a queue.
     pub(in crate::bridge) fn guid_of(&self, queue: &str) -> Option<Guid> {
         self.known().of.get(queue)?.guids.first().copied()
     }
 
-    /// The last number that a directory had for a queue.
+    /// Returns the latest private queue number that a directory listed for a queue.
     pub(in crate::bridge) fn private_id_of(&self, queue: &str) -> Option<u32> {
         self.known().of.get(queue)?.private_ids.first().copied()
     }
 
-    /// Whether a queue was there under this name.
+    /// Returns whether the queue was last seen under this name.
     pub(super) fn was_shown(&self, queue: &str, shown_as: &str) -> bool {
         self.known().of.get(queue).is_some_and(|record| record.shown_as.as_deref() == Some(shown_as))
     }
 
-    /// Takes what a directory has of a queue now. A number is one queue's: what was another one's is that no more.
+    /// Records a queue's current identifiers. Each belongs to one queue, so it is removed from any previous owner.
     pub(in crate::bridge::routes) fn learn(&self, queue: &str, shown: Shown<'_>) {
         let mut known = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
         let Known { of, by_guid, by_private_id } = &mut *known;
@@ -142,7 +143,7 @@ impl Records {
         self.0.is_news.store(true, Ordering::Release);
     }
 
-    /// Takes a number from the queue that had it: a route has given it to another one.
+    /// Removes a number from its queue, because a route has assigned it to another one.
     pub(super) fn release(&self, prefix: &str, id: u32) {
         let mut known = self.known_mut();
         let Some(queue) = known.by_private_id.remove(&(prefix.to_owned(), id)) else { return };
@@ -153,7 +154,8 @@ impl Records {
         }
     }
 
-    /// Writes what is not on disk yet, at once; resolves when it is there. What can't be written is tried again the next time.
+    /// Starts writing the unsaved records, and resolves when the write ends. Failed records are retried by the next
+    /// call.
     pub(in crate::bridge::routes) fn save(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut unsaved = Vec::new();
         if self.0.is_news.swap(false, Ordering::AcqRel) {
@@ -168,7 +170,7 @@ impl Records {
         let records = self.clone();
         async move {
             let Some(written) = written else { return };
-            // The store says itself what is wrong with it.
+            // The store logs its own errors.
             if written.await.is_err() {
                 return records.0.is_news.store(true, Ordering::Release);
             }
@@ -190,7 +192,7 @@ impl Records {
     }
 }
 
-/// Makes a number the newest one of a queue, and takes it from another one that had it.
+/// Makes `number` the queue's newest one, and removes it from its previous owner.
 fn take<N: Copy + Eq, K: Eq + Hash>(
     of: &mut HashMap<String, Record>,
     by_number: &mut HashMap<K, String>,
@@ -223,7 +225,7 @@ impl Record {
         let Self { shown_as, guids, private_ids, is_saved: _ } = self.clone();
         let guids = guids.iter().map(ToString::to_string).collect();
         let saved = Saved { version: VERSION, shown_as, guids, private_ids };
-        // Text and numbers have a form in JSON.
+        // Serializing strings and numbers cannot fail.
         serde_json::to_vec(&saved).unwrap_or_default()
     }
 }
@@ -250,7 +252,7 @@ mod tests {
         records.learn("others", shown("b", Some(second), Some(10)));
         assert_eq!(records.queue_of_guid(second).as_deref(), Some("others"));
         assert_eq!((records.guid_of("orders"), records.private_id_of("orders")), (Some(first), Some(11)));
-        // There is no end of new ones.
+        // The number of remembered values is bounded.
         for id in 100..200 {
             records.learn("orders", shown("a", None, Some(id)));
         }

@@ -1,8 +1,8 @@
-//! Headers that messaging frameworks keep in the extension of MSMQ messages, as headers of AMQP and back.
+//! Translates between AMQP headers and the headers that messaging frameworks keep in the MSMQ extension.
 //!
-//! An extension is what its sender made it, and anybody may be the sender: what can't be read is passed on as it came, with a
-//! header that says so, and no message is lost, refused or held for it. Reading stops where the list ends, since senders hand
-//! over buffers with zeros or older bytes behind it.
+//! The extension is untrusted input. If it cannot be parsed, it is forwarded unchanged with a header that gives the
+//! reason; no message is lost, refused or held because of it. Parsing stops at the end of the list, because senders
+//! pass buffers with trailing zeros or stale bytes.
 
 mod nservicebus;
 mod packing;
@@ -20,35 +20,35 @@ pub use self::unpacking::{OMITTED, UNPARSED};
 /// More headers than any framework writes. An extension with more is not unpacked.
 pub const MAX_HEADERS: usize = 1024;
 
-/// Headers of a framework, in their order. A key occurs once: where it was repeated, the last value stands in the first
-/// one's place, as readers of JSON have it.
+/// A framework's headers, in order. Keys are unique: a repeated key keeps its first position and its last value, as in
+/// JSON parsers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FrameworkHeaders(Vec<(String, String)>);
 
 impl FrameworkHeaders {
-    /// The value of that key; upper and lower case are different.
+    /// Returns the value of `key`, which is case-sensitive.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|(present, _)| present == key).map(|(_, value)| value.as_str())
     }
 
-    /// Adds a header, unless its key is there.
+    /// Adds a header unless its key is already present.
     pub(super) fn complete(&mut self, key: &str, value: &str) {
         if self.get(key).is_none() {
             self.0.push((key.to_owned(), value.to_owned()));
         }
     }
 
-    /// How many there are.
+    /// Returns the number of headers.
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no headers.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All of them, in order.
+    /// Iterates over the headers in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
@@ -70,47 +70,47 @@ impl FromIterator<(String, String)> for FrameworkHeaders {
     }
 }
 
-/// Why an extension can't be read. Says nothing of what is in it.
+/// The reason why an extension cannot be parsed as framework headers. Never includes its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unparsed {
-    /// Other bytes than UTF-8 before the end of the list.
-    #[error("it is not UTF-8 from byte {0} on")]
+    /// Invalid UTF-8 before the end of the list.
+    #[error("invalid UTF-8 at byte {0}")]
     NotUtf8(usize),
-    /// The bytes end before the list does.
-    #[error("it is cut off")]
+    /// The extension ends before the list does.
+    #[error("the header list is truncated")]
     CutOff,
-    /// Not XML.
-    #[error("it is not well-formed XML at byte {0}")]
+    /// The XML is not well-formed.
+    #[error("malformed XML at byte {0}")]
     Xml(u64),
-    /// XML with something else in it.
-    #[error("its root element is not ArrayOfHeaderInfo")]
+    /// The XML is not a header list.
+    #[error("the XML root element is not ArrayOfHeaderInfo")]
     Root,
-    /// A document type, which could define entities.
-    #[error("it has a document type")]
+    /// The XML has a document type declaration, which could define entities.
+    #[error("XML document type declarations are not allowed")]
     DocumentType,
-    /// An entity that XML does not define by itself, or a character that does not exist.
-    #[error("it has a reference at byte {0} that stands for nothing")]
+    /// A reference to an undefined entity or an invalid character.
+    #[error("invalid XML entity or character reference at byte {0}")]
     Reference(u64),
-    /// Elements in elements in elements.
-    #[error("its elements are nested too deep")]
+    /// The elements are nested too deeply.
+    #[error("the XML elements are nested too deeply")]
     TooDeep,
     /// More headers than [`MAX_HEADERS`].
-    #[error("it has more than {MAX_HEADERS} headers")]
+    #[error("the list has more than {MAX_HEADERS} headers")]
     TooMany,
     /// Not JSON, or not an object.
-    #[error("it is no JSON object: line {line}, column {column}")]
+    #[error("not a JSON object: error at line {line}, column {column}")]
     Json {
-        /// The line, from 1.
+        /// The line of the error, counted from 1.
         line: usize,
-        /// The byte in it, from 1; 0 at its end.
+        /// The byte in that line, counted from 1; 0 at its end.
         column: usize,
     },
 }
 
-/// The headers in an extension of this framework. None in an empty one, or in a buffer of zeros.
+/// Parses the headers in an extension of this framework. An empty or all-zero extension has no headers.
 ///
 /// # Errors
-/// When it is no list of headers of that framework.
+/// Fails if the extension is not a header list of that framework.
 pub fn read(framework: Framework, extension: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
     content(extension).map_or_else(|| Ok(FrameworkHeaders::default()), |text| read_text(framework, text))
 }
@@ -122,7 +122,7 @@ fn read_text(framework: Framework, text: &[u8]) -> Result<FrameworkHeaders, Unpa
     }
 }
 
-/// The extension in which this framework finds these headers.
+/// Serializes headers as an extension in this framework's format.
 pub fn write(framework: Framework, headers: &FrameworkHeaders) -> Vec<u8> {
     match framework {
         Framework::NServiceBus => nservicebus::write(headers),
@@ -130,21 +130,21 @@ pub fn write(framework: Framework, headers: &FrameworkHeaders) -> Vec<u8> {
     }
 }
 
-/// The framework whose header list an extension is, or was meant to be, with what [`read`] makes of it; `None` for any other
-/// extension.
+/// Detects which framework wrote an extension, and returns it with the result of [`read`]. Returns `None` if the
+/// extension does not look like a header list.
 pub fn recognise(how: Unpack, extension: &[u8]) -> Option<(Framework, Result<FrameworkHeaders, Unparsed>)> {
     let text = content(extension)?;
     let framework = match how {
         Unpack::Only(framework) => framework,
         Unpack::Auto if nservicebus::is_meant(text) => Framework::NServiceBus,
-        // To know whether it is meant it has to be read.
+        // Detecting Rebus requires parsing the extension.
         Unpack::Auto => return rebus::read_what_is_meant(text).map(|headers| (Framework::Rebus, headers)),
     };
     Some((framework, read_text(framework, text)))
 }
 
-/// What is in the buffer: without a byte-order mark, which some versions wrote, and `None` when it holds zeros and blanks
-/// only.
+/// Strips the byte-order mark that some versions wrote, and leading whitespace. Returns `None` if only zeros and
+/// whitespace remain.
 fn content(extension: &[u8]) -> Option<&[u8]> {
     const MARK: &[u8] = b"\xEF\xBB\xBF";
     let text = extension.strip_prefix(MARK).unwrap_or(extension).trim_ascii_start();
@@ -177,7 +177,7 @@ mod tests {
         }
     }
 
-    /// No word of an extension that was never meant as a list of headers.
+    /// An extension that is not meant as a header list is not reported as unparsed.
     #[test]
     fn auto_recognises_what_a_framework_wrote_or_meant_to() {
         let utf16: Vec<u8> = "<ArrayOfHeaderInfo/>".encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -1,4 +1,4 @@
-//! From properties and headers of AMQP into an extension.
+//! Packs AMQP properties and headers into an MSMQ extension.
 
 use connector_api::{Incoming, Value};
 
@@ -8,15 +8,15 @@ use crate::bridge::translate::carried::render;
 use crate::config::Framework;
 use crate::mqqb::wire::MessageId;
 
-/// The header of `NServiceBus` that says what a message is for.
+/// The `NServiceBus` header with the message intent.
 pub(super) const INTENT: &str = "NServiceBus.MessageIntent";
-/// Its values. In MSMQ they are also application values, from 1.
+/// The message intents. In MSMQ they are also stored as the application value, numbered from 1.
 pub(super) const INTENTS: [&str; 5] = ["Send", "Publish", "Subscribe", "Unsubscribe", "Reply"];
 
-/// Set by every route from MSMQ, and by nobody else: it tells a message that comes back from one of the foreign system.
+/// Header that only routes from MSMQ set. It distinguishes a returning message from one that originated at the broker.
 const FROM_MSMQ: &str = "msmq-source-machine";
 
-/// The keys for what AMQP has properties for.
+/// A framework's header keys for the standard AMQP properties.
 pub(super) struct Keys {
     pub(super) message_id: &'static str,
     pub(super) correlation_id: &'static str,
@@ -41,8 +41,8 @@ pub(super) const fn keys(framework: Framework) -> Keys {
     }
 }
 
-/// The extension for a message that brings none: its headers, and for one that does not come from MSMQ its properties where
-/// no header says the same. Empty when that is nothing. `native` is the correlation id that the message gets in MSMQ.
+/// Builds the extension for a message that has none, from its headers. If the message did not come from MSMQ, its
+/// properties fill in missing headers. Empty if there are no headers. `native` is the message's MSMQ correlation ID.
 pub(in crate::bridge::translate) fn pack(
     incoming: &Incoming,
     framework: Framework,
@@ -74,7 +74,7 @@ pub(in crate::bridge::translate) fn pack(
     write(framework, &headers)
 }
 
-/// The application value that says what a message is for, for one that does not come from MSMQ and says it in its header.
+/// Returns the application value for the intent header of a message that did not come from MSMQ.
 pub(in crate::bridge::translate) fn intent(incoming: &Incoming) -> Option<u32> {
     let Some(Value::Text(given)) = incoming.headers.get(INTENT).filter(|_| !is_from_msmq(incoming)) else {
         return None;
@@ -86,7 +86,8 @@ fn is_from_msmq(incoming: &Incoming) -> bool {
     incoming.headers.get(FROM_MSMQ).is_some()
 }
 
-/// Frameworks know texts only: of anything else its JSON, as `carry_headers` writes it.
+/// Converts a header value to a string, the only type that frameworks support. Other types become JSON, as with
+/// `carry_headers`.
 fn text(value: &Value) -> String {
     match value {
         Value::Text(text) => text.clone(),

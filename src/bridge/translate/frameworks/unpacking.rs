@@ -1,4 +1,4 @@
-//! From the extension into headers of AMQP.
+//! Unpacks an MSMQ extension into AMQP headers.
 
 use connector_api::{Headers, Value};
 
@@ -7,13 +7,13 @@ use crate::bridge::translate::to_msmq::correlation;
 use crate::config::{AmqpTarget, Framework};
 use crate::mqqb::wire::UserMessage;
 
-/// The header that says why an extension could not be unpacked.
+/// The header that gives the reason why an extension could not be unpacked.
 pub const UNPARSED: &str = "msmq-headers-unparsed";
-/// The header that counts those that were left out.
+/// The header that gives the number of omitted framework headers.
 pub const OMITTED: &str = "msmq-headers-omitted";
 
-/// A header frame of AMQP holds all properties and headers, and is not split: what is in it for headers, at RabbitMQ's own
-/// `frame_max`. Which one a connection has is known to its connector only, and to nobody while there is none.
+/// Bytes available for headers. All AMQP properties and headers must fit into one frame. This assumes RabbitMQ's
+/// default `frame_max`, because only the connector knows the negotiated value, and only while connected.
 const ROOM: usize = 131_072 /* frame_max */
     - 8 /* frame: type, channel, size, end */
     - 14 /* class, weight, body size, property flags */
@@ -22,21 +22,21 @@ const ROOM: usize = 131_072 /* frame_max */
     - 4 /* length of the table */
     - 64 /* the two headers above */;
 
-/// The longest short string, as which AMQP carries names of headers and the correlation id.
+/// Maximum length of an AMQP short string, the type of header names and of the correlation ID.
 const SHORT_STRING: usize = 255;
 
-/// Names that RabbitMQ takes for orders: to send a copy to a queue of the sender's choice.
+/// Headers that make RabbitMQ route a copy to a queue of the sender's choice.
 const ORDERS: [&str; 2] = ["CC", "BCC"];
 
-/// Whether a name is neither this bridge's nor RabbitMQ's, so that a framework's header may have it.
+/// Returns whether a framework header may use this name, which must not be reserved by the bridge or RabbitMQ.
 pub(super) fn is_free(name: &str) -> bool {
     let begins = |prefix: &str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
     !begins("msmq-") && !begins("x-") && !ORDERS.iter().any(|order| name.eq_ignore_ascii_case(order))
 }
 
-/// Copies the headers in the message's extension behind those that it has already, as far as there is room. Returns the
-/// framework's own spelling of the correlation id, which its transport for RabbitMQ takes from the property and not from the
-/// headers; `None` when it does not say the same as the message's.
+/// Appends the headers in the message's extension to `headers`, as far as they fit. Returns the framework's spelling of
+/// the correlation ID if it equals the message's, because the framework's RabbitMQ transport reads it from the
+/// property.
 pub(in crate::bridge::translate) fn unpack(
     message: &UserMessage,
     target: &AmqpTarget,
@@ -58,7 +58,7 @@ pub(in crate::bridge::translate) fn unpack(
     own_spelling(message, framework, &found)
 }
 
-/// Versions up to 4 said in the application value alone what a message is for.
+/// Adds the intent header from the application value, where `NServiceBus` up to version 4 stored it.
 fn state_intent(message: &UserMessage, found: &mut FrameworkHeaders) {
     let number = usize::try_from(message.properties.app_specific).ok().and_then(|number| number.checked_sub(1));
     if let Some(intent) = number.and_then(|number| super::packing::INTENTS.get(number)) {
@@ -73,7 +73,7 @@ fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
     for (key, value) in found.iter() {
         let size = 1 /* length */ + key.len() + 1 /* type */ + 4 /* length */ + value.len();
         let is_name = (1..=SHORT_STRING).contains(&key.len()) && !key.contains('\0') && is_free(key);
-        // Shorter ones behind a long one may fit: a stack trace does not take the message's type with it.
+        // Keep going after a header that does not fit, so that a long stack trace does not displace the message type.
         if is_name && size <= room {
             room -= size;
             headers.set(key.to_owned(), Value::Text(value.to_owned()));
@@ -89,6 +89,6 @@ fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
 fn own_spelling(message: &UserMessage, framework: Framework, found: &FrameworkHeaders) -> Option<String> {
     let spelling = found.get(super::packing::keys(framework).correlation_id)?;
     let fits = (1..=SHORT_STRING).contains(&spelling.len());
-    // It comes back as the same 20 bytes, so that it may stand for them.
+    // Use it only if it converts back to the same 20 bytes.
     (fits && correlation(spelling) == message.properties.correlation_id).then(|| spelling.to_owned())
 }
