@@ -12,26 +12,26 @@ use crate::security::{BadSignature, ClearBody, Jwe, Provider};
 /// The longest AMQP routing key and the longest short string, in bytes.
 const SHORT_STRING: usize = 255;
 
-/// A message that has no form on the other side, however often it is tried.
+/// A permanent error in translating a message to AMQP.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Untranslatable {
     /// The routing key would be too long.
     #[error("its routing key would have {0} bytes; AMQP allows {SHORT_STRING}")]
     RoutingKey(usize),
-    /// The extension is too long and the route says to set such messages aside.
+    /// The extension is too long, and `to.extension_policy` dead-letters such messages.
     #[error("its extension has {size} bytes; to.extension_limit allows {limit}")]
     Extension {
-        /// Its size.
+        /// The extension's size in bytes.
         size: usize,
-        /// The limit.
+        /// The configured maximum in bytes.
         limit: u64,
     },
-    /// It was not read in time.
-    #[error("it expired in its queue: it had {limit} s to be received and is {age} s old")]
+    /// The message exceeded its `TimeToBeReceived`.
+    #[error("the message expired in its queue: it had {limit} s to be received and is {age} s old")]
     Expired {
-        /// Seconds since it was sent.
+        /// Seconds since the message was sent.
         age: u64,
-        /// What the sender gave it.
+        /// The sender's time limit in seconds.
         limit: u32,
     },
 }
@@ -39,50 +39,50 @@ pub enum Untranslatable {
 /// The content type of a JWE in compact form (RFC 7515 9.2.1).
 const JOSE: &str = "application/jose";
 
-/// What was found out about a message before it is translated.
+/// The processed body and authentication result of a message, as input to its translation.
 pub struct Found {
-    /// Its body, as its route hands it over.
+    /// The body as the route forwards it.
     pub contents: Contents,
-    /// What was proven of it when it came.
+    /// The authentication result from when the message arrived.
     pub marks: Marks,
 }
 
-/// What a route hands over of a body.
+/// The form in which a route forwards a body.
 #[derive(Debug)]
 pub enum Contents {
-    /// What came, with all evidence.
+    /// Unchanged, with its signature and encryption headers.
     AsItCame,
-    /// What is in it.
+    /// The plaintext.
     Clear(ClearBody),
-    /// What is in it, encrypted for another machine.
+    /// The plaintext, re-encrypted for another machine.
     Resealed(Resealed),
 }
 
-/// A body that was encrypted again.
+/// A re-encrypted body.
 #[derive(Debug)]
 pub enum Resealed {
-    /// As MSMQ does it.
+    /// Encrypted in MSMQ's format.
     Msmq {
-        /// The message with its other body.
+        /// The message with the re-encrypted body.
         message: Box<UserMessage>,
-        /// Whose key it was done with.
+        /// The cryptographic provider of the recipient's key.
         provider: Provider,
     },
-    /// As JWE.
+    /// Encrypted as a JWE.
     Jwe(Jwe),
 }
 
-/// How long a message has been here.
+/// When a message arrived, and how long it has been queued.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::bridge) struct Stay {
-    /// When it came, in seconds since 1970.
+    /// Arrival time in Unix seconds.
     pub(in crate::bridge) since: u64,
-    /// By our own clock.
+    /// Time in the queue, by the bridge's clock.
     pub(in crate::bridge) waited: Duration,
 }
 
-/// The AMQP form of a message of this route that comes `now`, in seconds since 1970; `redelivered` says that it was, or may have
-/// been, published before.
+/// Translates a message that arrives on `route` at `now` (Unix seconds) to AMQP. `redelivered` means that it may have
+/// been published before.
 pub fn to_amqp(
     message: &UserMessage,
     route: &RouteEntry,
@@ -99,7 +99,7 @@ pub fn to_amqp(
     forwarded(message, route, Stay { since: now, waited: Duration::ZERO }, redelivered, found, &conversion)
 }
 
-/// The same of a message that has waited here.
+/// Translates a queued message to AMQP, taking its waiting time and body conversion into account.
 pub(in crate::bridge) fn forwarded(
     message: &UserMessage,
     route: &RouteEntry,
@@ -183,7 +183,8 @@ pub(in crate::bridge) fn forwarded(
     })
 }
 
-/// A converted body has no body type: a route back to MSMQ would obey it.
+/// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
+/// apply it.
 fn body_headers(body_type: u32, conversion: &Conversion, headers: &mut Headers) {
     match conversion {
         Conversion::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
@@ -194,7 +195,7 @@ fn body_headers(body_type: u32, conversion: &Conversion, headers: &mut Headers) 
     }
 }
 
-/// Which of its sender's transactions a message is of, and whether it is the first and the last one of it.
+/// Builds the header table with the transaction's index and the first and last flags.
 fn transaction(header: &TransactionHeader) -> Headers {
     let mut table = Headers::new();
     table.set("index", Value::Int(i64::from(header.transaction_index())));
@@ -203,13 +204,13 @@ fn transaction(header: &TransactionHeader) -> Headers {
     table
 }
 
-/// Remaining milliseconds to be received; `None` for ever.
+/// Returns the remaining time to be received in milliseconds; `None` if unlimited.
 fn expiration(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Result<Option<u64>, Untranslatable> {
     let limit = message.user.time_to_be_received;
     if limit == BaseHeader::INFINITE || route.config.from.ignore_expiry {
         return Ok(None);
     }
-    // By two clocks, the sender's and ours.
+    // The time before arrival compares the sender's clock with the bridge's, so allow for skew.
     let before = Duration::from_secs(stay.since.saturating_sub(u64::from(message.user.sent_time)));
     let used = before.saturating_sub(route.clock_skew).saturating_add(stay.waited);
     match left(limit, used) {
@@ -218,17 +219,18 @@ fn expiration(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Result<O
     }
 }
 
-/// Time after which a message has certainly expired: zero if it has, `None` if it never does.
+/// Returns the time after which a message has certainly expired: zero if it has, `None` if it never does.
 pub(in crate::bridge) fn time_left(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Option<Duration> {
     match expiration(message, route, stay) {
-        // It is valid throughout its last second.
+        // A message is still valid during its last second.
         Ok(millis) => millis.map(|millis| Duration::from_millis(millis) + Duration::from_secs(1)),
         Err(_) => Some(Duration::ZERO),
     }
 }
 
-/// Milliseconds that are left of a limit in seconds, the last of which is the message's own as when it came; `None` when it is
-/// over. Never 0, with which RabbitMQ drops what no consumer takes at once.
+/// Returns the milliseconds left of a limit in seconds, or `None` if it has passed. As on arrival, a message is still
+/// valid during its last second. Never returns 0, which would make RabbitMQ drop the message unless a consumer accepts
+/// it at once.
 fn left(limit: u32, used: Duration) -> Option<u64> {
     if used.as_secs() > u64::from(limit) {
         return None;
@@ -256,7 +258,7 @@ fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry,
         QueuePath::System(_) => "",
     };
     match placeholder {
-        // Names of AMQP hold no NUL, which a label may.
+        // A label may contain NUL, but AMQP names may not.
         Placeholder::Label => label.and_then(|label| label.split('\0').next()).unwrap_or_default().to_owned(),
         Placeholder::Queue => queue.to_owned(),
         Placeholder::Class => message.properties.class.0.to_string(),
@@ -265,7 +267,7 @@ fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry,
     }
 }
 
-/// The extension is one header, and headers can't be larger than a frame.
+/// Sets the extension header, subject to the route's size limit: all headers must fit into one frame.
 fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -> Result<(), Untranslatable> {
     let extension = &message.properties.extension;
     let limit = route.config.to.extension_limit;
@@ -287,14 +289,14 @@ fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -
 
 fn sender_id(security: &SecurityHeader) -> Option<String> {
     match security.sender() {
-        // A claim that makes no sense claims nothing.
+        // A malformed sender ID is treated as absent.
         Ok(SenderId::None) | Err(_) => None,
         Ok(SenderId::Sid(sid)) => Some(sid.to_string()),
         Ok(SenderId::QueueManager(machine)) => Some(machine.to_string()),
     }
 }
 
-/// All evidence as it came, nothing looked at.
+/// Returns the body unchanged, and copies its signature and encryption fields to headers without verifying them.
 fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
     let body = message.properties.body.clone();
     let Some(security) = &message.security else { return Body::Clear(body) };
@@ -330,7 +332,7 @@ fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
     }
 }
 
-/// A message that was encrypted here: the same headers, and always the provider.
+/// Returns a re-encrypted body. Sets the same headers as a transparent route, always including the provider.
 fn resealed_body(message: &UserMessage, provider: Provider, headers: &mut Headers) -> Body {
     let mut body = transparent_body(message, headers);
     headers.set("msmq-provider-type", Value::Int(i64::from(provider.type_code())));
@@ -341,18 +343,18 @@ fn resealed_body(message: &UserMessage, provider: Provider, headers: &mut Header
     body
 }
 
-/// Absent when all zero: "answers nothing".
+/// Formats the correlation ID. All zeros means that there is none.
 fn correlation_id(bytes: [u8; MessageId::SIZE]) -> Option<String> {
     (bytes != [0; MessageId::SIZE]).then(|| MessageId::from_wire(bytes).to_string())
 }
 
-/// By the body type, when the route does not say: only what is certain about the bytes.
+/// Returns the configured content type, or else derives one from the conversion or the body type without guessing.
 fn content_type<'a>(route: &'a RouteEntry, body_type: u32, conversion: &Conversion) -> &'a str {
     const LPSTR: u32 = 30;
     const BSTR: u32 = 8;
     const LPWSTR: u32 = 31;
     match (conversion, &route.config.to.content_type) {
-        // What the route says is about converted bodies.
+        // A configured content type does not apply to a body that failed to convert.
         (Conversion::Unread { .. }, _) | (Conversion::AsIs, None) => {}
         (_, Some(configured)) => return configured,
         (Conversion::Done { content_type, .. } | Conversion::Needless { content_type }, None) => return content_type,
