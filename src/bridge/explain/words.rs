@@ -1,4 +1,4 @@
-//! What a configuration means for a message, in words, and what each refusal would be.
+//! The text of `route explain`: describes a route's admission rules, failure handling and AMQP mapping.
 
 use connector_api::{GROUP_ID, Headers, Message, Value};
 
@@ -33,14 +33,14 @@ pub(super) const fn mode(mode: SecurityMode) -> &'static str {
 
 pub(super) fn placeholders(key: &RoutingKeyTemplate) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
-    // Rendering says which there are.
+    // Render the template only to collect its placeholders.
     let _ = key.render(|placeholder| {
         let means = match placeholder {
             Placeholder::Label => "the message's label, up to a NUL",
-            Placeholder::Queue => "the queue's own name, without private$\\",
+            Placeholder::Queue => "the queue name, without private$\\",
             Placeholder::Class => "the message's class, as a number",
-            Placeholder::AppSpecific => "the application's number",
-            Placeholder::SenderMachine => "the GUID of the queue manager that sent the message first",
+            Placeholder::AppSpecific => "the application-specific number",
+            Placeholder::SenderMachine => "the GUID of the queue manager that originally sent the message",
         };
         let line = line(&format!("{{{}}}", placeholder.name()), means);
         if !lines.contains(&line) {
@@ -51,26 +51,26 @@ pub(super) fn placeholders(key: &RoutingKeyTemplate) -> Vec<Line> {
     lines
 }
 
-/// What a queue takes.
+/// Describes the admission rules of a route's queue.
 pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<Line> {
     let from = &route.config.from;
     let name = || route.queue_name.clone();
     let transactional = match from.accepts {
-        Accepts::Transactional => line("transactional", "only messages of a transaction")
+        Accepts::Transactional => line("transactional", "only transactional messages")
             .otherwise(&Rejection::NotTransactionalMessage { name: name() }),
-        Accepts::NonTransactional => line("transactional", "only messages outside a transaction")
+        Accepts::NonTransactional => line("transactional", "only non-transactional messages")
             .otherwise(&Rejection::NotTransactionalQueue { name: name() }),
-        Accepts::Both => line("transactional", "messages of a transaction and others"),
+        Accepts::Both => line("transactional", "transactional and non-transactional messages"),
     };
     let authenticate = match from.authenticate {
-        Authenticate::Required => line("authenticate", "only signed messages whose sender is proven")
+        Authenticate::Required => line("authenticate", "only signed messages from a verified sender")
             .otherwise(&Rejection::Unproven { signed: false }),
-        Authenticate::Optional => line("authenticate", "signed or not; a wrong signature is refused all the same")
+        Authenticate::Optional => line("authenticate", "signed or unsigned; an invalid signature is always refused")
             .otherwise(&Rejection::BadSignature(BadSignature::HashDiffers)),
     };
     let privacy = match from.privacy {
         Privacy::Required => line("privacy", "only encrypted bodies").otherwise(&Rejection::NotEncrypted),
-        Privacy::None => line("privacy", "only clear bodies").otherwise(&Rejection::NotPrivate),
+        Privacy::None => line("privacy", "only unencrypted bodies").otherwise(&Rejection::NotPrivate),
         Privacy::Optional => line("privacy", "encrypted or not"),
     };
     let mut lines = vec![transactional, authenticate, privacy, senders(route)];
@@ -82,32 +82,34 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<Line> {
         );
         if let crate::bridge::Handling::NonTransparent { ciphers, .. } = &route.handling {
             let names: Vec<_> = ciphers.ciphers.iter().map(|cipher| cipher.name()).collect();
-            let is = format!("{}, under RSA keys of {} bits or more", names.join(", "), ciphers.min_key_bits);
+            let is = format!("{}, with RSA keys of {} bits or more", names.join(", "), ciphers.min_key_bits);
             lines.push(line("ciphers", is).otherwise(&Rejection::Unopened(Unopened::Cipher(Cipher::Rc4))));
         }
     }
     if !from.trust.is_empty() {
-        lines.push(line("trust", "external certificates only of the authorities in from.trust"));
+        lines.push(line("trust", "external certificates only from the authorities in from.trust"));
     }
     lines.push(
         line("size", format!("packets of up to {max_message} bytes"))
             .otherwise(&Rejection::TooLarge { size: 0, limit: max_message }),
     );
     lines.push(if from.ignore_expiry {
-        line("expiry", "expired messages, too (from.ignore_expiry)")
+        line("expiry", "expired messages are accepted (from.ignore_expiry)")
     } else {
-        line("expiry", "messages in time, with queue_manager.clock_skew forgiven").otherwise(&Rejection::Expired {
-            age: std::time::Duration::ZERO,
-            limit: std::time::Duration::ZERO,
-            aim: crate::bridge::routes::rejection::Aim::ReachQueue,
-        })
+        line("expiry", "only unexpired messages, allowing for queue_manager.clock_skew").otherwise(
+            &Rejection::Expired {
+                age: std::time::Duration::ZERO,
+                limit: std::time::Duration::ZERO,
+                aim: crate::bridge::routes::rejection::Aim::ReachQueue,
+            },
+        )
     });
-    lines.push(line("acknowledge", format!("a sender may forget its message {}", from.acknowledge.when())));
+    lines.push(line("acknowledge", format!("the sender may discard its copy {}", from.acknowledge.when())));
     let quota = format!("{} bytes in the queue", from.quota);
     lines.push(match from.on_quota {
-        _ if from.acknowledge == Acknowledge::Confirmed => line("quota", "none: senders keep what is not confirmed"),
+        _ if from.acknowledge == Acknowledge::Confirmed => line("quota", "none: senders keep unconfirmed messages"),
         OnQuota::Hold => {
-            line("quota", format!("{quota}; beyond it sessions are closed, and senders keep what they have"))
+            line("quota", format!("{quota}; above that, sessions are closed and senders keep their messages"))
         }
         OnQuota::Refuse => line("quota", quota).otherwise(&Rejection::QueueFull(String::new())),
     });
@@ -122,10 +124,10 @@ fn senders(route: &RouteEntry) -> Line {
     let mut is = listed;
     let access = route.access.now();
     if access.iter().any(|(list, _)| *list == SendersList::Directory) {
-        is.push_str("; and only whom access of the [[queue]] in the directory lets in");
+        is.push_str("; further restricted by the access list of the [[queue]] in the directory");
     }
     if route.object.is_some() {
-        is.push_str("; and only whom the security descriptor of the queue's object in Active Directory lets in");
+        is.push_str("; further restricted by the security descriptor of the queue object in Active Directory");
     }
     let line = line("senders", is);
     match access.first() {
@@ -137,7 +139,7 @@ fn senders(route: &RouteEntry) -> Line {
     }
 }
 
-/// Which response queue becomes which reply-to.
+/// Describes how response queues map to `reply-to`.
 pub(super) fn replies(routes: &[ReturnRoute]) -> Vec<Line> {
     let reply = |route: &ReturnRoute| {
         let what = match &route.to.queue {
@@ -149,42 +151,49 @@ pub(super) fn replies(routes: &[ReturnRoute]) -> Vec<Line> {
     let (anywhere, fixed): (Vec<_>, Vec<_>) = routes.iter().partition(|route| route.to.queue == Destination::ReplyTo);
     let mut replies: Vec<Line> = fixed.into_iter().chain(anywhere.into_iter().take(1)).map(reply).collect();
     if replies.is_empty() {
-        replies.push(line("any response queue", "no reply-to: no route leads from the foreign system to a queue"));
+        replies.push(line("any response queue", "no reply-to: no route leads from a broker to an MSMQ queue"));
     }
     replies
 }
 
-/// What happens to what can't be forwarded.
+/// Describes what happens to a message that cannot be forwarded, for each kind of failure.
 pub(super) fn failures(entry: &RouteEntry) -> Vec<Line> {
     let route = &entry.config;
     let place = |aside: &Aside| match aside {
         Aside::DeadLetter => {
-            "it becomes a dead letter, its sender is told when it asked, and the next one proceeds".to_owned()
+            "it is dead-lettered, its sender is notified if it requested that, and the next message proceeds".to_owned()
         }
         Aside::SubQueue(name) => {
-            format!("it goes into {};{name}, its sender is told nothing, and the next one proceeds", entry.queue_name)
+            format!(
+                "it is moved to {};{name}, its sender is not notified, and the next message proceeds",
+                entry.queue_name
+            )
         }
         Aside::Exchange(name) => format!(
-            "its packet goes to exchange \"{name}\" with routing key \"{}\", its sender is told when it asked, and the next one proceeds",
+            "its packet is published to exchange \"{name}\" with routing key \"{}\", its sender is notified if \
+             it requested that, and the next message proceeds",
             route.name
         ),
     };
     let unroutable = match &route.unroutable {
-        _ if entry.options.drop_unroutable => "it is dropped and counted, and the next one proceeds".to_owned(),
-        Unroutable::Retry => "the route waits and tries again; nothing overtakes it".to_owned(),
+        _ if entry.options.drop_unroutable => "it is dropped and counted, and the next message proceeds".to_owned(),
+        Unroutable::Retry => "the route retries; later messages wait behind it".to_owned(),
         Unroutable::SetAside(aside) => place(aside),
     };
     vec![
         line("the broker has no queue for it (on_failure.unroutable)", unroutable),
-        line("it has no form in AMQP, or the broker refuses it for itself (on_failure.refused)", place(&route.refused)),
         line(
-            "the queue there is full, or its exchange or a right is missing",
-            "the route waits and tries again; nothing overtakes it",
+            "it cannot be translated to AMQP, or the broker refuses this message (on_failure.refused)",
+            place(&route.refused),
+        ),
+        line(
+            "the broker queue is full, or the exchange or a permission is missing",
+            "the route retries; later messages wait behind it",
         ),
         line(
             "the broker can't be reached",
             match route.from.acknowledge {
-                Acknowledge::Stored | Acknowledge::Safe => "it waits on disk, in order, for as long as that takes",
+                Acknowledge::Stored | Acknowledge::Safe => "it waits on disk, in order, without a time limit",
                 Acknowledge::Confirmed => "it is not acknowledged, and its sender keeps it",
             },
         ),
@@ -192,7 +201,7 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<Line> {
             "its extension is longer than to.extension_limit",
             match route.to.extension_policy {
                 ExtensionPolicy::Omit => format!(
-                    "over {} bytes it goes on without it, with the header msmq-extension-omitted",
+                    "over {} bytes it is forwarded without the extension, with the header msmq-extension-omitted",
                     route.to.extension_limit
                 ),
                 ExtensionPolicy::DeadLetter => {
@@ -203,7 +212,7 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<Line> {
     ]
 }
 
-/// What the example does not show.
+/// Describes route settings whose effect the example message does not show.
 pub(super) fn notes(route: &Route) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(body) = route.to.body {
@@ -211,34 +220,37 @@ pub(super) fn notes(route: &Route) -> Vec<String> {
     }
     if let Some(unpack) = route.to.unpack {
         notes.push(format!(
-            "headers that a framework keeps in the extension become headers of AMQP (to.unpack = \"{}\")",
+            "framework headers in the extension become AMQP headers (to.unpack = \"{}\")",
             unpack.word()
         ));
     }
     if let Some(Reseal { machine, form }) = &route.reseal {
         notes.push(match form {
             ResealForm::Msmq => format!(
-                "bodies are encrypted again for {machine}, as MSMQ does it: the headers of a transparent route come with them"
+                "bodies are re-encrypted for {machine} in MSMQ's format, and carry the headers of a transparent \
+                 route"
             ),
             ResealForm::Jwe => {
-                format!("bodies are encrypted again for {machine}, as JWE: the content type is application/jose then")
+                format!("bodies are re-encrypted for {machine} as JWE, with the content type application/jose")
             }
         });
     }
     if route.mode == SecurityMode::Transparent {
         notes.push(
-            "encrypted bodies and signatures pass as they came, with the headers msmq-encrypted, msmq-dest-symm-key, \
-                    msmq-encryption-alg, msmq-signature and msmq-sender-cert"
+            "encrypted bodies and signatures pass through unchanged, with the headers msmq-encrypted, \
+             msmq-dest-symm-key, msmq-encryption-alg, msmq-signature and msmq-sender-cert"
                 .to_owned(),
         );
     }
     notes
 }
 
-/// What is done for what a route to MSMQ sends.
+/// Describes how a route to MSMQ signs and encrypts its messages.
 pub(super) fn protection(protection: Protection) -> String {
     match protection {
-        Protection::Transparent => "passed on as it came, with the signature and the cipher in its headers".to_owned(),
+        Protection::Transparent => {
+            "passed through unchanged, with the signature and the cipher taken from its headers".to_owned()
+        }
         Protection::Own { sign, encrypt } => {
             let sign = if sign.is_some() { "signed by this bridge" } else { "not signed" };
             match encrypt {
@@ -249,7 +261,7 @@ pub(super) fn protection(protection: Protection) -> String {
     }
 }
 
-/// What a message has when it is published, and where each thing comes from.
+/// Lists the AMQP properties and headers of a published message, each with the source of its value.
 pub(super) fn published(message: &Message, is_amqp10: bool) -> Outcome {
     let mut properties = Vec::new();
     let mut property = |name: &str, value: Option<String>, from: &str| {
@@ -260,7 +272,7 @@ pub(super) fn published(message: &Message, is_amqp10: bool) -> Outcome {
     property("correlation-id", message.correlation_id.clone(), "the message's correlation id");
     property("reply-to", message.reply_to.clone(), "from.queue of the route whose to.queue is the response queue");
     let (timestamp, expiration) = if is_amqp10 { ("creation-time", "ttl") } else { ("timestamp", "expiration") };
-    property(timestamp, message.timestamp.map(|time| time.to_string()), "when it was sent, by its sender's clock");
+    property(timestamp, message.timestamp.map(|time| time.to_string()), "the sent time, by the sender's clock");
     property("priority", Some(message.priority.to_string()), "the message's priority");
     if is_amqp10 {
         property("durable", Some(message.durable.to_string()), "false for express messages");
@@ -274,7 +286,7 @@ pub(super) fn published(message: &Message, is_amqp10: bool) -> Outcome {
             "2 for recoverable and transactional messages, 1 for express ones",
         );
     }
-    property(expiration, message.expiration.map(|time| time.to_string()), "what is left of its time to be received");
+    property(expiration, message.expiration.map(|time| time.to_string()), "the remaining time to be received");
     property("content-type", Some(message.content_type.clone()), "to.content_type, else by the body type or to.body");
     let mut headers = Vec::new();
     for (name, value) in message.headers.iter().filter(|(name, _)| *name != GROUP_ID) {
@@ -294,24 +306,24 @@ pub(super) fn published(message: &Message, is_amqp10: bool) -> Outcome {
     }
 }
 
-/// Where a header comes from.
+/// Describes the source of a header's value.
 fn origin(header: &str) -> &'static str {
     match header {
         "msmq-body-type" => "the type of the body",
-        "msmq-body-form" => "what the body was before to.body; here the usual form for the body type",
+        "msmq-body-form" => "the body format before to.body; here the usual one for the body type",
         "msmq-body-unread" => "why to.body can't convert such a body",
         "msmq-label" => "the label",
-        "msmq-app-specific" => "the application's number",
+        "msmq-app-specific" => "the application-specific number",
         "msmq-class" => "the class",
-        "msmq-destination" => "the queue, as the sender names it",
+        "msmq-destination" => "the destination queue, as the sender names it",
         "msmq-response-queue" => "the response queue, as the sender names it",
         "msmq-admin-queue" => "the administration queue, as the sender names it",
-        "msmq-source-machine" => "the queue manager that sent it first",
-        "msmq-sender-id" => "the sender, as the message says itself",
-        "msmq-authenticated" => "whether signature and owner were proven here",
-        "msmq-certificate-verified" => "the bytes were proven by a certificate without owner",
+        "msmq-source-machine" => "the queue manager that originally sent the message",
+        "msmq-sender-id" => "the sender that the message claims",
+        "msmq-authenticated" => "whether the bridge verified the signature and the certificate's owner",
+        "msmq-certificate-verified" => "the signature was verified with a certificate that has no known owner",
         "msmq-signature-version" => "the version of the signature that was verified",
-        "msmq-transaction" => "its transaction at the sender",
+        "msmq-transaction" => "the sender's transaction",
         "msmq-redelivered" => "whether it may have been published before",
         "msmq-extension" | "msmq-extension-omitted" => "the extension",
         "msmq-encrypted" => "whether the body is encrypted",

@@ -1,4 +1,4 @@
-//! What was set aside or became a dead letter last, for whoever looks on.
+//! Lists the most recent set-aside messages and dead letters, for the status page.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,46 +10,46 @@ use crate::bridge::routes::redaction::{conceal_body, conceal_stored};
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{SetAside, StoredMessage};
 
-/// Messages of each queue.
+/// The most messages listed per queue.
 const NEWEST: usize = 50;
-/// Bytes that are read for them; a single message may be longer.
+/// The most bytes read per queue; a single message may exceed it.
 const NEWEST_BYTES: usize = 2 << 20;
-/// Queues that are looked into; of the others there are the numbers.
+/// The most queues whose messages are listed; the others show only their counts.
 const LOOKED_INTO: usize = 16;
 
-/// What may be shown of a message beside what the bridge itself says of it.
+/// How much message content may be shown in addition to the bridge's own metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Disclosure {
-    /// Nothing: no label and no byte of a body.
+    /// No content: neither the label nor the body.
     #[default]
     Nothing,
-    /// Its label and so many bytes of its body. Never of one that came encrypted.
+    /// The label and up to this many bytes of the body. An encrypted body is never shown.
     Beginning(usize),
 }
 
-/// A sub-queue or queue of dead letters that is not empty.
+/// A non-empty sub-queue or dead-letter queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsideQueue {
-    /// Its name, as in MSMQ.
+    /// The queue name, in MSMQ notation.
     pub name: String,
     /// `sub-queue` or `dead-letter`.
     pub kind: String,
-    /// Messages in it.
+    /// The number of messages in the queue.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the messages, in bytes.
     pub bytes: u64,
-    /// The last ones that came into it, the last one first.
+    /// The most recent messages, newest first.
     pub newest: Vec<AsideMessage>,
-    /// Why there are none, though it is not empty.
+    /// Why some or all messages are missing from `newest`.
     pub not_shown: Option<String>,
 }
 
-/// A message there.
+/// A summary of a set-aside message or dead letter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsideMessage {
-    /// Its identifier; nothing when it can't be read any more, here and in what follows.
+    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
     pub message_id: Option<String>,
-    /// The class that it was set aside with, or else its own.
+    /// The class that the message was set aside with, or else its own class.
     pub class: Option<String>,
     /// Why it was set aside.
     pub reason: Option<String>,
@@ -59,20 +59,21 @@ pub struct AsideMessage {
     pub at: Option<String>,
     /// When it was sent, by its sender's clock (RFC 3339).
     pub sent_at: Option<String>,
-    /// Bytes of its packet.
+    /// The packet size in bytes.
     pub bytes: u64,
     /// `express`, `recoverable` or `transactional`.
     pub delivery: Option<String>,
     /// Whether its body is encrypted.
     pub encrypted: bool,
-    /// Its label, where it may be shown.
+    /// The label, if it may be shown.
     pub label: Option<String>,
-    /// The beginning of its body, where it may be shown; of the whole packet when that can't be read.
+    /// The start of the body, if it may be shown; the start of the packet if that cannot be decoded.
     pub body: Option<BodyPreview>,
 }
 
 impl InternalQueues {
-    /// What was set aside or became a dead letter last. Reads from the disk: not for a task that others wait for.
+    /// Returns the most recent set-aside messages and dead letters. Blocks on disk reads, so do not call it from an
+    /// async task.
     pub fn set_aside(&self, disclosure: Disclosure) -> Vec<AsideQueue> {
         let mut queues = Vec::new();
         let (routes, mut looked_into) = (self.admission.routes(), 0);
@@ -100,7 +101,7 @@ impl InternalQueues {
             looked_into += 1;
             match self.store.latest(queue, NEWEST, NEWEST_BYTES) {
                 Ok(latest) => {
-                    // The disk was waited for without one.
+                    // Take a CPU slot only for decoding, not while waiting for the disk.
                     let rows = || latest.messages.iter().map(|stored| row(stored, disclosure, &routes)).collect();
                     aside.newest = self.processors.run_here(rows);
                     aside.not_shown =
@@ -145,7 +146,7 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> A
     row
 }
 
-/// Why a message was set aside, without what may not be shown of it.
+/// Returns why a message was set aside, with message content removed as `disclosure` requires.
 fn reason(why: &SetAside, message: Option<&UserMessage>, disclosure: Disclosure, routes: &RouteTable) -> String {
     if disclosure == Disclosure::Nothing {
         let label = message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string);

@@ -9,31 +9,31 @@ use super::{InternalQueues, Messages, QueueError, STEP, decode, read};
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::store::{Enqueued, NewMessage, SetAside, StoredMessage, Stream};
 
-/// A message as it is exported: everything that the store knows of it.
+/// An exported message, with all the metadata that the store has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// 0 to 7, where it stood.
+    /// The priority, 0 to 7.
     pub priority: u8,
-    /// Seconds since 1970 (UTC).
+    /// When the message was received, in Unix seconds.
     pub received_at: u64,
-    /// What was proven of it.
+    /// Flags that record what was verified when the message was admitted.
     pub marks: u8,
     /// Why it was set aside.
     pub reason: Option<RecordReason>,
-    /// The packet, exactly as it came.
+    /// The packet, exactly as it was received.
     pub frame: Bytes,
 }
 
 /// Why an exported message was set aside.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordReason {
-    /// The queue it came from.
+    /// The queue that the message was set aside from.
     pub origin: String,
-    /// The class that its sender would be told.
+    /// The acknowledgment class for the failure.
     pub class: u16,
-    /// In words.
+    /// The reason as text.
     pub reason: String,
-    /// Seconds since 1970 (UTC).
+    /// When the message was set aside, in Unix seconds.
     pub at: u64,
 }
 
@@ -54,20 +54,20 @@ impl Record {
     }
 }
 
-/// An export that is under way. The messages stay where they are.
+/// An export in progress. The messages stay in their queue.
 pub struct Export {
     queue: Named,
     messages: Messages,
 }
 
 impl InternalQueues {
-    /// Begins to read what is in a queue now.
+    /// Starts exporting the messages that are currently in a queue.
     pub fn begin_export(&self, queue: &str) -> Result<Export, QueueError> {
         let queue = self.find(queue)?;
         Ok(Export { messages: Messages::of(self, &queue)?, queue })
     }
 
-    /// Begins to put messages into a queue that were exported from one.
+    /// Starts importing previously exported messages into a queue.
     pub fn begin_import(&self, queue: &str) -> Result<Import, QueueError> {
         let queue = self.find_or_make(queue)?;
         let mut known = Known::default();
@@ -87,23 +87,23 @@ impl InternalQueues {
 }
 
 impl Export {
-    /// The queue, as the store names it.
+    /// Returns the queue's name in the store.
     pub fn queue(&self) -> &str {
         &self.queue.name
     }
 
-    /// The next messages; empty at the end.
+    /// Returns the next batch of messages; empty at the end.
     pub fn some(&mut self) -> Result<Vec<Record>, QueueError> {
         Ok(self.messages.next(STEP)?.into_iter().map(Record::of).collect())
     }
 
-    /// Messages that can't be read and are left out.
+    /// Returns the number of unreadable messages that were skipped.
     pub const fn unreadable(&self) -> u64 {
         self.messages.unreadable
     }
 }
 
-/// Identifiers of messages that are in the queue already, of so many at the most.
+/// A bounded set of the ids of messages that are already in the queue.
 #[derive(Default)]
 struct Known(HashSet<MessageId>);
 
@@ -114,45 +114,46 @@ impl Known {
         self.0.len() < Self::MOST
     }
 
-    /// Whether it is new.
+    /// Records an id and returns whether it is new.
     fn note(&mut self, id: MessageId) -> bool {
         if self.has_room() { self.0.insert(id) } else { !self.0.contains(&id) }
     }
 }
 
-/// What has been imported until now.
+/// The progress of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Imported {
-    /// Messages that were put in.
+    /// The number of messages imported.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the imported messages, in bytes.
     pub bytes: u64,
-    /// How many of them were there already: they are in the queue twice now. Not counted beyond a million messages.
+    /// How many imported messages were already in the queue, which now has them twice. Only the first million ids are
+    /// tracked.
     pub duplicates: u64,
-    /// Messages that were left out because they don't belong there.
+    /// The number of messages skipped because they do not belong in the queue.
     pub unfit: u64,
-    /// Why, of the first of them.
+    /// Why the first of those messages was skipped.
     pub unfit_reason: Option<String>,
 }
 
-/// An import that is under way. Dropped, it ends, and what was put in stays.
+/// An import in progress. Dropping it ends the import; messages already imported stay.
 pub struct Import {
     queues: InternalQueues,
     queue: Named,
     quota: u64,
     known: Known,
-    /// Nothing is put in behind what could not be.
+    /// Preserves order: once one message fails to be stored, later ones fail too.
     stream: Stream,
     imported: Imported,
 }
 
 impl Import {
-    /// What has been put in until now.
+    /// Returns the progress so far.
     pub const fn imported(&self) -> &Imported {
         &self.imported
     }
 
-    /// Puts messages in, in their order.
+    /// Stores the messages in the given order.
     pub async fn put(&mut self, records: Vec<Record>) -> Result<(), QueueError> {
         self.queues.go_on()?;
         let mut stored = Vec::with_capacity(records.len());
@@ -193,14 +194,14 @@ impl Import {
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The message of a record, when it can be read and may be put in. Where it is put is for the operator to say.
+    /// Decodes a record and checks that it may be put into the queue that the operator chose.
     fn fitting(&self, record: &Record) -> Result<Option<UserMessage>, String> {
         let message = read(&record.frame);
         self.queues.fits(None, message.as_ref(), None, &self.queue, &[])?;
         Ok(message)
     }
 
-    /// In a queue where messages wait none has a reason; where they are set aside every one has.
+    /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.
     fn reason(&self, reason: Option<RecordReason>, message: Option<&UserMessage>) -> Option<SetAside> {
         match self.queue.kind {
             Kind::Route | Kind::Outgoing | Kind::Sent | Kind::NoRoute | Kind::Journal => None,
@@ -225,7 +226,7 @@ impl Drop for Import {
             tracing::info!(
                 event = "queue_imported", queue = %self.queue.name, count = self.imported.messages,
                 bytes = self.imported.bytes, duplicates = self.imported.duplicates,
-                "an operator has put exported messages into a queue"
+                "an operator imported messages into a queue"
             );
         }
     }

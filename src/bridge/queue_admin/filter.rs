@@ -6,26 +6,26 @@ use crate::config::parse_time;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::StoredMessage;
 
-/// What `--where FIELD=VALUE` asks of a message. Texts are compared without regard to case.
+/// A `--where FIELD=VALUE` condition on a message. Text comparisons ignore case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// `guid\ordinal`.
+    /// Matches the message id, `guid\ordinal`.
     MessageId(String),
-    /// The whole label.
+    /// Matches the whole label.
     Label(String),
-    /// The class that it was set aside with, or else its own.
+    /// Matches the class that the message was set aside with, or else its own class.
     Class(MessageClass),
-    /// A part of the reason.
+    /// Matches a substring of the set-aside reason.
     Reason(String),
-    /// The queue that it was set aside from.
+    /// Matches the queue that the message was set aside from.
     Origin(String),
-    /// The queue manager that sent it.
+    /// Matches the sending queue manager.
     SourceMachine(Guid),
-    /// In its queue for longer than this.
+    /// Matches messages that have been in their queue for longer than this.
     OlderThan(Duration),
 }
 
-/// Text that is no condition.
+/// An error in parsing a `--where` condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadCondition(String);
@@ -57,7 +57,8 @@ impl FromStr for Condition {
             "older_than" => Self::OlderThan(parse_time(value).map_err(|error| bad(error.to_string()))?),
             _ => {
                 return Err(bad(format!(
-                    "{field:?} is no field: message_id, label, class, reason, origin, source_machine or older_than"
+                    "unknown field {field:?}; use message_id, label, class, reason, origin, source_machine or \
+                     older_than"
                 )));
             }
         })
@@ -75,7 +76,7 @@ fn class(text: &str) -> Option<MessageClass> {
     })
 }
 
-/// As it was written, in lower case.
+/// Formats the condition as `FIELD=VALUE`, with text in lower case.
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -91,7 +92,7 @@ impl fmt::Display for Condition {
 }
 
 impl Condition {
-    /// Whether a message meets it. One that can't be read any more has no fields of its own.
+    /// Whether a message meets the condition. `message` is `None` if the packet cannot be decoded.
     pub(super) fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
         let why = stored.reason.as_ref();
         match self {
@@ -139,7 +140,7 @@ mod tests {
         assert_eq!(signed.to_string(), r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\4294967294");
         for (text, part) in [
             ("label", "is not FIELD=VALUE"),
-            ("lable=x", "is no field: message_id, label"),
+            ("lable=x", "unknown field \"lable\"; use message_id, label"),
             ("class=NACK", "is not a class such as"),
             ("message_id=17", "GUID\\NUMBER"),
             ("source_machine=win01", "is not a GUID"),

@@ -6,36 +6,43 @@ use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABL
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
 
-/// Which address of ours a sender used is not known any more; who named us by one that is ours was let in then.
+/// Placeholder for the local address that the sender connected to, which is not stored. It was checked at admission.
 const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 impl InternalQueues {
-    /// Whether messages of one queue have any business in another.
+    /// Checks that messages may be moved from one queue to the other.
     pub(super) fn makes_sense(&self, from: &Named, to: &Named) -> Result<(), QueueError> {
         let no = |why: String| Err(QueueError::Senseless(why));
         if from.id == to.id {
-            return no(format!("{} is the queue that they are in", to.name));
+            return no(format!("{} is both the source and the target", to.name));
         }
         match (from.kind, to.kind) {
-            (_, Kind::Journal) => no(format!("{} takes copies of what was forwarded, and nothing else", to.name)),
-            (_, Kind::NoRoute) => no(format!("no route has the queue {}: nothing would send them on", to.name)),
-            (_, Kind::Sent) => no(format!("{} takes what was sent to another machine, and nothing else", to.name)),
-            (Kind::Sent, Kind::Outgoing) => no(format!("what is in {} has arrived there", from.name)),
-            (Kind::Outgoing | Kind::Sent, Kind::Route | Kind::SubQueue) => {
-                no(format!("what is in {} goes to another machine, not into a queue of this one", from.name))
+            (_, Kind::Journal) => no(format!("{} is a journal and holds only copies of forwarded messages", to.name)),
+            (_, Kind::NoRoute) => {
+                no(format!("no route has the queue {}, so the messages would never be forwarded", to.name))
             }
-            (Kind::Route | Kind::SubQueue | Kind::NoRoute | Kind::Journal, Kind::Outgoing) => {
-                no(format!("what is in {} is for this machine and not sent to another", from.name))
+            (_, Kind::Sent) => no(format!("{} holds only messages that were already sent to another machine", to.name)),
+            (Kind::Sent, Kind::Outgoing) => {
+                no(format!("the messages in {} have already arrived at their destination", from.name))
             }
-            (Kind::Journal, Kind::DeadLetter) => {
-                no(format!("{} holds copies of what was forwarded: they came to something", from.name))
-            }
+            (Kind::Outgoing | Kind::Sent, Kind::Route | Kind::SubQueue) => no(format!(
+                "the messages in {} are for another machine and cannot be moved to a local queue",
+                from.name
+            )),
+            (Kind::Route | Kind::SubQueue | Kind::NoRoute | Kind::Journal, Kind::Outgoing) => no(format!(
+                "the messages in {} are for this machine and cannot be moved to an outgoing queue",
+                from.name
+            )),
+            (Kind::Journal, Kind::DeadLetter) => no(format!(
+                "{} holds copies of messages that were forwarded; they cannot become dead letters",
+                from.name
+            )),
             (_, Kind::SubQueue) if self.route(to).is_none() => no(format!("no route has the queue {}", to.whole())),
             _ => Ok(()),
         }
     }
 
-    /// Whether a message may be put there, or why not. `from` is where it is, when it is anywhere.
+    /// Checks that a message may be put into `to`, and returns the reason if not. `from` is `None` for an import.
     pub(super) fn fits(
         &self,
         reason: Option<&SetAside>,
@@ -49,7 +56,7 @@ impl InternalQueues {
             return if is_kept { Ok(()) } else { Err("it can't be read".to_owned()) };
         };
         if to.name == UNREADABLE {
-            return Err(format!("it can be read, and {UNREADABLE} is for packets that can't"));
+            return Err(format!("it is readable, and {UNREADABLE} is only for unreadable packets"));
         }
         let is_transactional = message.transaction().is_some();
         if is_transactional && to.kind == Kind::Outgoing {
@@ -65,12 +72,15 @@ impl InternalQueues {
         }
         match to.kind {
             Kind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {
-                (true, false) => Err(format!("it is transactional; write {TRANSACTIONAL_DEAD_LETTERS}")),
-                (false, true) => Err(format!("it is not transactional, and {} is for those that are", to.name)),
+                (true, false) => Err(format!("it is transactional; use {TRANSACTIONAL_DEAD_LETTERS}")),
+                (false, true) => {
+                    Err(format!("it is not transactional, and {} is only for transactional messages", to.name))
+                }
                 _ => Ok(()),
             },
             Kind::Route | Kind::SubQueue => {
-                // Its name may be one that the bridge, or a foreign computer, had when the message came.
+                // An admitted message may use a name that the bridge, or a foreign computer, had only when the message
+                // arrived.
                 let was_admitted = from.is_some_and(|from| from.kind != Kind::DeadLetter);
                 if !was_admitted && !self.is_for_us(message) {
                     return Err("it is for a queue of another machine".to_owned());
@@ -97,10 +107,12 @@ impl InternalQueues {
                 }
                 let is_elsewhere = name.is_some_and(|name| !is_same_name(&name, &destination));
                 if is_elsewhere && message.is_signed() {
-                    return Err("it is signed with the name of the other machine, and would be refused".to_owned());
+                    return Err(
+                        "its signature covers the name of the original machine, so it would be refused".to_owned()
+                    );
                 }
                 if is_elsewhere && message.is_encrypted() {
-                    return Err("it is encrypted for the machine that it names, and no other can open it".to_owned());
+                    return Err("it is encrypted for the original machine, and no other can decrypt it".to_owned());
                 }
                 Ok(())
             }
@@ -108,7 +120,7 @@ impl InternalQueues {
         }
     }
 
-    /// The queue of a route that a message is for, when there is one.
+    /// Returns the route queue that a message is addressed to, if any.
     pub(super) fn queue_of(&self, message: &UserMessage) -> Option<String> {
         let (name, routes) = (message.destination()?, self.admission.routes());
         let route = match &name {
@@ -123,7 +135,7 @@ impl InternalQueues {
         match &name {
             FormatName::Direct(direct) => {
                 self.admission.is_ours(&name, CALLED)
-                    // With a domain behind the name.
+                    // A foreign computer's name with a domain suffix.
                     || self.admission.find(&name, CALLED).is_ok() && self.admission.routes().foreign().of_direct(direct).is_some()
                     || (direct.address.parse::<IpAddr>().is_ok()
                         && self.admission.routes().by_path(&direct.queue).is_some())
@@ -137,7 +149,7 @@ fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
     one.to_string().eq_ignore_ascii_case(&other.to_string())
 }
 
-/// Whether two names mean a queue of one name, perhaps on other machines.
+/// Whether two format names have the same queue name, possibly on different machines.
 fn is_same_queue(one: &FormatName, other: &FormatName) -> bool {
     match (one, other) {
         (FormatName::Direct(one), FormatName::Direct(other)) => {

@@ -1,9 +1,8 @@
-//! The internal queues as an operator sees them and acts on them: routes' queues and their sub-queues, journals, dead
-//! letters, and what waits for other machines.
+//! Operator access to the queues in the store (peek, move, purge, export, import): route queues, sub-queues, journals,
+//! dead-letter queues and outgoing queues.
 //!
-//! Whatever an operator does is done in steps, each one transaction of the store. A step that takes messages out of a
-//! route's queue, or of one for another machine, has the floor of that queue for so long: what is on its way is settled
-//! first.
+//! Operations run in steps of one store transaction each. A step that removes messages from a route queue or an
+//! outgoing queue holds that queue's reader lock, so that messages in flight are settled first.
 
 mod aside;
 mod exchange;
@@ -43,7 +42,7 @@ pub(crate) use self::readable::ReadableBody;
 
 pub(super) use self::naming::Kind;
 
-/// The internal queues. Cheap to clone.
+/// A handle for inspecting and changing the queues in the store. Cheap to clone.
 #[derive(Clone)]
 pub struct InternalQueues {
     pub(super) store: Store,
@@ -54,84 +53,84 @@ pub struct InternalQueues {
     pub(super) dead_letter_quota: u64,
     pub(super) clock: Clock,
     pub(super) processors: Processors,
-    /// What goes on ends with the bridge.
+    /// Ends running operations when the bridge stops.
     pub(super) stop: Stop,
 }
 
-/// Why nothing was done, or nothing more.
+/// Why a queue operation failed or ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum QueueError {
     /// There is no such queue.
     #[error(
-        "there is no queue {name}{}; mqbridge queue list shows them",
-        .nearest.as_deref().map(|nearest| format!(" (is {nearest} meant?)")).unwrap_or_default()
+        "there is no queue {name}{}; see mqbridge queue list",
+        .nearest.as_deref().map(|nearest| format!(" (did you mean {nearest}?)")).unwrap_or_default()
     )]
     Unknown {
-        /// As it was named.
+        /// The name as the operator gave it.
         name: String,
-        /// What may have been meant.
+        /// The most similar existing name, if any is close.
         nearest: Option<String>,
     },
-    /// What was asked for makes no sense.
+    /// The request is invalid.
     #[error("{0}")]
     Senseless(String),
-    /// The foreign system keeps messages in the air.
+    /// The broker did not confirm the messages in flight in time.
     #[error(
-        "messages of {0} are on their way to the broker, and it has not answered for {patience} s; try again, or stop the \
-         broker's connection first: then they wait in the queue again",
+        "messages of {0} are in flight to the broker, which has not confirmed them for {patience} s; try again, \
+         or close the broker connection first so that they return to the queue",
         patience = PATIENCE.as_secs()
     )]
     Busy(String),
-    /// The other machine does.
+    /// The destination machine did not acknowledge the messages in flight in time.
     #[error(
-        "messages of {0} are on their way to the other machine, and it has not acknowledged them for {patience} s; try \
-         again later",
+        "messages of {0} are in flight to the destination, which has not acknowledged them for {patience} s; \
+         try again later",
         patience = PATIENCE.as_secs()
     )]
     Underway(String),
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The bridge stops.
-    #[error("the bridge stops; what was done until now stays done")]
+    /// The bridge is stopping.
+    #[error("the bridge is stopping; changes made so far are kept")]
     Stopping,
 }
 
-/// What has been done until now.
+/// The progress of a move or purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Tally {
-    /// Messages.
+    /// The number of messages moved or purged.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of those messages, in bytes.
     pub bytes: u64,
-    /// Messages that were left because they don't belong where they were to go.
+    /// The number of messages skipped because the operation is not allowed for them.
     pub unfit: u64,
-    /// Why, of the first of them.
+    /// Why the first of those messages was skipped.
     pub unfit_reason: Option<String>,
-    /// Messages that can't be read and were left.
+    /// The number of unreadable messages that were skipped.
     pub unreadable: u64,
-    /// Why it ended before its end.
+    /// Why the operation ended early, if it did.
     pub stopped: Option<String>,
 }
 
-/// How long the foreign system has to settle what is on its way.
+/// How long an operation waits for messages in flight to be settled.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Messages of one step, and bytes that are read for it.
+/// The most messages, and bytes, that one step reads.
 const STEP: usize = 128;
 const STEP_BYTES: usize = 4 << 20;
-/// Bytes of a packet that can't be read, for somebody who looks at its queue: the headers of most.
+/// How many bytes of an undecodable packet are shown. This covers the headers of most packets.
 const PACKET_SHOWN: usize = 256;
 
 impl InternalQueues {
-    /// What is at the head of a queue.
+    /// Starts reading a queue from its head, without removing anything.
     pub fn peek(&self, queue: &str) -> Result<Peek, QueueError> {
         let queue = self.find(queue)?;
         let messages = Messages::of(self, &queue)?;
         Ok(Peek { messages, processors: self.processors.clone(), left: self.store.depth(queue.id).messages })
     }
 
-    /// The floor of a queue that messages go out of. One whose route is gone has it too: the route may still finish what it
-    /// has on its way, and another one may come.
+    /// Takes the reader lock of a queue that messages are sent from. A queue without a route is locked too: its old
+    /// route may still have messages in flight, and a reload may add a new one.
     async fn floor(&self, queue: &Named) -> Result<Option<Taken>, QueueError> {
         let busy = match queue.kind {
             Kind::Route | Kind::NoRoute => QueueError::Busy,
@@ -152,7 +151,7 @@ impl InternalQueues {
     }
 }
 
-/// The messages that are in a queue now, in order.
+/// An ordered snapshot of the messages in a queue.
 struct Messages {
     reader: Reader,
     unreadable: u64,
@@ -163,7 +162,7 @@ impl Messages {
         Ok(Self { reader: queues.store.snapshot(queue.id)?, unreadable: 0 })
     }
 
-    /// The next ones, empty at the end. Those that are damaged are passed over and counted.
+    /// Returns the next messages; empty at the end. Damaged ones are skipped and counted.
     fn next(&mut self, limit: usize) -> Result<Vec<StoredMessage>, StoreError> {
         loop {
             match self.reader.next(limit, STEP_BYTES) {
@@ -177,7 +176,7 @@ impl Messages {
     }
 }
 
-/// Looks at messages without changing anything.
+/// A read-only cursor over the messages of a queue.
 pub struct Peek {
     messages: Messages,
     processors: Processors,
@@ -185,19 +184,19 @@ pub struct Peek {
 }
 
 impl Peek {
-    /// The next rows, at most so many; empty at the end.
+    /// Returns up to `limit` rows; empty at the end.
     pub fn next(&mut self, limit: usize) -> Result<Vec<PeekRow>, QueueError> {
         Ok(self.next_with_packets(limit)?.into_iter().map(|(row, _)| row).collect())
     }
 
-    /// The same, each with the beginning of its packet when that can't be read.
+    /// Like `next`, but also returns the start of each packet that cannot be decoded.
     pub fn next_with_packets(&mut self, limit: usize) -> Result<Vec<(PeekRow, Option<BodyPreview>)>, QueueError> {
         let messages = self.messages.next(limit.clamp(1, STEP))?;
         self.left = self.left.saturating_sub(messages.len() as u64);
         Ok(messages.iter().map(|stored| (row(stored), unreadable_packet(stored, PACKET_SHOWN))).collect())
     }
 
-    /// The same for one message, with its body. One at a time: a readable body may be far larger than its packet.
+    /// Returns the next message with its body. One at a time, because a decoded body may be far larger than its packet.
     pub(crate) async fn next_with_body(
         &mut self,
     ) -> Result<Option<(PeekRow, Option<BodyPreview>, Option<ReadableBody>)>, QueueError> {
@@ -214,7 +213,7 @@ impl Peek {
         Ok(Some((row(&stored), unreadable_packet(&stored, PACKET_SHOWN), body)))
     }
 
-    /// How many more there were when it began.
+    /// Returns how many messages of the snapshot have not been read yet.
     pub const fn left(&self) -> u64 {
         self.left.saturating_sub(self.messages.unreadable)
     }
@@ -251,17 +250,17 @@ fn delivery(message: &UserMessage) -> &'static str {
     }
 }
 
-/// The message, when it can still be read.
+/// Decodes a stored message; `None` if the packet is malformed.
 fn decode(stored: &StoredMessage) -> Option<UserMessage> {
     read(&stored.frame)
 }
 
-/// The message, or what can be read of it.
+/// Decodes a stored message, or only its leading headers if the rest is malformed.
 fn decode_beginning(stored: &StoredMessage) -> Option<UserMessage> {
     decode(stored).or_else(|| UserMessage::decode_beginning(&Frame::new(stored.frame.clone()).ok()?))
 }
 
-/// At most `limit` bytes of a packet that can't be read.
+/// Returns up to `limit` bytes of the packet if it cannot be decoded.
 fn unreadable_packet(stored: &StoredMessage, limit: usize) -> Option<BodyPreview> {
     decode(stored).is_none().then(|| preview::preview(&stored.frame, 0, limit))
 }

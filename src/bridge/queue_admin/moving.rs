@@ -9,31 +9,31 @@ use crate::bridge::services::reader_lock::Taken;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
 
-/// What is to be moved.
+/// A request to move messages between queues.
 #[derive(Clone, Debug, Default)]
 pub struct MoveOrder {
-    /// The queue that they are in.
+    /// The source queue.
     pub from: String,
-    /// The queue that they go to.
+    /// The target queue.
     pub to: String,
-    /// All of these must hold.
+    /// Only messages that meet all these conditions are moved.
     pub conditions: Vec<Condition>,
-    /// At most so many.
+    /// The most messages to move.
     pub limit: Option<u64>,
-    /// At most so many in a second.
+    /// The most messages to move per second.
     pub rate: Option<u32>,
-    /// Nothing is moved, only counted.
+    /// Count the matching messages without moving them.
     pub dry_run: bool,
 }
 
-/// A move that is under way. Dropped, it ends, and what was moved stays moved.
+/// A move in progress. Dropping it ends the move; messages already moved stay in the target.
 pub struct Move {
     queues: InternalQueues,
     from: Named,
     to: Named,
     order: MoveOrder,
     messages: Messages,
-    /// Read, and not looked at yet. One that has left its queue meanwhile is not moved.
+    /// Messages that were read but not yet filtered. One that has since left its queue is not moved.
     read: VecDeque<StoredMessage>,
     /// Bytes that the target may hold.
     quota: u64,
@@ -47,7 +47,7 @@ struct Candidate {
 }
 
 impl InternalQueues {
-    /// Begins to move what is in a queue now, in its order. Messages that come to it meanwhile are left.
+    /// Starts moving the messages that are currently in a queue, in order. Later arrivals are not moved.
     pub fn begin_move(&self, order: MoveOrder) -> Result<Move, QueueError> {
         let from = self.find(&order.from)?;
         let to = self.find_or_make(&order.to)?;
@@ -64,7 +64,7 @@ impl InternalQueues {
         })
     }
 
-    /// Bytes that an operator may fill a queue to.
+    /// Returns the size in bytes up to which an operator may fill a queue.
     pub(super) fn quota(&self, queue: &Named) -> u64 {
         let quota = match queue.kind {
             Kind::Route | Kind::SubQueue => self.route(queue).map(|route| route.config.from.quota),
@@ -77,12 +77,12 @@ impl InternalQueues {
 }
 
 impl Move {
-    /// What has been moved until now; of a dry run, what would have been.
+    /// Returns the counts of messages moved so far, or that a dry run would have moved.
     pub const fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// Moves the next messages, and says whether there may be more.
+    /// Moves the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
         self.queues.go_on()?;
         let left = self.order.limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.tally.messages));
@@ -115,7 +115,7 @@ impl Move {
         Ok(self.tally.stopped.is_none())
     }
 
-    /// The next messages that are to be moved, at most so many of one look at the queue; `None` at the end.
+    /// Returns up to `most` matching messages from one read of the queue; `None` at the end.
     fn candidates(&mut self, most: usize) -> Result<Option<Vec<Candidate>>, QueueError> {
         if self.read.is_empty() {
             self.read = self.messages.next(STEP)?.into();
@@ -156,7 +156,8 @@ impl Move {
 
     async fn transfer(&mut self, candidates: Vec<Candidate>, floor: Option<&mut Taken>) -> Result<u64, QueueError> {
         let sizes: Vec<_> = candidates.iter().map(|one| (one.stored.position, one.stored.frame.len() as u64)).collect();
-        // What was sent and not acknowledged may have arrived; copies were forwarded.
+        // Mark possible duplicates: a sent but unacknowledged message may have arrived, and a journal copy was
+        // forwarded.
         let always = matches!(self.from.kind, Kind::Outgoing | Kind::Sent | Kind::Journal);
         let items = candidates.into_iter().map(|candidate| {
             let position = candidate.stored.position;
@@ -218,7 +219,7 @@ impl Move {
         Ok(self.tally.messages - before)
     }
 
-    /// A dead letter is one whose sender was told: what becomes one here, its sender is told now.
+    /// Returns the negative acknowledgments for a message that this move dead-letters.
     fn answers(&self, candidate: &Candidate) -> Vec<NewMessage> {
         let waited = matches!(self.from.kind, Kind::Route | Kind::SubQueue | Kind::NoRoute);
         if self.to.kind != Kind::DeadLetter || !waited {
@@ -235,7 +236,7 @@ impl Move {
         }
         tracing::info!(
             event = "queue_moved", queue = %self.from.name, to = %self.to.name, count = self.tally.messages,
-            bytes = self.tally.bytes, "an operator has moved messages"
+            bytes = self.tally.bytes, "an operator moved messages"
         );
     }
 }
@@ -247,9 +248,9 @@ impl Drop for Move {
 }
 
 impl InternalQueues {
-    /// What the sender of a message is told with this class.
+    /// Returns the acknowledgments of this class to send for a message.
     pub(super) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
-        // Names of ours that are addresses were compared when the message came.
+        // A placeholder: the address that the sender connected to was checked at admission.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let acknowledger = message.zip(self.acknowledger.get());
         acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()

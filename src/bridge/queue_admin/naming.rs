@@ -14,27 +14,27 @@ use crate::config::check_sub_queue;
 use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 use crate::store::QueueId;
 
-/// What an internal queue is for.
+/// The purpose of a queue in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::bridge) enum Kind {
     /// A route's queue.
     Route,
-    /// A part of a queue, for what was set aside.
+    /// A sub-queue that holds set-aside messages.
     SubQueue,
-    /// Copies of what was forwarded or sent.
+    /// Copies of forwarded or sent messages.
     Journal,
-    /// What came to nothing, and packets that can't be read.
+    /// Undeliverable messages and unreadable packets.
     DeadLetter,
-    /// What waits for another machine.
+    /// Messages waiting to be sent to another machine.
     Outgoing,
-    /// What was sent and waits for its final acknowledgment.
+    /// Sent messages that wait for their final acknowledgment.
     Sent,
-    /// A queue whose route is gone.
+    /// A queue whose route was removed from the configuration.
     NoRoute,
 }
 
 impl Kind {
-    /// What a queue of this name in the store is for.
+    /// Classifies a queue by its name in the store.
     pub(in crate::bridge) fn of(name: &str, admission: &Admission) -> Self {
         if starts_with(name, PREFIX) {
             return Self::Outgoing;
@@ -51,7 +51,7 @@ impl Kind {
         }
     }
 
-    /// The word for it in `--json`.
+    /// Returns the name used in `--json` output.
     pub(in crate::bridge) const fn word(self) -> &'static str {
         match self {
             Self::Route => "route",
@@ -65,20 +65,20 @@ impl Kind {
     }
 }
 
-/// Names were not given by anybody who connected.
+/// Placeholder for the local address of a connection: names typed by an operator come with none.
 const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// A queue that an operator has named.
+/// A queue name from an operator, resolved to a queue in the store.
 #[derive(Clone, Debug)]
 pub(super) struct Named {
-    /// As the store knows it.
+    /// The canonical name in the store.
     pub(super) name: String,
     pub(super) kind: Kind,
     pub(super) id: QueueId,
 }
 
 impl Named {
-    /// The queue that this is, or is a part or the journal of.
+    /// Returns the parent queue of a sub-queue or journal, or else the queue's own name.
     pub(super) fn whole(&self) -> &str {
         match self.kind {
             Kind::SubQueue | Kind::Journal => whole_of(&self.name),
@@ -88,19 +88,18 @@ impl Named {
 }
 
 impl InternalQueues {
-    /// The queue of this name, in any of its spellings.
+    /// Looks up a queue by any spelling of its name.
     pub(super) fn find(&self, text: &str) -> Result<Named, QueueError> {
         let name = self.canonical(text)?;
         match self.store.find(&name) {
             Some(id) => Ok(Named { kind: Kind::of(&name, &self.admission), name, id }),
-            // There is one as soon as it is needed.
+            // This queue is created on first use.
             None if name == UNREADABLE => Ok(Named { kind: Kind::DeadLetter, id: self.store.queue(&name)?, name }),
             None => Err(self.unknown(text, &name)),
         }
     }
 
-    /// The same for a queue that messages are put into: a sub-queue of a route's queue and an outgoing queue are made when
-    /// they are not there.
+    /// Like `find`, but creates a missing sub-queue of a route, outgoing queue or dead-letter queue.
     pub(super) fn find_or_make(&self, text: &str) -> Result<Named, QueueError> {
         let name = self.canonical(text)?;
         let kind = Kind::of(&name, &self.admission);
@@ -127,12 +126,12 @@ impl InternalQueues {
         Ok(Named { name, kind, id })
     }
 
-    /// The route whose queue this is or is a part of.
+    /// Returns the route of this queue or of its parent queue.
     pub(super) fn route(&self, queue: &Named) -> Option<Arc<RouteEntry>> {
         route_of(queue.whole(), &self.admission)
     }
 
-    /// The name in the store of a queue that is named in any spelling.
+    /// Converts any spelling of a queue name to its name in the store.
     fn canonical(&self, text: &str) -> Result<String, QueueError> {
         let text = text.trim();
         if starts_with(text, PREFIX) {
@@ -151,12 +150,12 @@ impl InternalQueues {
                 Some((first, rest)) if !first.eq_ignore_ascii_case("private$") => (first, rest),
                 _ => (".", text),
             };
-            // No queue of MSMQ has this name: nobody can send to it.
+            // This is not a valid MSMQ queue name, so no sender can address it.
             if machine == "." && path.eq_ignore_ascii_case(UNREADABLE) {
                 return Ok(UNREADABLE.to_owned());
             }
             let queue: QueuePath = path.parse().map_err(|_| {
-                QueueError::Senseless(format!("{text:?} is not the name of a queue; mqbridge queue list shows them"))
+                QueueError::Senseless(format!("{text:?} is not a valid queue name; see mqbridge queue list"))
             })?;
             if machine == "." {
                 return Ok(queue.to_string().to_lowercase());
@@ -176,12 +175,12 @@ impl InternalQueues {
             return Ok(route.path());
         }
         Err(QueueError::Senseless(format!(
-            "{name} is not a queue of this machine; what waits to be sent there is in {PREFIX}{name}"
+            "{name} is not a queue of this machine; messages waiting to be sent to it are in {PREFIX}{name}"
         )))
     }
 
-    /// Messages in a queue whose route is gone wait for it to come back: nobody would notice. Looks at the queues that
-    /// `concerns` names whole, without a sub-queue.
+    /// Logs a warning for each queue that holds messages but has no route, which would otherwise go unnoticed.
+    /// `concerns` selects the queues by their parent queue name.
     pub(in crate::bridge) fn warn_of_forsaken(&self, concerns: impl Fn(&str) -> bool) {
         for (name, queue) in self.store.queues() {
             if !concerns(whole_of(&name)) {
@@ -196,14 +195,14 @@ impl InternalQueues {
             if messages > 0 && waits {
                 tracing::warn!(
                     event = "queue_without_route", queue = %name, count = messages,
-                    "a queue holds messages and no route has it; they stay until a route with this queue is back"
+                    "a queue holds messages but has no route; they stay until a route for it is configured"
                 );
             }
         }
     }
 
-    /// Drops the queues whose routes are gone, each with its parts, unless there is still something in them: nobody asks for
-    /// them any more. Only for a bridge that does not work yet, in which nobody can put anything there.
+    /// Deletes empty queues that have no route, with their sub-queues and journals. Call it only during startup, when
+    /// nothing can write to them.
     pub(in crate::bridge) async fn drop_forsaken(&self) {
         let queues = self.store.queues();
         let forsaken = queues.iter().filter(|(name, _)| Kind::of(name, &self.admission) == Kind::NoRoute);
@@ -211,7 +210,7 @@ impl InternalQueues {
             let parts = queues.iter().filter(|(name, _)| whole_of(name) == whole).map(|(_, queue)| *queue);
             self.store.drop_queues(parts.collect(), Box::new(|| true))
         });
-        // A disk that fails is noticed by whoever needs it; then they stay until the next start.
+        // A disk failure is reported by the next write that matters; the queues then stay until the next start.
         let _ = join_all(dropped).await;
     }
 
@@ -224,7 +223,7 @@ impl InternalQueues {
     }
 }
 
-/// Where an outgoing queue of this name goes.
+/// Parses the destination from the name of an outgoing queue.
 pub(super) fn destination(name: &str) -> Result<FormatName, QueueError> {
     let text = name.get(PREFIX.len()..).unwrap_or_default();
     text.parse().map_err(|error| unreadable(&error))
@@ -234,7 +233,7 @@ fn unreadable(error: &FormatNameError) -> QueueError {
     QueueError::Senseless(error.to_string())
 }
 
-/// The queue that this is, or is a part or the journal of.
+/// Strips the sub-queue or journal suffix from a queue name.
 fn whole_of(name: &str) -> &str {
     name.split_once(';').map_or(name, |(whole, _)| whole)
 }

@@ -1,19 +1,19 @@
-//! The beginning of a body, for a reader.
+//! Renders the start of a message body as text or hexadecimal.
 
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-/// The beginning of a body.
+/// The start of a message body, rendered for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BodyPreview {
-    /// How it is shown.
+    /// Whether `shown` is text or hexadecimal.
     pub form: BodyForm,
-    /// The beginning: as it is, or two hexadecimal digits a byte.
+    /// The start of the body, as text or as two hexadecimal digits per byte.
     pub shown: String,
-    /// Bytes of the whole body.
+    /// The size of the whole body, in bytes.
     pub bytes: u64,
-    /// Whether something follows that is not shown.
+    /// Whether the preview is truncated.
     pub is_cut: bool,
 }
 
@@ -33,10 +33,10 @@ const WIDE: [u32; 2] = [8, 31];
 /// The byte order mark of UTF-16, little-endian.
 const BYTE_ORDER_MARK: [u8; 2] = [0xFF, 0xFE];
 
-/// At most `limit` bytes of a body: as text where they are, as hexadecimal digits otherwise.
+/// Renders at most `limit` bytes of a body, as text if they are printable and as hexadecimal otherwise.
 ///
-/// UTF-16 is believed only of bodies that say so, by their type or their first two bytes: nearly everything would be
-/// valid UTF-16.
+/// A body counts as UTF-16 only if its type or a byte order mark declares it, because almost any bytes are valid
+/// UTF-16.
 pub(super) fn preview(body: &[u8], body_type: u32, limit: usize) -> BodyPreview {
     let head = &body[..body.len().min(limit)];
     let is_whole = head.len() == body.len();
@@ -52,7 +52,7 @@ pub(super) fn preview(body: &[u8], body_type: u32, limit: usize) -> BodyPreview 
     BodyPreview { form, shown, bytes: body.len() as u64, is_cut: !is_whole }
 }
 
-/// A character that the limit has cut is left out.
+/// Decodes UTF-8, dropping a character that truncation has split.
 fn utf8(head: &[u8], is_whole: bool) -> Option<String> {
     match std::str::from_utf8(head) {
         Ok(text) => Some(text.to_owned()),
@@ -72,14 +72,14 @@ fn utf16(head: &[u8], is_whole: bool) -> Option<String> {
     if !is_whole && units.last().is_some_and(|last| (0xD800..0xDC00).contains(last)) {
         units.pop();
     }
-    // Texts of COM end with a NUL, often.
+    // COM strings often end with a NUL.
     if is_whole && units.last() == Some(&0) {
         units.pop();
     }
     String::from_utf16(&units).ok()
 }
 
-/// Text has line ends and tabs; other control characters are not of a text.
+/// Whether the text has no control characters other than line ends and tabs.
 fn is_readable(text: &str) -> bool {
     text.chars().all(|letter| !letter.is_control() || matches!(letter, '\t' | '\n' | '\r'))
 }
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(shown(&[&[0xFF, 0xFE], &wide[..]].concat(), 0, 100), text("Grüße 🦀"));
         assert_eq!(shown(b"", 0, 100), text(""));
         let hex = |text: &str| (BodyForm::Hex, text.to_owned(), false);
-        // Nearly every even number of bytes is valid UTF-16: that it is text has to be said.
+        // Almost any even number of bytes is valid UTF-16, so the body has to declare it.
         assert_eq!(shown(&[0x61, 0, 0x62, 0], BYTES, 100), hex("61006200"));
         assert_eq!(shown(&[0xC3, 0x28], 30, 100), hex("c328"));
         assert_eq!(shown(b"a\x1b[31mb", 30, 100), hex("611b5b33316d62"), "no control characters");

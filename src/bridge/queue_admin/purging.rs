@@ -4,7 +4,7 @@ use crate::bridge::deliveries::ledger::Outcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::mqqb::wire::MessageClass;
 
-/// A purge that is under way. Dropped, it ends, and what was removed stays removed.
+/// A purge in progress. Dropping it ends the purge; messages already removed are not restored.
 pub struct Purge {
     queues: InternalQueues,
     queue: Named,
@@ -13,8 +13,8 @@ pub struct Purge {
 }
 
 impl InternalQueues {
-    /// Begins to remove what is in a queue now. Those who sent what waits there are told (MS-MQMQ 2.2.18.1.6,
-    /// `NACK_Q_PURGED`); of dead letters and of copies nobody is.
+    /// Starts removing the messages that are currently in a queue. Senders of waiting messages get `NACK_Q_PURGED`
+    /// (MS-MQMQ 2.2.18.1.6); dead letters and journal copies cause no acknowledgment.
     pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
         let queue = self.find(queue)?;
         let messages = Messages::of(self, &queue)?;
@@ -23,12 +23,12 @@ impl InternalQueues {
 }
 
 impl Purge {
-    /// What has been removed until now.
+    /// Returns the counts of messages removed so far.
     pub const fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// Removes the next messages, and says whether there may be more.
+    /// Removes the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
         self.queues.go_on()?;
         let mut floor = self.queues.floor(&self.queue).await?;
@@ -74,7 +74,7 @@ impl Drop for Purge {
         if self.tally.messages > 0 {
             tracing::warn!(
                 event = "queue_purged", queue = %self.queue.name, count = self.tally.messages, bytes = self.tally.bytes,
-                "an operator has purged a queue"
+                "an operator purged a queue"
             );
         }
     }

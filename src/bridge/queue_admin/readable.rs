@@ -1,25 +1,25 @@
-//! A body as `decode --body` and `queue peek --body` show it.
+//! Decodes a message body for `decode --body` and `queue peek --body`.
 
 use msmq_bodies::{Unread, Wanted, read};
 use serde::{Deserialize, Serialize};
 
 use super::preview::{BodyPreview, preview};
 
-/// Escaped as JSON, this still fits into a line of the control socket.
+/// The most bytes shown. Escaped as JSON, this still fits into a line of the control socket.
 const SHOWN_BYTES: usize = 1 << 20;
 const RAW_BYTES: usize = 1024;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ReadableBody {
-    /// As in the header `msmq-body-form`.
+    /// The body format, as in the header `msmq-body-form`.
     pub(crate) form: Option<String>,
-    /// Its text, or its JSON where it has no text.
+    /// The body as text, or as JSON if it has no text form.
     pub(crate) shown: Option<String>,
-    /// Bytes that follow what is shown.
+    /// The number of bytes cut from the end of `shown`.
     pub(crate) omitted_bytes: Option<usize>,
-    /// Why nothing is shown.
+    /// Why the body could not be decoded.
     pub(crate) unread: Option<String>,
-    /// The beginning of a body that is unread.
+    /// The raw start of a body that could not be decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) raw: Option<BodyPreview>,
 }
@@ -44,7 +44,7 @@ impl ReadableBody {
         }
     }
 
-    /// The same where nothing else shows the bytes.
+    /// Like `of`, but adds a raw preview if the body cannot be decoded.
     pub(crate) fn or_raw(body: &[u8], body_type: u32) -> Self {
         let readable = Self::of(body, body_type);
         Self { raw: readable.unread.is_some().then(|| preview(body, body_type, RAW_BYTES)), ..readable }
