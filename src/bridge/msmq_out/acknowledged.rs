@@ -1,4 +1,4 @@
-//! Checks who has sent an order or final acknowledgment, and for which outgoing queue.
+//! Checks the origin of an order or final acknowledgment, and finds its outgoing queue.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,36 +9,37 @@ use crate::mqqb::sequence::Numbering;
 use crate::mqqb::wire::{FinalAckBody, OrderAckBody, TxSequenceId, UserKind, UserMessage};
 use crate::net::{Peer, Verdict};
 
-/// Who has sent an acknowledgment.
+/// How the peer that sent an acknowledgment relates to the destination of the outgoing queue.
 enum Sender {
-    /// The machine that the messages went to.
+    /// The machine that the messages were sent to.
     Recipient,
-    /// Perhaps that machine, if this is an address of it.
+    /// Possibly that machine; its address still has to be verified.
     Claimant,
     Stranger,
 }
 
 impl Outgoing {
-    /// An order or final acknowledgment has come. It is settled once its consequences are on disk.
+    /// Handles an incoming order or final acknowledgment, and settles it once its effects are on disk.
     ///
-    /// Only the machine that the messages were sent to is believed: a stranger must not be able to make them disappear.
+    /// Only the machine that the messages were sent to is trusted: another peer must not be able to make them
+    /// disappear.
     pub(super) fn take_acknowledgment(&self, message: &UserMessage, peer: Peer, verdict: Verdict) {
         let found = Acknowledgment::read(message).and_then(|acknowledgment| {
             self.by_number(Numbering::queue_of(acknowledgment.sequence())).map(|queue| (acknowledgment, queue))
         });
         let Some((acknowledgment, queue)) = found else {
-            ignore(peer, message.properties.class, "it is for nothing that was sent from here");
+            ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();
         };
         let shared = Arc::clone(&self.0);
         match Sender::of(peer, &queue) {
-            // Nothing was sent since the start: nobody need look up who that is.
+            // No message awaits an order acknowledgment, so skip the address lookup.
             Sender::Claimant if matches!(acknowledgment, Acknowledgment::Order { .. }) && queue.is_quiet() => {
-                ignore(peer, message.properties.class, "nothing waits for it");
+                ignore(peer, message.properties.class, "no message is waiting for it");
                 verdict.rejected();
             }
             Sender::Stranger => {
-                ignore(peer, message.properties.class, "it is not from the machine that was sent to");
+                ignore(peer, message.properties.class, "it is not from the destination machine");
                 verdict.rejected();
             }
             Sender::Recipient => {
@@ -93,7 +94,7 @@ impl Sender {
             Some(recipient) if ip(recipient) == ip(peer) => Self::Recipient,
             // A machine with several addresses, such as a cluster, answers from any of them.
             _ if queue.lane().is_with(peer.queue_manager) => Self::Recipient,
-            // It has called from another address; or nothing was sent since the start.
+            // The peer connected from another address, or nothing has been sent since startup.
             _ => Self::Claimant,
         }
     }
@@ -108,7 +109,7 @@ impl OutgoingQueue {
 fn warn_of_unknown_address(queue: &OutgoingQueue, peer: Peer) {
     tracing::warn!(
         event = "acknowledgment_from_elsewhere", queue = %queue.name, peer = %peer, source_machine = %peer.queue_manager,
-        "an acknowledgment comes from an address that is not known as one of the destination's, and is ignored"
+        "ignored an acknowledgment from an address that is not known to belong to the destination"
     );
 }
 

@@ -6,9 +6,10 @@ use crate::mqqb::sequence::Place;
 use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, QueueField, UserMessage, WideText};
 use crate::net::Lane;
 
-/// The packet for the machine at the other end: a public queue is named by its own identifier, so that the queue manager
-/// that has it is known only now (MS-MQMQ 2.2.19.2, `QueueManagerAddress`); a transactional message gets its place in
-/// its sequence (3.1.7.1.3); and one that an operator has moved here from another machine's queue gets the name of this one.
+/// Returns the packet to send on this session, with the fields that are known only now:
+/// * the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`)
+/// * the sequence position of a transactional message (3.1.7.1.3)
+/// * the new destination of a message that an operator moved here from another outgoing queue
 pub(super) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
@@ -38,7 +39,8 @@ pub(super) fn addressed(
     message.to_packet().map_err(|malformed| malformed.to_string())
 }
 
-/// The name of the queue, when a message names another machine's. A signature may cover the name: such a message keeps it.
+/// Returns the destination to write into a message that names a different queue. A signed message keeps its
+/// destination, because the signature may cover it.
 fn other_name(message: &UserMessage, queue: &FormatName) -> Option<QueueField> {
     let (QueueField::Direct(field), FormatName::Direct(name)) = (&message.user.destination, queue) else { return None };
     let name = DirectField { name: WideText::from_text(&name.to_string()), ..DirectField::default() };

@@ -8,17 +8,17 @@ use lru::LruCache;
 use crate::bridge::encryption::allowance::network;
 use crate::mqqb::wire::FormatName;
 
-/// Who asked last for acknowledgments to a queue: they may be due long after the message came. A machine may call itself by any
-/// identifier, so that it is told by its address.
+/// Remembers which peer last requested acknowledgments to each queue; they may be due long after the message arrived.
+/// Peers are identified by address, because a machine can claim any GUID.
 #[derive(Debug)]
 pub(super) struct Askers {
     hashes: RandomState,
     by_queue: Mutex<LruCache<u64, IpAddr>>,
 }
 
-/// Queues that are remembered.
+/// The most queues that are remembered.
 const QUEUES: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
-/// Those that nobody remembers are one.
+/// The address shared by all requesters that are not remembered.
 const FORGOTTEN: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 impl Askers {
@@ -26,7 +26,7 @@ impl Askers {
         Self { hashes: RandomState::new(), by_queue: Mutex::new(LruCache::new(QUEUES)) }
     }
 
-    /// A message from `address` wants to have acknowledgments sent to `queue`.
+    /// Records that a message from `address` requests acknowledgments to `queue`.
     pub(super) fn note(&self, queue: &FormatName, address: IpAddr) {
         let key = self.hashes.hash_one(queue);
         self.locked().put(key, network(address));

@@ -3,48 +3,48 @@ use std::time::Duration;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{BaseHeader, UserMessage};
 
-/// When a message is of no use any more, in seconds since 1970: both limits run from the sent time (MS-MQQB 3.1.7.1.2);
-/// one that must be read by then must also arrive by then. `None` for never.
+/// Returns when a message expires, in Unix seconds, or `None` if it never does. Both time limits count from the sent
+/// time (MS-MQQB 3.1.7.1.2), and the earlier one applies.
 pub(super) fn deadline(message: &UserMessage) -> Option<u64> {
     let limits = [message.base.time_to_reach_queue, message.user.time_to_be_received];
     let limit = limits.into_iter().filter(|limit| *limit != BaseHeader::INFINITE).min()?;
     Some(u64::from(message.user.sent_time) + u64::from(limit))
 }
 
-/// When a queue that can't be sent from is looked through again for expired messages: not before one has expired, and
-/// never for more than a twentieth of the time, however long the queue is. What has expired the wall clock says, which may be
-/// set; the rest between two looks is monotonic.
+/// Schedules the scans for expired messages in a queue that cannot send. A scan runs only once a message has expired,
+/// and scans take at most a twentieth of the time. Expiry uses the wall clock, which can jump; the pause between scans
+/// uses the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Sweeps {
-    /// The first deadline of what was looked at.
+    /// The earliest deadline among the messages scanned.
     first: Option<u64>,
-    /// Not before this.
+    /// The earliest time for the next full scan.
     not_before: Moment,
 }
 
 impl Sweeps {
-    /// A look costs so many times its own length in rest.
+    /// The pause after a scan, as a multiple of the scan's duration.
     const REST: u32 = 20;
     const SHORTEST_REST: Duration = Duration::from_secs(2);
 
-    /// Whether something has expired, `unix_now` by the wall clock, and it is time for a look at everything.
+    /// Whether a full scan is due: a message has expired by `unix_now`, and the pause is over.
     pub(super) fn is_due(&self, unix_now: u64, now: Moment) -> bool {
         now >= self.not_before && self.first.is_some_and(|first| unix_now > first)
     }
 
-    /// A look at everything begins.
+    /// Records the start of a full scan.
     pub(super) const fn begin(&mut self) {
         self.first = None;
     }
 
-    /// This message is in the queue and has not expired.
+    /// Records the deadline of a message that has not expired yet.
     pub(super) fn saw(&mut self, deadline: Option<u64>) {
         if let Some(deadline) = deadline {
             self.first = Some(self.first.map_or(deadline, |first| first.min(deadline)));
         }
     }
 
-    /// The look has ended.
+    /// Records the end of a scan, and starts the pause.
     pub(super) fn ended(&mut self, began: Moment, now: Moment) {
         self.not_before = now + (now - began).saturating_mul(Self::REST).max(Self::SHORTEST_REST);
     }

@@ -1,5 +1,4 @@
-//! Queues of messages for other machines: one for each destination, durable and in order, each with a courier that sends
-//! what is in it.
+//! Outgoing queues: one durable, ordered queue for each remote destination, each with a sender task.
 
 mod acknowledged;
 mod addressing;
@@ -62,7 +61,7 @@ struct Shared {
     keepsakes: Keepsakes,
     lives: LivesWatch,
     deliveries: Deliveries,
-    /// Acknowledgments are sent through outgoing queues themselves.
+    /// A late-bound reference, because the acknowledger itself sends through outgoing queues.
     acknowledger: AcknowledgerCell,
     counters: Arc<Counters>,
     queues: Mutex<Queues>,
@@ -76,13 +75,13 @@ struct Queues {
     by_name: BTreeMap<Identity, Arc<OutgoingQueue>>,
     by_number: HashMap<u32, Arc<OutgoingQueue>>,
     couriers: JoinSet<()>,
-    /// Acknowledgments on their way to the disk.
+    /// Tasks that are writing the effects of acknowledgments to the store.
     acknowledgments: JoinSet<()>,
 }
 
-/// What outgoing queues need.
+/// The dependencies of the outgoing queues.
 pub(super) struct OutgoingParts {
-    /// Knows which queues are this machine's own.
+    /// Identifies the queues that are local to this machine.
     pub(super) admission: Arc<Admission>,
     pub(super) store: Store,
     pub(super) lanes: Lanes,
@@ -91,16 +90,16 @@ pub(super) struct OutgoingParts {
     pub(super) keepsakes: Keepsakes,
     pub(super) lives: LivesWatch,
     pub(super) deliveries: Deliveries,
-    /// Tells senders of ours what expires.
+    /// Notifies the original senders of messages that expire.
     pub(super) acknowledger: AcknowledgerCell,
     pub(super) counters: Arc<Counters>,
-    /// Nothing more is sent.
+    /// Signals that sending must stop.
     pub(super) drain: Stop,
-    /// How long acknowledgments are waited for then.
+    /// How long to wait for outstanding acknowledgments after `drain`.
     pub(super) patience: Duration,
 }
 
-/// One destination.
+/// The outgoing queue of one destination.
 #[derive(Debug)]
 pub(super) struct OutgoingQueue {
     name: FormatName,
@@ -110,26 +109,26 @@ pub(super) struct OutgoingQueue {
     expired: AtomicU64,
     stall: Mutex<stall::StallTimer>,
     sequence: Mutex<OutgoingSequence>,
-    /// Whom transactional messages were sent to last, since the start.
+    /// The peer that transactional messages were last sent to since startup.
     recipient: Mutex<Option<Peer>>,
-    /// The session it is sent on.
+    /// The session in use.
     open_lane: Mutex<OpenLane>,
     inbox: Mutex<settlement::Inbox>,
-    /// An acknowledgment has changed what the courier may do.
+    /// Wakes the sender task after an acknowledgment.
     progress: Notify,
-    /// Where messages are kept until their final acknowledgment, once any was to be.
+    /// The queue that keeps sent messages until their final acknowledgment. Created on first use.
     sent_queue: OnceLock<QueueId>,
-    /// While messages are on their way to the other machine the courier has it.
+    /// The reader lock, which the sender task holds while messages are in flight.
     floor: Floor,
-    /// When it was asked for last, or something of it arrived.
+    /// When the queue was last looked up, or one of its messages was acknowledged.
     last_used: Mutex<Moment>,
-    /// Messages that are held for it, and whose holders have its number.
+    /// The number of guards that keep this queue from being dropped while a message waits to be stored in it.
     holders: AtomicUsize,
-    /// Who has this place, when others say where it leads. Not known of those that were there at the start.
+    /// The peer that this queue counts against, if a peer chose the destination. Unknown for queues loaded at startup.
     asker: Option<IpAddr>,
 }
 
-/// As long as this is there the queue is not dropped, however long it is empty.
+/// A guard that keeps an outgoing queue from being dropped as idle.
 #[derive(Debug)]
 pub(super) struct InUse(Arc<OutgoingQueue>);
 
@@ -139,36 +138,36 @@ impl Drop for InUse {
     }
 }
 
-/// Destinations at most: whoever may name one could name any number.
+/// The most outgoing queues in total. Messages can name their own destination, so the number needs a limit.
 const MOST_QUEUES: usize = 10_000;
-/// From so many on none is made for acknowledgments, whose senders say where they go: routes keep the rest.
+/// The limit on queues for acknowledgments, whose destinations peers choose. It leaves the rest to routes.
 const MOST_ASKED_FOR: usize = 1_000;
 
-/// From so many on none is made for machines that send transactional messages.
+/// The limit on queues for order acknowledgments to machines that send transactional messages.
 const MOST_WITH_SENDERS: usize = 9_000;
-/// A queue that was empty and not asked for for so long is dropped: applications make response queues that are used once.
+/// An empty queue that is unused for this long is dropped, because applications create single-use response queues.
 const IDLE: Duration = Duration::from_hours(1);
 
-/// What a destination is wanted for.
+/// Why an outgoing queue is requested, which selects the limit that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// What a route sends.
+    /// Messages that a route sends.
     Messages,
-    /// What somebody else has asked for.
+    /// Acknowledgments that a sender requested.
     Acknowledgments,
-    /// What machines that send transactional messages wait for.
+    /// Order and final acknowledgments for machines that send transactional messages.
     OrderAcknowledgments,
-    /// The same for messages that were refused when they came: anybody can send those, in any machine's name.
+    /// Final acknowledgments for messages refused on arrival. Any peer can cause these, under any machine's GUID.
     Refusals,
 }
 
-/// Why there is no queue for a destination.
+/// Why an outgoing queue cannot be created for a destination.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NoQueue {
-    /// Nothing can be sent there.
+    /// A permanent failure.
     #[error("{0}")]
     Never(String),
-    /// It may be possible later.
+    /// A temporary failure; a retry may succeed.
     #[error("{0}")]
     NotNow(String),
 }
@@ -209,7 +208,7 @@ impl Outgoing {
         Self(Arc::new(shared))
     }
 
-    /// Sends what waits, and from now on what comes.
+    /// Starts a sender task for each outgoing queue in the store.
     pub(super) fn start(&self) {
         let stored: BTreeMap<_, _> = self.0.store.queues().into_iter().collect();
         for (name, id) in &stored {
@@ -220,16 +219,16 @@ impl Outgoing {
                 }
                 Err(error) => tracing::error!(
                     event = "outgoing_queue_unreadable", queue = %name, reason = %error,
-                    "the name of a stored queue can't be read; its messages stay"
+                    "cannot parse the name of a stored outgoing queue; its messages stay in the store"
                 ),
             }
         }
     }
 
-    /// The queue of a destination, made when there is none. A new one takes a commit, which this waits for.
+    /// Returns the outgoing queue of a destination. Creating a new one blocks for a store commit.
     ///
     /// # Errors
-    /// A sentence that says why messages can't be sent there.
+    /// Fails if the destination is invalid or local, a limit is reached, or the store fails.
     pub(super) fn queue(&self, name: &FormatName, purpose: Purpose) -> Result<QueueId, NoQueue> {
         if let Some(queue) = self.locked().by_name.get(&Identity::of(name)) {
             queue.note_use(self.0.clock.now());
@@ -239,27 +238,24 @@ impl Outgoing {
         if !matches!(purpose, Purpose::OrderAcknowledgments | Purpose::Refusals) {
             check_sendable(name).map_err(NoQueue::Never)?;
         }
-        // A session with ourselves would carry messages round in a circle.
+        // Sending to ourselves would make messages loop.
         if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
-            let why = format!("{name} is a queue of this machine; messages are sent to queues of others");
+            let why = format!("{name} is a queue of this machine; the destination must be on another machine");
             return Err(NoQueue::Never(why));
         }
         let asker = self.place(name, purpose)?;
-        // Not the quick way: a queue of this name may just be dropped.
+        // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
         let id = self.0.store.open_queue(&format!("{PREFIX}{name}"));
         let id = id.map_err(|error| NoQueue::NotNow(error.to_string()))?;
         if id.number() >= Numbering::QUEUES {
-            return Err(NoQueue::Never(format!(
-                "the store has had {} queues, as many as can be numbered",
-                id.number()
-            )));
+            return Err(NoQueue::Never(format!("the store has run out of queue numbers after {} queues", id.number())));
         }
         self.enter(name.clone(), id, None, asker);
         Ok(id)
     }
 
-    /// Whether there may be one more destination, and who has this place when others say where it leads. Of those places
-    /// nobody gets more than he leaves free, so that whoever has none finds one.
+    /// Checks the limits for a new queue, and returns the peer that it counts against, if any. A peer may not hold more
+    /// queues than remain free, so that other peers can always get one.
     fn place(&self, name: &FormatName, purpose: Purpose) -> Result<Option<IpAddr>, NoQueue> {
         let queues = self.locked();
         let alike = || queues.by_name.values().filter(|queue| is_order_queue(&queue.name) == is_order_queue(name));
@@ -270,7 +266,7 @@ impl Outgoing {
         };
         let free = most.saturating_sub(there_are);
         if free == 0 {
-            return Err(NoQueue::NotNow(format!("there are {most} destinations already")));
+            return Err(NoQueue::NotNow(format!("the limit of {most} destinations is reached")));
         }
         if matches!(purpose, Purpose::Messages | Purpose::OrderAcknowledgments) {
             return Ok(None);
@@ -278,17 +274,19 @@ impl Outgoing {
         let asker = self.0.askers.of(name);
         let held = alike().filter(|queue| queue.asker == Some(asker)).count();
         if held >= free {
-            let why = format!("whoever asked has {held} destinations already, and {free} are left for all others");
+            let why = format!(
+                "the requesting peer already has {held} destinations, and only {free} are left for other peers"
+            );
             return Err(NoQueue::NotNow(why));
         }
         Ok(Some(asker))
     }
 
-    /// Makes room for what is kept of this queue's messages until their final acknowledgments come. That takes a commit the
-    /// first time, which this waits for.
+    /// Creates the queue that keeps this queue's sent messages until their final acknowledgments. The first call blocks
+    /// for a store commit.
     ///
     /// # Errors
-    /// A sentence that says why there is none.
+    /// Fails if the store cannot create the queue.
     pub(super) fn keep_until_final(&self, queue: QueueId) -> Result<(), NoQueue> {
         let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
         if queue.sent_queue.get().is_none() {
@@ -298,7 +296,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Where messages that were in this queue wait for their final acknowledgments, if it has such a place.
+    /// Returns the queue in which this queue's sent messages wait for their final acknowledgments, if it exists.
     pub(super) fn kept_until_final(&self, queue: QueueId) -> Option<QueueId> {
         self.by_number(queue.number()).and_then(|queue| queue.sent_queue.get().copied())
     }
@@ -336,14 +334,14 @@ impl Outgoing {
         });
     }
 
-    /// The floor of an outgoing queue, for an operator.
+    /// Takes the reader lock of an outgoing queue, for an operator command.
     pub(super) async fn take_floor(&self, queue: QueueId) -> Option<Taken> {
         let queue = self.by_number(queue.number())?;
         Some(queue.floor.take().await)
     }
 
-    /// Drops a queue that nobody has used for long and that is empty, unless it is used after all. `true` when its courier
-    /// has nothing more to do.
+    /// Drops an empty queue that has been idle for long, unless it is used again meanwhile. Returns `true` if its
+    /// sender task should end.
     async fn drop_idle(&self, queue: &Arc<OutgoingQueue>) -> bool {
         if queue.sequence().unacknowledged() > 0 {
             queue.note_use(self.0.clock.now());
@@ -360,16 +358,17 @@ impl Outgoing {
                 queue.note_use(self.0.clock.now());
                 false
             }
-            // Wanted again since, and it has another courier.
+            // The queue was recreated meanwhile, with a new sender task.
             Some(_) => true,
             None if dropped.is_ok() => {
                 tracing::debug!(
                     event = "outgoing_queue_dropped", queue = %queue.name,
-                    "an outgoing queue was empty and not used for an hour, and is dropped; it is made anew when it is needed"
+                    "dropped an outgoing queue that was empty and unused for an hour; it is recreated on demand"
                 );
                 true
             }
-            // Forgotten, and the disk then failed: it is still in the store, and has to have a courier.
+            // The queue was unregistered but the disk write failed. It is still in the store, so it needs a sender
+            // task.
             None => {
                 self.enter(queue.name.clone(), queue.id, queue.sent_queue.get().copied(), queue.asker);
                 true
@@ -377,8 +376,8 @@ impl Outgoing {
         }
     }
 
-    /// Whoever asks for the queue from now on makes it anew, behind what the store does now. Asked again when the disk
-    /// failed.
+    /// Unregisters the queue if it is still idle, and returns whether the store may delete it. A later request
+    /// recreates it after that deletion. Called again if the disk write fails.
     fn forget_idle(&self, queue: &Arc<OutgoingQueue>, now: Moment) -> bool {
         let mut queues = self.locked();
         match queues.by_number.get(&queue.id.number()) {
@@ -390,20 +389,20 @@ impl Outgoing {
                 }
                 is_idle
             }
-            // Of the same number, and wanted.
+            // The queue was recreated with the same number and is in use.
             Some(_) => false,
             None => true,
         }
     }
 
-    /// For whoever holds a message for this queue until there is room for it.
+    /// Keeps a queue from being dropped while the caller waits for free space in it.
     pub(super) fn hold(&self, queue: QueueId) -> Option<InUse> {
         let queue = self.by_number(queue.number())?;
         queue.holders.fetch_add(1, Ordering::SeqCst);
         Some(InUse(queue))
     }
 
-    /// For whoever is held by what the outgoing queues hold.
+    /// Returns a weak handle, for components that the outgoing queues themselves reference.
     pub(super) fn downgrade(&self) -> WeakOutgoing {
         WeakOutgoing(Arc::downgrade(&self.0))
     }
@@ -416,22 +415,22 @@ impl Outgoing {
         self.0.lanes.abandon();
     }
 
-    /// Waits for the couriers to end, once they were told to, and for their sessions.
+    /// Waits for the sender tasks to end after the stop signal.
     pub(super) async fn finished(&self) {
         let mut couriers = std::mem::take(&mut self.locked().couriers);
         while couriers.join_next().await.is_some() {}
     }
 
-    /// Waits for the sessions that were opened from here to end, once they were told to.
+    /// Waits for outbound sessions to close after the stop signal, and for pending acknowledgments to be stored.
     pub(super) async fn hung_up(&self) {
         self.0.lanes.finished().await;
         let mut acknowledgments = std::mem::take(&mut self.locked().acknowledgments);
-        // A store that does not write must not keep the process: they come again.
+        // A stuck store must not delay the exit; peers resend their acknowledgments.
         let done = async { while acknowledgments.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(self.0.patience, done).await;
     }
 
-    /// The outgoing queues, for `status`.
+    /// Returns the status of each outgoing queue, sorted by destination.
     pub(super) fn report(&self, now: u64) -> Vec<OutgoingStatus> {
         let queues: Vec<_> = self.locked().by_name.values().cloned().collect();
         let mut report: Vec<_> = queues.iter().map(|queue| self.status_of(queue, now)).collect();
@@ -439,7 +438,7 @@ impl Outgoing {
         report
     }
 
-    /// Comes by the locks that all messages pass: whoever calls it is held up where they are.
+    /// Takes and releases the locks that every message needs, so that a liveness check blocks if they are deadlocked.
     pub(super) fn pass_locks(&self) {
         let queues: Vec<_> = self.locked().by_name.values().cloned().collect();
         for queue in queues {
@@ -448,7 +447,7 @@ impl Outgoing {
         }
     }
 
-    /// Acknowledgments of transactional messages that wait for the machines that sent those.
+    /// Returns the number of acknowledgments waiting to be sent to the senders of transactional messages.
     pub(super) fn final_acks_owed(&self) -> u64 {
         let queues: Vec<_> = self.locked().by_name.values().cloned().collect();
         let owed = queues.iter().filter(|queue| is_order_queue(&queue.name));
@@ -489,7 +488,7 @@ impl Outgoing {
             Ok(oldest) => oldest,
             Err(StoreError::Closed) => None,
             Err(error) => {
-                tracing::debug!(event = "queue_unreadable", reason = %error, "the head of a queue can't be read");
+                tracing::debug!(event = "queue_unreadable", reason = %error, "cannot read the head of a queue");
                 None
             }
         }
@@ -512,7 +511,7 @@ impl OutgoingQueue {
         *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    /// When it is idle, unless it is used until then.
+    /// Returns when the queue becomes idle if it is not used before then.
     fn idle_from(&self) -> Moment {
         *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) + IDLE
     }
@@ -528,22 +527,22 @@ impl OutgoingQueue {
     fn log_sent(&self, message: MessageId, peer: Peer, elapsed: Duration) {
         tracing::debug!(
             event = "message_sent", queue = %self.name, message_id = %message, peer = %peer, elapsed_ms = millis(elapsed),
-            "the other side has acknowledged a message"
+            "the destination acknowledged a message"
         );
     }
 
     fn sequence(&self) -> MutexGuard<'_, OutgoingSequence> {
-        // Each change is a single step.
+        // Poisoning is harmless, because each change is a single step.
         self.sequence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Whether acknowledgments of transactional messages go there, for the machine that sent those.
+/// Whether this is a machine's order queue, which receives the acknowledgments of its transactional messages.
 const fn is_order_queue(name: &FormatName) -> bool {
     matches!(name, FormatName::Private { id, .. } if *id == UserMessage::ORDER_QUEUE_ID)
 }
 
-/// [`Outgoing`], as long as the bridge is there.
+/// A weak handle to [`Outgoing`], which does not keep the bridge alive.
 #[derive(Clone, Debug)]
 pub(super) struct WeakOutgoing(Weak<Shared>);
 
@@ -552,11 +551,11 @@ impl WeakOutgoing {
     pub(super) fn take_acknowledgment(&self, message: &UserMessage, peer: Peer, verdict: Verdict) {
         match self.0.upgrade() {
             Some(outgoing) => Outgoing(outgoing).take_acknowledgment(message, peer, verdict),
-            None => verdict.hold("the bridge stops".to_owned()),
+            None => verdict.hold("the bridge is stopping".to_owned()),
         }
     }
 
-    /// Puts down that a message from `address` wants to have acknowledgments sent to `queue`.
+    /// Records that a message from `address` requests acknowledgments to `queue`.
     pub(super) fn note_asker(&self, queue: &FormatName, address: IpAddr) {
         if let Some(outgoing) = self.0.upgrade() {
             outgoing.askers.note(queue, address);
@@ -573,7 +572,7 @@ impl WeakOutgoing {
 
     /// See [`Outgoing::queue`].
     pub(super) fn queue(&self, name: &FormatName, purpose: Purpose) -> Result<QueueId, NoQueue> {
-        let outgoing = self.0.upgrade().ok_or_else(|| NoQueue::NotNow("the bridge stops".to_owned()))?;
+        let outgoing = self.0.upgrade().ok_or_else(|| NoQueue::NotNow("the bridge is stopping".to_owned()))?;
         Outgoing(outgoing).queue(name, purpose)
     }
 }
@@ -590,12 +589,11 @@ impl fmt::Debug for Outgoing {
     }
 }
 
-/// What is the same for all names of a queue: MSMQ compares them without regard to case.
+/// The lookup key of an outgoing queue. Text is lower-cased, because MSMQ compares names without regard to case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Identity {
     Text(String),
-    /// Without a suffix. Each final acknowledgment asks for one of those, and to write the name out would take longer than to
-    /// find it.
+    /// A private format name without a suffix. Every final acknowledgment looks one up, so it is not formatted as text.
     Private(Guid, u32),
 }
 
@@ -608,5 +606,5 @@ impl Identity {
     }
 }
 
-/// Messages of our own came over no connection.
+/// Placeholder for the local address of a connection: messages that originate here have none.
 const NO_CALLED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

@@ -1,4 +1,4 @@
-//! What a route needs to know about its destination before it takes a message.
+//! Reachability checks that a route makes on its destination before it consumes a message.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,7 +37,7 @@ impl Outgoing {
         }
     }
 
-    /// Resolves once the destination has taken a message, or none is left to send.
+    /// Resolves once the destination has acknowledged a message, or none is left to send.
     pub(in crate::bridge) async fn wait_for_progress(&self, name: &FormatName) {
         let Some(queue) = self.by_name(name) else { return };
         let before = queue.sent.load(Ordering::Relaxed);
@@ -46,12 +46,12 @@ impl Outgoing {
         }
     }
 
-    /// The queue manager that last answered for a destination. Names can't tell: one machine has several.
+    /// Returns the queue manager that last answered for a destination. Names cannot identify it: a machine has several.
     pub(in crate::bridge) fn machine_of(&self, name: &FormatName) -> Option<Guid> {
         self.by_name(name)?.lane().machine()
     }
 
-    /// Calls a destination to learn its queue manager.
+    /// Connects to a destination to learn its queue manager GUID.
     pub(in crate::bridge) async fn identify(&self, name: &FormatName) -> Option<Guid> {
         let key = self.0.locator.session_key(name);
         let lane = tokio::time::timeout(IDENTIFY_TIMEOUT, self.0.open(&key, name)).await.ok()?.ok()?;

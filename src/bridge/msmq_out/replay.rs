@@ -6,8 +6,8 @@ use crate::mqqb::wire::{TransactionHeader, UserMessage};
 use crate::store::{NewMessage, QueueId, StoredMessage};
 
 impl Outgoing {
-    /// The row with which a dead letter is sent again. If it has expired, its time limits start anew. A transactional one
-    /// gets a new place in the sequence, because that follows from the row's position.
+    /// Builds the row that resends a dead letter. An expired message gets a new sent time. A transactional one gets a
+    /// new sequence number, which is derived from the row's position.
     pub(in crate::bridge) fn replayed(
         &self,
         queue: QueueId,

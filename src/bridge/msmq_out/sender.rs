@@ -34,7 +34,7 @@ pub(super) struct Courier {
     addresses: watch::Receiver<Configured>,
     transmitter: Transmitter,
     reader: Reader,
-    /// Looks for expired messages while nothing can be sent.
+    /// A second reader, which scans for expired messages while nothing can be sent.
     pub(super) watcher: Reader,
     pub(super) sweeps: Sweeps,
     removals: Removals,
@@ -120,7 +120,7 @@ impl Courier {
         self.queue.state.stops();
     }
 
-    /// Uses a session to its end. `last_ip` is where the machine had last sent from when the session was chosen.
+    /// Sends on a session until it ends. `last_ip` is the machine's last known address when the session was chosen.
     async fn serve(&mut self, lane: Lane, last_ip: Option<IpAddr>) -> Result<Pause, Unreachable> {
         let (shared, queue, mut stop) = (Arc::clone(&self.outgoing.0), Arc::clone(&self.queue), self.stop.clone());
         queue.lane().set(lane.clone(), last_ip);
@@ -197,7 +197,7 @@ impl Courier {
                     self.outgoing.0.counters.outward.resent(count as u64);
                     tracing::warn!(
                         event = "messages_sent_again", queue = %self.queue.name, count,
-                        "transactional messages have no order acknowledgment, and are sent again"
+                        "resending transactional messages that have no order acknowledgment"
                     );
                 }
             }
@@ -242,7 +242,7 @@ impl Courier {
                 Err(StoreError::Unreadable { position, reason }) => {
                     tracing::error!(
                         event = "message_unreadable", queue = %self.queue.name, position = %position, reason = %reason,
-                        "a stored message can't be read and is passed over; it stays in the store"
+                        "skipping an unreadable message; it stays in the store"
                     );
                     self.reader.skip(position);
                     self.outgoing.0.deliveries.with(|ledger, _| ledger.on_unreadable((self.queue.id, position)));
@@ -277,7 +277,7 @@ impl Courier {
         }
     }
 
-    /// Takes this acknowledgment and all others that have arrived.
+    /// Processes this session acknowledgment and all others that have already arrived.
     async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
         let (shared, peer) = (&self.outgoing.0, session.lane.peer());
         let (now, mut positions) = (shared.clock.now(), Vec::new());
@@ -323,7 +323,7 @@ impl Courier {
         }
     }
 
-    /// Takes over a change of `[addresses]`. Returns whether it may concern this machine.
+    /// Applies a change of `[addresses]`. Returns whether it may affect this machine.
     fn follow_address(&mut self) -> bool {
         if !self.addresses.has_changed().is_ok_and(|has_changed| has_changed) {
             return false;
@@ -344,7 +344,7 @@ impl Courier {
             && self.outgoing.drop_idle(&self.queue).await
     }
 
-    /// Waits until the machine may be called again. Messages expire meanwhile.
+    /// Waits until the next connection attempt is due, and meanwhile expires messages.
     async fn wait_for_retry(&mut self, unreachable: &Unreachable) {
         let shared = Arc::clone(&self.outgoing.0);
         self.queue.state.fails(&unreachable.reason, shared.clock.unix_now(), unreachable.attempt);
@@ -362,7 +362,7 @@ impl Courier {
 }
 
 impl Session {
-    /// Cancel safe. `Closed` comes after all acknowledgments.
+    /// Waits for the next event. `Closed` follows all acknowledgments. Cancel safe.
     async fn event(&mut self) -> SessionEvent {
         tokio::select! {
             biased;
@@ -376,7 +376,7 @@ impl Session {
     }
 }
 
-/// Returns whether the session has taken the message. Cancel safe.
+/// Passes a message to the session, and returns whether the session accepted it. Cancel safe.
 async fn hand_over(lane: &Lane, consignment: Option<&Consignment>) -> bool {
     let Some(next) = consignment else { return false };
     lane.send(Consignment { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })

@@ -23,7 +23,7 @@ pub(super) enum Acknowledgment {
 /// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
 pub(super) type Inbox = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
 
-/// What becomes of a message with its final acknowledgment.
+/// What to do with a sent message when its final acknowledgment arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Removed,
@@ -102,12 +102,12 @@ impl Shared {
     async fn on_order_ack(&self, queue: &OutgoingQueue, id: TxSequenceId, number: u32, peer: Peer, verdict: Verdict) {
         let done = queue.sequence().on_order_ack(id, number, self.clock.now());
         if done.is_empty() {
-            ignore(peer, MessageClass::ORDER_ACK, "nothing waits for it");
+            ignore(peer, MessageClass::ORDER_ACK, "no message is waiting for it");
             return verdict.rejected();
         }
         tracing::debug!(
             event = "messages_acknowledged", queue = %queue.name, peer = %peer, count = done.len(), sequence_number = number,
-            "the other side has taken transactional messages in order"
+            "the destination acknowledged transactional messages in order"
         );
         let sent_queue = queue.sent_queue.get().copied();
         let (mut removed, mut kept) = (Vec::new(), Vec::new());
@@ -121,7 +121,7 @@ impl Shared {
         let (name, mut verdict) = (queue.name.to_string(), Some(verdict));
         let transfers =
             kept.iter().map(|(position, sent_queue)| (*position, self.store.shift(queue.id, *position, *sent_queue)));
-        // All of them are handed to the store before the first is waited for.
+        // Submit all transfers before awaiting the first, so that they share a commit.
         let transfers: Vec<_> = transfers.collect();
         let mut gone = removed.clone();
         if !removed.is_empty() {
@@ -158,14 +158,14 @@ impl Shared {
             hold(error);
             tracing::warn!(
                 event = "removal_failed", queue, reason = %error,
-                "messages that are done with could not be removed from the store yet"
+                "cannot remove acknowledged messages from the store; retrying"
             );
         };
         let Err(error) = until_written(self.clock, first, again, failed).await else { return };
         hold(&error);
-        // It stays where it is, and is passed over there.
+        // The message stays in its queue, where readers skip it.
         if let StoreError::Unreadable { .. } = error {
-            tracing::error!(event = "message_unreadable", queue, reason = %error, "a stored message can't be read");
+            tracing::error!(event = "message_unreadable", queue, reason = %error, "cannot read a stored message");
         }
     }
 
@@ -182,7 +182,7 @@ impl Shared {
         join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
             Ok(Some(subject)) => self.on_final_ack(queue, subject, (body, class), peer, verdict).await,
             Ok(None) => {
-                ignore(peer, class, "nothing waits for it");
+                ignore(peer, class, "no message is waiting for it");
                 verdict.rejected();
             }
             Err(error) => verdict.hold(error.to_string()),
@@ -190,7 +190,8 @@ impl Shared {
         .await;
     }
 
-    /// Reads the disk. A final acknowledgment can come before the order acknowledgment, and after a restart.
+    /// Reads the message that a final acknowledgment refers to from disk. That acknowledgment can arrive before the
+    /// order acknowledgment, or after a restart.
     fn find(
         &self,
         queue: &OutgoingQueue,
@@ -224,10 +225,10 @@ impl Shared {
         if let Err(error) = self.dispose(queue, subject, class).await {
             tracing::warn!(
                 event = "dead_letter_failed", queue = %queue.name, message_id = %body.message, reason = %error,
-                "a message with a final acknowledgment cannot be moved, and stays in the store"
+                "cannot move a message after its final acknowledgment; it stays in the store"
             );
             return match (error, queue.sent_queue.get()) {
-                // Out of the way of the messages behind it.
+                // Move it out of the outgoing queue so that it does not block later messages.
                 (StoreError::QueueFull { .. }, Some(sent)) => match self.store.shift(queue.id, position, *sent).await {
                     Ok(()) => {
                         self.deliveries.removed(queue.id, &[position], Outcome::DeadLetter);
@@ -248,7 +249,7 @@ impl Shared {
         if class == MessageClass::ACK_RECEIVE {
             tracing::debug!(
                 event = "message_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
-                source_machine = %peer.queue_manager, outcome = fate.word(), "a message that was sent from here was read"
+                source_machine = %peer.queue_manager, outcome = fate.word(), "the receiving application read a message sent by this bridge"
             );
         } else {
             tracing::warn!(
@@ -268,7 +269,7 @@ impl Shared {
                 let why = SetAside {
                     origin: format!("{PREFIX}{}", queue.name),
                     class: class.0,
-                    reason: format!("the destination says: {}", class.meaning()),
+                    reason: format!("the destination reported: {}", class.meaning()),
                     at: self.clock.unix_now(),
                 };
                 self.keepsakes.bury(subject.queue, subject.position, true, why, Vec::new()).await
@@ -280,6 +281,6 @@ impl Shared {
 pub(super) fn ignore(peer: Peer, class: MessageClass, reason: &str) {
     tracing::debug!(
         event = "acknowledgment_ignored", peer = %peer, source_machine = %peer.queue_manager, class = %class, reason,
-        "an order or final acknowledgment has no consequence"
+        "ignored an order or final acknowledgment"
     );
 }

@@ -18,7 +18,7 @@ const MAX_GAP: Duration = Duration::from_mins(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::bridge) struct Stall {
     pub(in crate::bridge) duration: Duration,
-    /// Its start, in seconds since 1970.
+    /// The start of the stall, in Unix seconds.
     pub(in crate::bridge) since: u64,
 }
 
@@ -42,7 +42,7 @@ impl StallTimer {
     fn sample(&mut self, counts: Counts, now: Moment, unix_now: u64) -> Option<Stall> {
         let (last_at, last) = self.last;
         let is_empty = counts.waiting == 0;
-        // Purged or moved, or emptied by expiry long ago.
+        // The stall ends if the queue was purged or moved, or was emptied by expiry long ago.
         let is_over = is_empty && (counts.expired == last.expired || now.saturating_since(last_at) > MAX_GAP);
         if is_over || counts.acknowledged != last.acknowledged {
             self.start = None;

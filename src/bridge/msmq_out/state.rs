@@ -3,7 +3,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::net::Peer;
 
-/// How the way to a destination is.
+/// The connection state of an outgoing queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum OutgoingState {
     /// There is nothing to send.
@@ -11,23 +11,23 @@ pub enum OutgoingState {
     Idle,
     /// A session is being opened.
     Waiting,
-    /// Messages go out.
+    /// Messages are being sent.
     Connected,
-    /// The machine can't be reached, or does not take what is sent.
+    /// The machine is unreachable, or does not accept the messages.
     Failing {
-        /// Why.
+        /// The cause of the latest failure.
         reason: String,
-        /// Since when, seconds since 1970.
+        /// When the failures began, in Unix seconds.
         since: u64,
-        /// Failures since something last went through.
+        /// The number of failures since the last success.
         attempt: u32,
     },
-    /// Shut down.
+    /// The sender task has stopped.
     Stopped,
 }
 
 impl OutgoingState {
-    /// The word for `status`.
+    /// Returns the state name that `status` shows.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Idle => "idle",
@@ -44,8 +44,8 @@ impl OutgoingState {
 pub(super) struct State {
     queue: String,
     now: Mutex<OutgoingState>,
-    /// That messages go out was logged, and the session is still the same. A queue that is empty between two messages is
-    /// no news.
+    /// Whether `outgoing_connected` was logged for the current session, so that it is not repeated after each idle
+    /// period.
     announced: AtomicBool,
 }
 
@@ -58,7 +58,7 @@ impl State {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What is not working stays so until something goes through: only then is it connected.
+    /// Sets the state to `Waiting`. A failing queue stays `Failing` until a message is acknowledged.
     pub(super) fn waits(&self) {
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         if !matches!(*state, OutgoingState::Failing { .. }) {
@@ -66,7 +66,7 @@ impl State {
         }
     }
 
-    /// Messages were sent on an open session.
+    /// Records that messages were sent on an open session.
     pub(super) fn sends(&self) {
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         if *state == OutgoingState::Idle {
@@ -85,7 +85,7 @@ impl State {
         }
     }
 
-    /// The session is over: the next one is news.
+    /// Records the end of the session, so that the next one is logged.
     pub(super) fn hung_up(&self) {
         self.announced.store(false, Ordering::Relaxed);
     }
@@ -102,7 +102,7 @@ impl State {
         if is_news {
             tracing::warn!(
                 event = "outgoing_failing", queue = %self.queue, reason = %reason, attempt,
-                "messages can't be sent; they wait in order and nothing is lost"
+                "cannot send to the destination; messages stay queued in order"
             );
         } else {
             tracing::debug!(event = "outgoing_retry_failed", queue = %self.queue, reason = %reason, attempt, "still not");

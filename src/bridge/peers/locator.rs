@@ -12,7 +12,7 @@ use crate::net::{Located, resolve};
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;
 
-/// Tells machines apart by the name of a queue.
+/// Returns a key that identifies the machine of a format name.
 fn machine_key(name: &FormatName) -> String {
     match name {
         FormatName::Direct(DirectName { protocol, address, .. }) => format!("{protocol}:{address}").to_lowercase(),
@@ -22,7 +22,7 @@ fn machine_key(name: &FormatName) -> String {
     }
 }
 
-/// The queue manager of a name that says it.
+/// Returns the queue manager GUID in a private format name, or the null GUID for other names.
 pub(crate) const fn known_machine(name: &FormatName) -> Guid {
     match name {
         FormatName::Private { machine, .. } => *machine,
@@ -30,7 +30,7 @@ pub(crate) const fn known_machine(name: &FormatName) -> Guid {
     }
 }
 
-/// Says where the machine of a queue is (MS-MQQB 3.1.5.2.1): by `[addresses]`, else by the directory, else by DNS.
+/// Resolves the machine of a queue to addresses (MS-MQQB 3.1.5.2.1): from `[addresses]`, else the directory, else DNS.
 #[derive(Clone, Debug)]
 pub(crate) struct Locator {
     directory: Option<Arc<dyn Directory>>,
@@ -38,7 +38,7 @@ pub(crate) struct Locator {
     configured: watch::Sender<Configured>,
 }
 
-/// `[addresses]`, and how often it has changed.
+/// The `[addresses]` table, with a version that counts its changes.
 #[derive(Debug, Default)]
 pub(crate) struct Configured {
     addresses: Addresses,
@@ -46,12 +46,12 @@ pub(crate) struct Configured {
 }
 
 impl Locator {
-    /// With or without a directory.
+    /// Creates a locator with an empty `[addresses]` table.
     pub(crate) fn new(directory: Option<Arc<dyn Directory>>, return_addresses: ReturnAddresses) -> Self {
         Self { directory, return_addresses, configured: watch::Sender::default() }
     }
 
-    /// With the `[addresses]` of a configuration.
+    /// Sets the `[addresses]` table from a configuration.
     pub(crate) fn with_addresses(self, options: &Options) -> Self {
         self.set_addresses(options.addresses.clone());
         self
@@ -68,7 +68,7 @@ impl Locator {
         });
     }
 
-    /// Reports changes of `[addresses]`.
+    /// Subscribes to changes of `[addresses]`.
     pub(crate) fn changes(&self) -> watch::Receiver<Configured> {
         self.configured.subscribe()
     }
@@ -114,7 +114,7 @@ impl Locator {
         std::iter::once(&machine.name).chain(hosts).find_map(|name| self.entry(name))
     }
 
-    /// The addresses of a machine of the directory; those of its name when it has none.
+    /// Resolves a machine of the directory: by `[addresses]`, else by its directory addresses, else by its name.
     async fn addresses(&self, machine: &Machine) -> Result<Vec<SocketAddr>, String> {
         match self.entry_of(machine) {
             Some((_, addresses)) => resolve_all(&addresses).await,
@@ -123,15 +123,15 @@ impl Locator {
         }
     }
 
-    /// Whether there is one.
+    /// Whether a directory is configured.
     pub(crate) const fn has_directory(&self) -> bool {
         self.directory.is_some()
     }
 
-    /// Where the machine of `name` is now.
+    /// Resolves the current addresses of the machine that hosts `name`.
     ///
     /// # Errors
-    /// A sentence that says why nobody knows.
+    /// Fails if the machine is unknown, or the directory or DNS lookup fails.
     pub(crate) async fn locate(&self, name: FormatName) -> Result<Located, String> {
         match name {
             FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
@@ -154,17 +154,18 @@ impl Locator {
             }
             other => {
                 let machine = self.machine_of(&other).await.map_err(|error| error.to_string())?;
-                let machine = machine
-                    .ok_or_else(|| format!("nobody knows which machine has {other}: it is not in the directory"))?;
+                let machine = machine.ok_or_else(|| {
+                    format!("cannot find the machine that hosts {other}: the queue is not in the directory")
+                })?;
                 Ok(Located { addresses: self.addresses(&machine).await?, server: machine.guid })
             }
         }
     }
 
-    /// The addresses that the directory has for a queue manager; `None` when it is not in there.
+    /// Resolves a queue manager through the directory; `None` if it is not listed there.
     ///
     /// # Errors
-    /// A sentence that says why nobody can tell.
+    /// Fails if the directory or DNS lookup fails.
     pub(crate) async fn addresses_of(&self, machine: Guid) -> Result<Option<Vec<SocketAddr>>, String> {
         match self.machine_by_guid(machine).await.map_err(|error| error.to_string())? {
             Some(machine) => self.addresses(&machine).await.map(Some),
@@ -172,17 +173,18 @@ impl Locator {
         }
     }
 
-    /// Where a machine was when it sent something last.
+    /// Returns the IP address that a machine last sent from.
     pub(crate) fn last_ip(&self, machine: Guid) -> Option<IpAddr> {
         self.return_addresses.ip_of(machine)
     }
 
-    /// Where it can be called then: what it sent from is no port that it listens on.
+    /// Returns the machine's last known IP address with the MSMQ port; it does not listen on its source port.
     pub(crate) fn last_address(&self, machine: Guid) -> Option<SocketAddr> {
         self.last_ip(machine).map(|ip| SocketAddr::new(ip, PORT))
     }
 
-    /// The other names that a queue is known under: its machine's other names and addresses, and its numbers.
+    /// Returns a queue's alternative format names: by its machine's other names and addresses, and by its GUID or
+    /// number.
     pub(crate) async fn spellings(&self, name: &FormatName) -> Result<Vec<FormatName>, Unavailable> {
         let FormatName::Direct(direct) = name else { return Ok(Vec::new()) };
         let Some(machine) = self.machine_by_name(&direct.address).await? else { return Ok(Vec::new()) };
@@ -209,7 +211,7 @@ impl Locator {
         Ok(names)
     }
 
-    /// The machine of a queue that messages can be sent to, where the directory has it.
+    /// Looks up the machine of a destination queue in the directory.
     pub(crate) async fn machine(&self, name: &FormatName) -> Result<Option<Arc<Machine>>, Unavailable> {
         match name {
             FormatName::Direct(direct) => self.machine_by_name(&direct.address).await,
@@ -224,7 +226,7 @@ impl Locator {
         directory.machine_by_name(&queue.path.machine).await
     }
 
-    /// The machine of a computer name.
+    /// Looks up a machine in the directory by its computer name.
     pub(crate) async fn machine_by_name(&self, name: &str) -> Result<Option<Arc<Machine>>, Unavailable> {
         match &self.directory {
             Some(directory) => directory.machine_by_name(name).await,
@@ -241,7 +243,7 @@ impl Locator {
 }
 
 pub(crate) fn unknown(machine: Guid) -> String {
-    format!("nobody knows where queue manager {machine} is: it has no session here and is not in the directory")
+    format!("cannot find queue manager {machine}: it has no session with this bridge and is not in the directory")
 }
 
 async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, String> {
@@ -249,7 +251,7 @@ async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, String> {
     resolve(name, PORT).await.map_err(remedy)
 }
 
-/// Keeps the order.
+/// Resolves all addresses, preserving their order.
 async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, String> {
     let mut addresses = Vec::new();
     let mut failure = None;
@@ -257,7 +259,7 @@ async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, Strin
         let port = address.port.unwrap_or(PORT);
         match &address.host {
             Host::Ip(ip) => addresses.push(SocketAddr::new(*ip, port)),
-            // One name that is not known does not take away the other addresses.
+            // A name that does not resolve must not hide the other addresses.
             Host::Name(name) => match resolve(name, port).await {
                 Ok(found) => addresses.extend(found),
                 Err(reason) => failure = Some(reason),
@@ -270,7 +272,7 @@ async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, Strin
     }
 }
 
-/// "." is this machine in MSMQ's names; IPv6 addresses may be in brackets.
+/// Converts an MSMQ address to a host name: "." is the local machine, and IPv6 addresses may be in brackets.
 fn bare(address: &str) -> &str {
     if address == "." { "localhost" } else { address.trim_matches(['[', ']']) }
 }

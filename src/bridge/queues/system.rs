@@ -8,20 +8,21 @@ use crate::mqqb::Moment;
 use crate::net::Clock;
 use crate::store::{Keep, NewMessage, Position, QueueId, SetAside, Store, StoreError};
 
-/// Where messages are kept that were sent from here: copies of what was delivered, and what came to nothing
-/// (`SystemJournalQueue`, `SystemDeadletterQueue`, `SystemTransactionalDeadletterQueue`). Cheap to clone.
+/// The system queues for outgoing messages: the journal for delivered ones, and the dead-letter queues for
+/// undeliverable ones (`SystemJournalQueue`, `SystemDeadletterQueue`, `SystemTransactionalDeadletterQueue`). Cheap to
+/// clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Keepsakes {
     store: Store,
     clock: Clock,
     journal: Keep,
     dead_letters: DeadLetters,
-    /// When the log said last that a queue is full.
+    /// When the last warning about a full queue was logged.
     complained: Arc<Mutex<Option<Moment>>>,
 }
 
 impl Keepsakes {
-    /// Makes the journal when it is not there, with room for so many bytes.
+    /// Opens the system journal, creating it if necessary, with a quota in bytes.
     pub(crate) fn open(
         store: &Store,
         clock: Clock,
@@ -32,20 +33,20 @@ impl Keepsakes {
         Ok(Self { store: store.clone(), clock, journal, dead_letters, complained: Arc::default() })
     }
 
-    /// Moves a message that was delivered to the journal; one that has no room there is removed. Tries until it is done,
-    /// or the store is closed.
+    /// Moves a delivered message to the journal, or removes it if the journal is full. Retries until it succeeds or the
+    /// store is closed.
     pub(crate) async fn journal(&self, from: QueueId, position: Position) -> Result<(), StoreError> {
         let remove = || self.store.remove_keeping(from, vec![position], Vec::new(), Some(self.journal));
         let failed = |error: &StoreError| {
-            tracing::debug!(event = "removal_failed", position = %position, reason = %error, "it is tried again");
+            tracing::debug!(event = "removal_failed", position = %position, reason = %error, "cannot move a delivered message to the journal; retrying");
         };
         if until_written(self.clock, remove(), remove, failed).await? > 0 {
-            self.complain(SYSTEM_JOURNAL, "no copies of what is sent are kept");
+            self.complain(SYSTEM_JOURNAL, "sent messages are not journaled");
         }
         Ok(())
     }
 
-    /// Moves a message that came to nothing to its queue for dead letters. One that has no room there stays where it is.
+    /// Moves an undeliverable message to its dead-letter queue. If that is full, the message stays where it is.
     pub(crate) async fn bury(
         &self,
         from: QueueId,
@@ -57,19 +58,19 @@ impl Keepsakes {
         let (queue, name) = self.dead_letters.of_kind(is_transactional);
         let moved = self.store.set_aside_with(from, position, queue, why, companions).await;
         if let Err(StoreError::QueueFull { .. }) = &moved {
-            self.complain(name, "messages that come to nothing stay where they are");
+            self.complain(name, "undeliverable messages stay in their current queue");
         }
         moved
     }
 
-    /// Says once a minute that a queue is full.
+    /// Warns that a queue is full, at most once a minute.
     fn complain(&self, queue: &str, outcome: &str) {
         const EVERY: Duration = Duration::from_mins(1);
         let now = self.clock.now();
         let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
         if complained.is_none_or(|before| now.saturating_since(before) >= EVERY) {
             *complained = Some(now);
-            tracing::warn!(event = "keepsakes_full", queue, outcome, "a queue for copies is full");
+            tracing::warn!(event = "keepsakes_full", queue, outcome, "a system journal or dead-letter queue is full");
         }
     }
 }
