@@ -1,4 +1,4 @@
-//! The decisions of an intake during the life of one channel. A state machine without I/O.
+//! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
 //!
 //! A route never lowers its prefetch to save memory. A quorum queue puts returned messages behind those that were returned
 //! earlier, so taking only a part of them and returning it would change their order.
@@ -17,17 +17,19 @@ use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
 use crate::store::QueueId;
 
-/// Bytes on their way to the disk.
+/// The most bytes that may be waiting for a store commit.
 const MAX_STORING_BYTES: usize = 8 << 20;
 /// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
 const MAX_BACKLOG_BYTES: usize = 32 << 20;
-/// If it stays blocked for so long, it drops the bodies and receives again. The broker has to deliver those messages again.
+/// After being blocked this long, a route drops the buffered bodies and receives again. The broker must redeliver
+/// those.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
-/// A channel that has not failed for so long is healthy, even if nothing has arrived.
+/// A channel counts as healthy after this long without a failure, even if nothing has arrived.
 const PROBATION: Duration = Duration::from_millis(500);
-/// The same after a full queue, which is full again as soon as it has had a little space.
+/// The longer probation after a full queue, which tends to fill up again as soon as it has a little space.
 const PROBATION_AFTER_FULL: Duration = Duration::from_secs(5);
-/// A "confirmed" route returns its deliveries when none has completed for so long. Below RabbitMQ's consumer timeout.
+/// A "confirmed" route requeues its deliveries when none has completed for this long. Below RabbitMQ's consumer
+/// timeout.
 const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +43,7 @@ pub(crate) struct Options {
     pub(crate) jitter: f64,
 }
 
-/// A new message, to be translated.
+/// A new delivery that has to be translated.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) number: Number,
@@ -49,7 +51,7 @@ pub(crate) struct Job {
     since: Moment,
 }
 
-/// A translated message. The content is the caller's.
+/// A translated message, ready to be stored. `content` is opaque to the state machine.
 #[derive(Debug)]
 pub(crate) struct Parcel<P> {
     pub(crate) number: Number,
@@ -81,11 +83,11 @@ pub(crate) enum Event<P> {
 pub(crate) enum Action<P> {
     /// Answer with `Prepared`, `Invalid` or `Deferred` before polling again.
     Prepare(Box<Job>),
-    /// Answer with `Stored` or `StoreFailed`. After a failure, every later parcel must fail until the next `Retry`.
+    /// Answer with `Stored` or `StoreFailed`. After a failure, every later message must fail until the next `Retry`.
     Store(Parcel<P>),
-    /// Like `Store`, for parcels that have failed.
+    /// Like `Store`, for messages that failed to be stored.
     Retry(Vec<Parcel<P>>),
-    /// A delivery was recognised as a repeat. Has its `message-id`.
+    /// Log a duplicate delivery, with its `message-id`.
     ReportRepeat(Option<String>),
     ReportHealthy,
     /// Close the channel. This is the last action.
@@ -100,7 +102,8 @@ pub(crate) enum End {
     Unreachable(String),
     /// The destination accepts sessions but acknowledges nothing.
     Stalled,
-    /// Consume again once the obstacle is gone: each return counts against a quorum queue's delivery limit.
+    /// The route is blocked. Consume again only once the cause is gone: each requeue counts against a quorum queue's
+    /// delivery limit.
     Blocked(Obstacle),
     /// Deliveries did not fit into memory. Consume again once there is space for many of them.
     Overflow(Shortfall),
@@ -109,7 +112,7 @@ pub(crate) enum End {
 #[derive(Debug)]
 pub(crate) enum Obstacle {
     Deferred(Box<Job>),
-    /// The queue of the first parcel that could not be stored, and the bytes of all.
+    /// The queue of the first message that could not be stored, and the total size of all such messages.
     NoSpace(QueueId, u64),
 }
 
@@ -122,7 +125,7 @@ pub(crate) struct Shortfall {
     pub(crate) bytes: u64,
 }
 
-/// Once one body is dropped, so are all later ones of the channel: they must not overtake it.
+/// Deliveries whose bodies were dropped. Once one is dropped, so are all later ones, which must not overtake it.
 #[derive(Debug)]
 struct Overflow {
     queue: Option<QueueId>,
@@ -155,7 +158,7 @@ pub(crate) struct Consumer<P> {
     /// When to report the route as healthy; `None` once reported.
     healthy_at: Option<Moment>,
     was_full: bool,
-    /// Set while draining, with the deadline.
+    /// Why the channel ends, and the deadline for draining. Set while draining.
     end: Option<(End, Moment)>,
 }
 
@@ -194,7 +197,8 @@ impl<P> Consumer<P> {
         self.end.is_some() || self.overflow.is_some()
     }
 
-    /// A blocked or draining consumer keeps receiving: it notices a lost channel, and does not stall a shared connection.
+    /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
+    /// and not stall a shared connection.
     pub(crate) fn wants_delivery(&self) -> bool {
         match &self.end {
             Some((end, _)) => !matches!(end, End::Lost(_)),
@@ -202,7 +206,7 @@ impl<P> Consumer<P> {
         }
     }
 
-    /// When to poll again at the latest.
+    /// Returns the latest time at which to poll again.
     pub(crate) fn deadline(&self, ledger: &Ledger) -> Option<Moment> {
         if let Some((_, deadline)) = &self.end {
             return (self.storing == 0).then_some(*deadline);
@@ -306,7 +310,7 @@ impl<P> Consumer<P> {
             }
             return None;
         }
-        // What is stored is due by now. Discarded, it would only make space to fetch it again.
+        // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         ledger.on_tick(now);
         let bytes = self.failed.values().map(|parcel| parcel.bytes as u64).sum();
         let no_space = queue.map(|queue| Obstacle::NoSpace(queue, bytes));
@@ -344,7 +348,7 @@ impl<P> Consumer<P> {
     }
 
     fn poll_draining(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
-        // They go back to the broker, but the ledger must learn which of them equal earlier messages.
+        // These deliveries are requeued, but the ledger must still learn which of them are duplicates.
         let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
         let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
         for (receipt, identity) in overflow.chain(backlog) {

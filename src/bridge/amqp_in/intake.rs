@@ -33,7 +33,7 @@ use crate::store::{NewMessage, StoreError, Stream};
 
 /// How long the broker may take to confirm the end of a channel.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connector that takes longer may have stopped waiting for its settlements to take effect.
+/// A close that takes longer is not trusted: the connector may have stopped waiting for its settlements to take effect.
 const PROMPT_CLOSE: Duration = Duration::from_secs(2);
 /// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
 const MAX_DRAIN: Duration = Duration::from_secs(15);
@@ -50,11 +50,11 @@ pub(crate) struct RouteIntake {
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Live<OwnQueues>,
     pub(crate) shutdown_timeout: Duration,
-    /// The destination's queue manager, until its courier has had a session.
+    /// The destination's queue manager GUID, used until the outgoing queue has had a session.
     pub(crate) first_machine: OnceCell<Option<Guid>>,
 }
 
-/// The size of a stored parcel, or the parcel and why it was not stored.
+/// The size of a stored message, or the message and why it was not stored.
 type Completion = Result<usize, Box<(Parcel<Packet>, StoreError)>>;
 
 impl RouteIntake {
@@ -184,7 +184,8 @@ impl RouteIntake {
             stop.requested().await;
             return Event::Stop;
         };
-        // In a task of its own: it holds the lock for dialling the machine, and must not pause with the consumer.
+        // A separate task, because the probe holds the lock for connecting to the machine and must not pause with the
+        // consumer.
         let mut probe = tokio::task::JoinSet::new();
         probe.spawn(self.outgoing.clone().wait_until_unreachable(destination.clone()));
         tokio::select! {
@@ -221,7 +222,7 @@ impl RouteIntake {
         };
         let record = self.deliveries.with(|ledger, _| ledger.on_storing(parcel.number, queue, id));
         let (route, deliveries, complete) = (Arc::clone(&self.route), self.deliveries.clone(), complete.clone());
-        // On the store's thread, so that the ledger hears of a row before it can hear of its removal.
+        // Runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
         let done = move |outcome| {
             let completion = match outcome {
                 Ok(position) => {
@@ -231,7 +232,7 @@ impl RouteIntake {
                 }
                 Err(error) => Err(Box::new((parcel, error))),
             };
-            // The intake is gone only if the whole bridge was dropped.
+            // The receiver is gone only if the whole bridge was dropped.
             let _ = complete.send(completion);
         };
         match record {
@@ -257,7 +258,7 @@ impl RouteIntake {
         self.route.counters.duplicate();
         tracing::debug!(
             event = "delivery_repeated", route = %self.route.config.name, foreign_id,
-            "a delivery repeats an earlier one, and is not stored again"
+            "a duplicate delivery was not stored again"
         );
     }
 

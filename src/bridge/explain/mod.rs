@@ -235,7 +235,7 @@ pub struct WayRoute {
     pub outgoing_queue: String,
     /// Whether messages are signed and encrypted.
     pub protection: String,
-    /// What becomes of bodies, when they are converted.
+    /// The body conversion, if one is configured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
 }

@@ -1,9 +1,9 @@
-//! Final acknowledgments on the way to machines with which a session is open.
+//! Sends final acknowledgments directly on an open session, without storing them first.
 //!
-//! While many messages go through, each final acknowledgment would be stored, read, sent and removed again within
-//! milliseconds, which costs as much as half the message. So the message itself stays in its queue for those milliseconds
-//! instead, until the session has acknowledged its final acknowledgment. After a crash in between it is published again, as
-//! any message whose removal was not on disk, and its sender is told again.
+//! Under load, each final acknowledgment would be stored, read, sent and removed within milliseconds, at half the cost
+//! of the message itself. Instead, the original message stays in its queue until the session has acknowledged its final
+//! acknowledgment. After a crash in between, the message is published again, like any whose removal was not committed,
+//! and the acknowledgment is sent again.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use crate::mqqb::wire::Guid;
 use crate::net::{Consignment, Lane};
 use crate::store::{NewMessage, QueueId};
 
-/// How long it may take: the last ones before a lull are acknowledged half a second after they came (MS-MQQB 2.2.2.1,
-/// `RecoverableAckTimeout`). What is not acknowledged by then is stored.
+/// How long to wait for the session acknowledgment before storing instead. A peer may delay the last acknowledgment of
+/// a burst by half a second (MS-MQQB 2.2.2.1, `RecoverableAckTimeout`).
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A machine that took longer is not tried again for so long: each time it may get what it has once more.
+/// How long direct sending is suspended after a timeout, because each timeout can send the peer duplicates.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// The session on which an outgoing queue is sent.
+/// The session that an outgoing queue currently uses.
 #[derive(Debug, Default)]
 pub(super) struct OpenLane {
     lane: Option<Lane>,
-    /// Where its machine had sent something from last when the session was chosen.
+    /// The machine's last known address when the session was chosen.
     chosen_at: Option<IpAddr>,
     not_before: Moment,
 }
@@ -39,17 +39,17 @@ impl OpenLane {
         (self.lane, self.chosen_at) = (Some(lane), last);
     }
 
-    /// Whether the machine has sent something from elsewhere since.
+    /// Whether the machine has sent from another address since the session was chosen.
     pub(super) fn is_in_doubt(&self, last: Option<IpAddr>) -> bool {
         self.chosen_at != last
     }
 
-    /// The queue manager of the last session, open or not.
+    /// Returns the queue manager of the last session, open or not.
     pub(super) fn machine(&self) -> Option<Guid> {
         self.lane.as_ref().map(|lane| lane.peer().queue_manager)
     }
 
-    /// Whether it is with this queue manager.
+    /// Whether the session is open and its peer is this queue manager.
     pub(super) fn is_with(&self, machine: Guid) -> bool {
         self.lane.as_ref().is_some_and(|lane| lane.is_open() && lane.peer().queue_manager == machine)
     }
@@ -60,29 +60,29 @@ impl OpenLane {
     }
 }
 
-/// What has become of an acknowledgment.
+/// The progress of one directly sent acknowledgment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Word {
-    /// It was not sent: no session is open, or it is something else.
+    /// Not sent: no session is open, or it is not a final acknowledgment.
     Kept,
-    /// It went this way.
+    /// Sent to the target with this index.
     Told(usize),
-    /// And the other side has it.
+    /// Sent, and acknowledged by the peer.
     Heard,
 }
 
-/// An outgoing queue that something is to be said to.
+/// An order queue with an open session, and the acknowledgments to send on it.
 struct Way {
     id: QueueId,
     queue: Arc<OutgoingQueue>,
     lane: Lane,
-    /// Places of what is to be said.
+    /// Indices of this target's acknowledgments in the batch.
     places: Vec<usize>,
 }
 
 impl Outgoing {
-    /// Sends the final acknowledgments that are among `acknowledgments` to machines with which a session is open. Resolves to
-    /// what has to be stored: the rest, and those that the other side has not acknowledged.
+    /// Sends the final acknowledgments in `acknowledgments` on open sessions. Returns those that must be stored: the
+    /// ones not sent, and the ones that the peer has not acknowledged in time.
     pub(super) async fn tell(self, mut acknowledgments: Vec<NewMessage>) -> Vec<NewMessage> {
         let began = self.0.clock.now();
         let mut words = vec![Word::Kept; acknowledgments.len()];
@@ -97,7 +97,7 @@ impl Outgoing {
         }
         let (acknowledged, mut receipts) = mpsc::unbounded_channel();
         let saying = async {
-            // One machine that takes nothing must not keep the others waiting.
+            // Send concurrently, so that a stalled machine does not delay the others.
             join_all(ways.iter().map(|way| way.say(&acknowledgments, &acknowledged))).await;
             drop(acknowledged);
         };
@@ -135,8 +135,8 @@ impl Outgoing {
         acknowledgments
     }
 
-    /// The place among `ways` of that to the queue with this identifier, when it is one for final acknowledgments and has an
-    /// open session.
+    /// Returns the index of the target for queue `id`, adding it if needed. Returns `None` unless the queue is an order
+    /// queue with an open session.
     fn way(&self, ways: &mut Vec<Way>, id: QueueId, now: Moment) -> Option<usize> {
         if let Some(number) = ways.iter().position(|way| way.id == id) {
             return Some(number);
@@ -158,7 +158,7 @@ impl Outgoing {
 }
 
 impl Way {
-    /// What meets the end of the session gets no receipt, as all that is on its way then.
+    /// Sends this target's acknowledgments. If the session ends, the remaining ones get no receipt.
     async fn say(&self, acknowledgments: &[NewMessage], acknowledged: &mpsc::UnboundedSender<u64>) {
         for (place, acknowledgment) in
             self.places.iter().filter_map(|place| Some((*place, acknowledgments.get(*place)?)))

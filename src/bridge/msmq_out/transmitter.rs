@@ -1,5 +1,5 @@
-//! The decisions of a courier: what to read, send, resend and remove (MS-MQQB 3.1.5.2, 3.1.6, 3.1.7.1). A state machine
-//! without I/O.
+//! Decides what the sender of an outgoing queue reads, sends, resends and removes (MS-MQQB 3.1.5.2, 3.1.6, 3.1.7.1). A
+//! state machine without I/O.
 
 #[cfg(test)]
 mod tests;
@@ -16,14 +16,16 @@ use crate::mqqb::sequence::{OutgoingSequence, Place, Step};
 use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 use crate::store::{Position, QueueId, StoredMessage};
 
-/// Messages handed to a session and not acknowledged: more than its window, so that it never waits for the courier.
+/// The most unacknowledged messages passed to a session. It exceeds the session window, so that the session never runs
+/// dry.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
 const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
 /// How often a suspended row is checked for delaying others.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long restored messages may delay later ones for lack of an order acknowledgment.
 const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same in expiries of the resend timer, 30 s each, if no later row waits. Restored rows can fill a route's prefetch.
+/// How often the resend timer (30 s) may expire for a restored row when no later row waits. A limit is needed because
+/// restored rows can fill a route's prefetch.
 const RESTORED_EXPIRIES: u32 = 3;
 /// Seconds that a sequence waits for the clock to reach its time stamp. A larger lead means that the clock was set back.
 const MAX_STAMP_LEAD: u64 = 5;
@@ -36,7 +38,7 @@ pub(crate) struct Context<'a> {
     /// Messages in the queue.
     pub(crate) depth: u64,
     pub(crate) now: Moment,
-    /// Seconds since 1970.
+    /// The wall clock, in Unix seconds.
     pub(crate) unix_now: u64,
 }
 
@@ -50,9 +52,9 @@ pub(crate) enum Action {
     /// Open a session.
     Connect,
     Send(Transmission),
-    /// Take all these out of the queue before polling again.
+    /// Remove these undeliverable messages from the queue before polling again.
     GiveUp(Vec<Undeliverable>),
-    /// So many transactional messages are sent again for lack of an order acknowledgment (3.1.6.5).
+    /// Log that this many transactional messages are resent for lack of an order acknowledgment (3.1.6.5).
     ReportResend(usize),
 }
 
@@ -72,9 +74,9 @@ pub(crate) struct Undeliverable {
     pub(crate) class: MessageClass,
     pub(crate) reason: String,
     pub(crate) message: Option<Box<UserMessage>>,
-    /// Whether it becomes a dead letter.
+    /// Whether the message is dead-lettered instead of dropped.
     pub(crate) keep: bool,
-    /// The destination may have it.
+    /// Whether the destination may already have received the message.
     pub(crate) is_in_doubt: bool,
 }
 
@@ -92,9 +94,10 @@ pub(crate) struct Ticket {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disposal {
     Remove,
-    /// 3.1.5.5.4.
+    /// Move the row to the system journal (3.1.5.5.4).
     Journal,
-    /// The session also acknowledges transactional messages that it has dropped as out of order (3.1.1.6.2).
+    /// Keep the row until its order acknowledgment: a session also acknowledges transactional messages that it has
+    /// dropped as out of order (3.1.1.6.2).
     AwaitOrderAck,
 }
 
@@ -110,7 +113,7 @@ enum Cursor {
 pub(crate) struct Transmitter {
     queue: QueueId,
     cursor: Cursor,
-    /// Read and not sent yet.
+    /// Rows that were read but not yet sent.
     pending: VecDeque<StoredMessage>,
     /// When the session opened.
     session: Option<Moment>,
@@ -123,7 +126,7 @@ pub(crate) struct Transmitter {
     skip: HashSet<Position>,
     /// Set while the first pending row waits for the ledger.
     recheck_at: Option<Moment>,
-    /// Set while it waits for a timer of its sequence.
+    /// Set while the first pending row waits for a timer of its sequence.
     resume_at: Option<Moment>,
     /// The last time stamp that was waited for, and when the wait ends at the latest.
     stamp_due: (u32, Moment),
@@ -184,7 +187,7 @@ impl Transmitter {
         }
     }
 
-    /// To pause sending, stop polling.
+    /// Returns the next action. To pause sending, stop polling.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Option<Action> {
         (self.recheck_at, self.resume_at) = (None, None);
         if self.has_sent
@@ -228,7 +231,7 @@ impl Transmitter {
         None
     }
 
-    /// When to poll again at the latest.
+    /// Returns the latest time at which to poll again.
     pub(crate) fn deadline(&self, sequence: &OutgoingSequence) -> Option<Moment> {
         self.recheck_at.into_iter().chain(self.resume_at).chain(sequence.due()).min()
     }
@@ -246,7 +249,7 @@ impl Transmitter {
         self.in_flight.is_empty() && self.removing == 0
     }
 
-    /// Empty `rows` mean the end of the queue.
+    /// Handles the rows from a read. An empty `rows` means the end of the queue.
     pub(crate) fn on_read(&mut self, rows: Vec<StoredMessage>, sequence: &mut OutgoingSequence, now: Moment) {
         self.cursor = if rows.is_empty() { Cursor::End } else { Cursor::Middle };
         if rows.is_empty() {
@@ -282,14 +285,14 @@ impl Transmitter {
         has_failed
     }
 
-    /// The session has acknowledged a message. Dispose of its row as the ticket says, then call [`Self::on_removed`].
+    /// Handles a session acknowledgment. Dispose of the row as the ticket specifies, then call [`Self::on_removed`].
     pub(crate) fn on_acknowledged(&mut self, token: u64) -> Option<Ticket> {
         let ticket = self.cancel(token)?;
         self.removing += usize::from(ticket.disposal != Disposal::AwaitOrderAck);
         Some(ticket)
     }
 
-    /// Takes back a transmission that could not be encoded.
+    /// Removes a transmission from those in flight, for example because it could not be encoded.
     pub(crate) fn cancel(&mut self, token: u64) -> Option<Ticket> {
         let ticket = self.in_flight.remove(&token)?;
         self.bytes_in_flight -= ticket.bytes;
@@ -353,7 +356,8 @@ impl Transmitter {
         Undeliverable::if_expired(stored, message, context.unix_now).map_or(Decision::Send(place), Decision::GiveUp)
     }
 
-    /// If no time stamp is used before its time, the next start chooses a later one even after a restore.
+    /// Whether a sequence's time stamp is still in the future. Never using one early ensures that the next start
+    /// chooses a later one, even after a restore.
     fn is_early(&mut self, stamp: u32, context: &Context<'_>) -> bool {
         let lead = u64::from(stamp).saturating_sub(context.unix_now);
         if !(1..=MAX_STAMP_LEAD).contains(&lead) {
@@ -379,8 +383,8 @@ impl Transmitter {
         self.expiries.1
     }
 
-    /// Abandons restored rows that the receiver has read and does not acknowledge. It may be in a later sequence without
-    /// saying so.
+    /// Times out restored rows that the receiver has read but does not acknowledge. It may have silently moved on to a
+    /// later sequence.
     fn time_restored_rows(&mut self, context: &mut Context<'_>) {
         let Some(first) = self.unanswered_restored_row(context) else { return };
         let since = self.blocked_by.filter(|(row, _)| *row == first).map_or(context.now, |(_, since)| since);

@@ -1,4 +1,4 @@
-//! Takes expired and invalid messages out of an outgoing queue.
+//! Removes expired and invalid messages from an outgoing queue.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::mqqb::wire::MessageClass;
 use crate::store::{SetAside, StoreError};
 
 impl Courier {
-    /// Looks at what has come since the last look, and at everything when something has expired.
+    /// Scans newly arrived messages for expiry, or the whole queue if a known deadline has passed.
     pub(super) async fn sweep(&mut self) {
         let shared = Arc::clone(&self.outgoing.0);
         let began = shared.clock.now();
@@ -31,7 +31,7 @@ impl Courier {
                     self.watcher.skip(position);
                     continue;
                 }
-                // Whoever reads to send says so.
+                // The reader used for sending reports store errors.
                 Err(_) => return,
             };
             let now = shared.clock.unix_now();
@@ -53,11 +53,11 @@ impl Courier {
 }
 
 impl Outgoing {
-    /// Keeps a message as a dead letter or drops it, and tells its sender if that was requested.
+    /// Dead-letters or drops an undeliverable message, and sends a negative acknowledgment if one was requested.
     pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
         let shared = &self.0;
         let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
-        // A negative acknowledgment would claim that it has not arrived.
+        // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
         let acknowledger = shared.acknowledger.get().filter(|_| !is_in_doubt);
         let companion = message
             .as_ref()
@@ -101,7 +101,7 @@ impl Outgoing {
                 }
                 tracing::warn!(
                     event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
-                    outcome = if keep { "dead-letter" } else { "dropped" }, "a message was given up"
+                    outcome = if keep { "dead-letter" } else { "dropped" }, "a message could not be sent and was removed from its outgoing queue"
                 );
             }
             // `bury` has logged it.
@@ -110,7 +110,7 @@ impl Outgoing {
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,
-                "a message that was given up could not be taken out of its queue and stays there"
+                "cannot remove an undeliverable message; it stays in its outgoing queue"
             ),
         }
     }

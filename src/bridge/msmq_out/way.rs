@@ -6,15 +6,14 @@ use crate::bridge::peers::locator::{known_machine, unknown};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::{Lane, Located, Unreachable, Way};
 
-/// The ways to other machines. Anybody may call himself any queue manager when he opens a session, so that it matters what goes
-/// over which:
+/// Session selection. A peer can claim any queue manager GUID when it opens a session, so the choice matters:
 ///
-/// * Messages for a machine that the directory has go to the addresses that it has there, and over sessions from those.
-/// * Acknowledgments of transactional messages go back to whoever has sent those (MS-MQQB 3.1.7.17), and so does what is for a
-///   machine that is in no directory: over a session with it, else to where it was last. Of several sessions one from an
-///   address of the directory counts first, then the one that the machine has sent something on last.
+/// * Messages for a machine in the directory go to its directory addresses, or over sessions from those addresses.
+/// * Acknowledgments of transactional messages go back to their sender (MS-MQQB 3.1.7.17). They, and messages for a
+///   machine that is in no directory, use an open session with the machine, or else its last known address. Among
+///   several sessions, one from a directory address is preferred, then the one that the machine last sent on.
 impl Shared {
-    /// A session for what is in the queue `name`, which shares its failures with all that have this key.
+    /// Returns a session for the queue `name`. Queues with the same `key` share connection failures.
     pub(super) async fn open(&self, key: &str, name: &FormatName) -> Result<Lane, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
@@ -24,14 +23,13 @@ impl Shared {
         }
     }
 
-    /// Where the machine of a queue was when it sent something last; only for names that say which it is.
+    /// Returns the last known address of a queue's machine; `None` unless the name contains the machine's GUID.
     pub(super) fn last_ip(&self, name: &FormatName) -> Option<IpAddr> {
         let machine = known_machine(name);
         if machine.is_null() { None } else { self.locator.last_ip(machine) }
     }
 
-    /// Whether there is a better session for a queue than the one that it is sent on, now that its machine has sent something
-    /// from elsewhere.
+    /// Whether a queue should switch sessions because its machine has since sent from another address.
     pub(super) async fn has_better(&self, queue: &OutgoingQueue, lane: &Lane) -> bool {
         let last = self.last_ip(&queue.name);
         if !queue.lane().is_in_doubt(last) {
@@ -45,7 +43,7 @@ impl Shared {
         has_better
     }
 
-    /// The queue manager as which the bridge sends this queue.
+    /// Returns the queue manager GUID that the bridge presents when it sends this queue.
     fn local(&self, name: &FormatName) -> Guid {
         acknowledging_computer(name).unwrap_or_else(|| self.admission.own_guid())
     }
@@ -53,7 +51,7 @@ impl Shared {
     async fn way(&self, name: &FormatName) -> Result<Way, String> {
         let (machine, is_answer) = (known_machine(name), is_order_queue(name));
         let sessions = self.lanes.sessions_between(self.local(name), machine);
-        // A directory that does not answer does not keep its sender waiting.
+        // Skip the directory when there is no choice, so that an unresponsive one does not delay acknowledgments.
         if is_answer
             && let [first, others @ ..] = &sessions[..]
             && others.iter().all(|other| other.ip() == first.ip())
@@ -67,7 +65,7 @@ impl Shared {
         let is_listed = known.is_some();
         let mut located = Located { addresses: known.unwrap_or_default(), server: machine };
         let last = self.locator.last_address(machine).filter(|_| is_answer || !is_listed);
-        // A directory that can't be asked makes no machine one that is in none.
+        // A failed directory lookup does not prove that the machine is unlisted.
         let anywhere = is_answer || !is_listed && reason.is_none();
         let rank = |lane: &Lane| match lane.ip() {
             ip if located.is_at(ip) => 0,
@@ -78,7 +76,7 @@ impl Shared {
         if let Some(lane) = best {
             return Ok(Way::Open(lane.clone()));
         }
-        // The directory may have another port for it.
+        // If the directory lists the same IP address, its entry wins, because it may have another port.
         if let Some(last) = last.filter(|last| !located.is_at(last.ip())) {
             located.addresses.insert(0, last);
         }

@@ -1,5 +1,5 @@
-//! Where other machines were when they sent something last. What is for them finds them there when their session is over and no
-//! directory has them. It is kept in the store, which is written to when a machine has moved, not for each message.
+//! The last known address of each machine, used to reach one that has no session and is in no directory. It is
+//! persisted when an address changes, not for each message.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -13,9 +13,9 @@ use crate::mqqb::wire::Guid;
 use crate::net::Peer;
 use crate::store::{Note, Store, StoreError, Subject};
 
-/// Machines that are remembered.
+/// The most machines that are remembered.
 const MOST_MACHINES: usize = 100_000;
-/// The first byte of what is stored: an address as IPv6 follows.
+/// The format version of a stored entry. It is the first byte, followed by the address as IPv6.
 const VERSION: u8 = 1;
 
 /// The last address of each machine that has sent something. Cheap to clone.
@@ -25,7 +25,7 @@ pub(crate) struct ReturnAddresses {
     store: Store,
 }
 
-/// What a session holds on which a machine has sent something: whether its last message came on this one. Cheap to ask.
+/// A flag held by a session: whether its machine's latest message came on this session. Cheap to read.
 #[derive(Debug)]
 pub(crate) struct Presence(Arc<AtomicBool>);
 
@@ -38,9 +38,9 @@ impl Presence {
 #[derive(Debug)]
 struct Whereabouts {
     ip: IpAddr,
-    /// What the store has.
+    /// The address that is persisted in the store.
     stored: Option<IpAddr>,
-    /// Shared with the session that its last message came on.
+    /// The flag shared with the session on which the machine's latest message came.
     latest: Arc<AtomicBool>,
 }
 
@@ -54,8 +54,8 @@ impl Whereabouts {
     }
 }
 
-/// The one that was quiet for longest is forgotten first. A machine may call itself anything, so that the places are shared out
-/// by address: nobody gets more of them than he leaves free.
+/// An LRU cache of machine addresses. A peer can claim any GUID, so entries are shared out by network: none may hold
+/// more than remain free.
 #[derive(Debug)]
 struct Book {
     most: usize,
@@ -64,7 +64,7 @@ struct Book {
 }
 
 impl ReturnAddresses {
-    /// As the store remembers them.
+    /// Loads the addresses from the store.
     pub(crate) fn load(store: &Store) -> Result<Self, StoreError> {
         let mut book = Book::new(MOST_MACHINES);
         // A store of an older version knows only where transactional messages came from.
@@ -83,7 +83,7 @@ impl ReturnAddresses {
         Ok(Self { book: Arc::new(Mutex::new(book)), store: store.clone() })
     }
 
-    /// A message came from this machine, on a session that holds `before` if one has come on it already.
+    /// Records a message from a peer. `before` is the session's flag from its previous message, if any.
     pub(crate) fn heard(&self, peer: Peer, before: Option<Presence>) -> Presence {
         let is_first = before.is_none();
         let presence = before.unwrap_or_else(|| Presence(Arc::default()));
@@ -99,7 +99,7 @@ impl ReturnAddresses {
         if machine.is_null() {
             return presence;
         }
-        // Two that take turns under one identifier must not write each time.
+        // Two machines that alternate under one GUID must not cause a write for each message.
         let is_written = stored != Some(ip) && (is_first || !is_connected);
         let latest = Arc::clone(&presence.0);
         let stored = if is_written { Some(ip) } else { stored };
@@ -111,20 +111,20 @@ impl ReturnAddresses {
             .chain(forgotten.map(|machine| note(machine, None)))
             .collect();
         if !notes.is_empty() {
-            // Nobody waits for that: what is lost in a crash its next session says again.
+            // Not awaited: an address lost in a crash is learned again from the next session.
             drop(self.store.note(notes));
         }
-        // Of one that is connected from elsewhere, too, the log has `duplicate_queue_manager`.
+        // A machine that is still connected from its old address is logged as `duplicate_queue_manager` instead.
         if let Some(previous) = previous.filter(|previous| *previous != ip && !is_connected) {
             tracing::info!(
                 event = "machine_moved", source_machine = %machine, peer = %peer, previous = %previous,
-                "a machine sends from another address than before; what is for it goes there now"
+                "a machine now sends from a new address; messages for it go there"
             );
         }
         presence
     }
 
-    /// Where a machine was when it sent something last.
+    /// Returns the address that a machine last sent from.
     pub(crate) fn ip_of(&self, machine: Guid) -> Option<IpAddr> {
         self.locked().machines.peek(&machine).map(|known| known.ip)
     }
@@ -151,7 +151,8 @@ impl Book {
         Some(known)
     }
 
-    /// Puts a machine down as the one that was heard last. Gives the one that had to make room and is in the store.
+    /// Inserts a machine as the most recently seen. Returns the evicted machine, if that must be deleted from the
+    /// store.
     fn enter(&mut self, machine: Guid, whereabouts: Whereabouts) -> Option<Guid> {
         self.remove(machine);
         let network = network(whereabouts.ip);
@@ -181,7 +182,7 @@ fn note(machine: Guid, ip: Option<IpAddr>) -> Note {
     Note::new(Subject::Machine, &machine.to_wire(), value)
 }
 
-/// `None` for what another version has written: the machine says it again.
+/// Decodes a stored entry. Returns `None` for another format version; the address is then learned again.
 fn decode(key: &[u8], value: &[u8]) -> Option<(Guid, IpAddr)> {
     let machine = Guid::from_wire(key.try_into().ok()?);
     let (&VERSION, ip) = value.split_first()? else { return None };
@@ -215,7 +216,7 @@ mod tests {
         Peer { address, local: address, queue_manager: guid(machine) }
     }
 
-    /// What is on disk, once everything is that was to be written.
+    /// Waits for pending writes, and returns the stored addresses.
     async fn stored(store: &Store) -> Vec<(Guid, IpAddr)> {
         store.note(Vec::new()).await.unwrap();
         let rows = store.notes(Subject::Machine).unwrap();
@@ -241,7 +242,7 @@ mod tests {
         assert_eq!((again.ip_of(guid(1)), again.ip_of(guid(2))), (Some(ip(2)), None));
     }
 
-    /// Two machines with one identifier take turns: whoever spoke last is meant, and the disk hears of each session once.
+    /// Two machines alternate under one GUID: the latest sender wins, and each session causes one write.
     #[tokio::test]
     async fn sessions_that_take_turns_write_once_each() {
         let (_directory, store) = store();
@@ -261,7 +262,7 @@ mod tests {
         assert_eq!(stored(&store).await, [(guid(1), ip(1))], "the other one is gone");
     }
 
-    /// Somebody who calls himself by ever new identifiers takes half of the places, and then his own.
+    /// A peer that keeps claiming new GUIDs gets half of the free entries, and then evicts only its own.
     #[test]
     fn an_address_pushes_out_its_own_machines_and_not_those_of_others() {
         let mut book = Book::new(100);

@@ -1,16 +1,16 @@
-//! What the store calls the queues that no route names.
+//! The names in the store of queues that do not belong to a route.
 
-/// For messages that can't be forwarded or sent.
+/// The dead-letter queue for non-transactional messages.
 pub(crate) const DEAD_LETTERS: &str = "system$;deadletter";
-/// The same for transactional ones.
+/// The dead-letter queue for transactional messages.
 pub(crate) const TRANSACTIONAL_DEAD_LETTERS: &str = "system$;deadxact";
-/// For packets that can't be read and keep coming.
+/// The queue for undecodable packets that their sender keeps resending.
 pub(crate) const UNREADABLE: &str = "system$;unreadable";
-/// For copies of what was sent from here.
+/// The system journal, with copies of messages that the bridge sent.
 pub(crate) const SYSTEM_JOURNAL: &str = "system$;journal";
 /// The suffix of a queue's journal.
 pub(crate) const JOURNAL: &str = "journal";
-/// Before the names of outgoing queues.
+/// The name prefix of outgoing queues.
 pub(crate) const PREFIX: &str = "outgoing:";
-/// Before the names of queues whose messages were sent and wait for their final acknowledgment (`AwaitingFinalACKTable`).
+/// The name prefix of queues that hold sent messages until their final acknowledgment (`AwaitingFinalACKTable`).
 pub(crate) const FINAL_PREFIX: &str = "sent:";

@@ -1,4 +1,4 @@
-//! Finds out when a blocked route can go on, without taking a delivery to try it with.
+//! Detects when a blocked route can resume, without consuming a delivery as a probe.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use crate::bridge::encryption::sealer::Unsealed;
 use crate::bridge::services::backoff::Backoff;
 use crate::store::{QueueId, StoreCondition, StoreError, VolumeSpace};
 
-/// Messages that Windows never reads may keep a queue half full. RabbitMQ takes open deliveries back after the same time.
+/// The longest wait for space: unread messages may keep a queue half full forever. Equal to RabbitMQ's consumer
+/// timeout.
 const MAX_SPACE_WAIT: Duration = Duration::from_mins(30);
 
 impl RouteIntake {
-    /// Waits until many of the returned messages fit, so that each is returned only a few times.
+    /// Waits until many of the requeued messages fit, so that each is requeued only a few times.
     pub(super) async fn wait_for_space(&self, Shortfall { queue, count, bytes }: Shortfall) {
         tracing::warn!(
             event = "deliveries_returned", route = %self.route.config.name, count, bytes,
@@ -34,7 +35,7 @@ impl RouteIntake {
         }
     }
 
-    /// Why the route is still blocked; `None` if it is not.
+    /// Returns why the route is still blocked, or `None` if it is not.
     async fn check(&self, obstacle: &Obstacle) -> Option<String> {
         let config = &self.route.config;
         match obstacle {
@@ -59,7 +60,7 @@ impl RouteIntake {
         let quota = self.route.config.to.quota;
         let kept = self.outgoing.kept_until_final(queue).map_or(0, |kept| self.ground.store.depth(kept).bytes);
         let used = self.ground.store.depth(queue).bytes + kept;
-        // What waited may be more than there ever is room for at once.
+        // Ask for at most half the quota, because the backlog may be larger than the queue can ever hold.
         if used + bytes.min(quota / 2) > quota { Err(StoreError::QueueFull { used, quota }) } else { Ok(()) }
     }
 
@@ -82,11 +83,11 @@ impl RouteIntake {
 pub(super) fn describe(error: &StoreError) -> String {
     match error {
         StoreError::QueueFull { quota, .. } => {
-            format!("the outgoing queue is full: as many bytes wait for the destination as to.quota allows ({quota})")
+            format!("the outgoing queue is full: it has reached to.quota ({quota} bytes)")
         }
         StoreError::Full { quota, .. } => format!("the store is full: [store] quota allows {quota} bytes"),
         StoreError::VolumeFull { reserve, .. } => {
-            format!("the volume of the store is nearly full: the last {reserve} bytes are kept for removals")
+            format!("the volume of the store is nearly full: the last {reserve} bytes are reserved for removals")
         }
         other => other.to_string(),
     }
