@@ -32,7 +32,7 @@ pub(crate) struct RollbackGuard {
 #[derive(Debug)]
 struct LivesState {
     lives: Vec<(u64, u32)>,
-    /// Lives that were requested and are not known to be committed.
+    /// The number of new epochs that were requested and are not known to be committed.
     pending: usize,
 }
 
@@ -63,7 +63,7 @@ impl RollbackGuard {
             let (store, lives) = (store.clone(), lives.clone());
             move || {
                 lives.send_modify(|state| state.pending += 1);
-                // The store gets the request at once, ahead of the next message. After the stop nobody needs the result.
+                // Submit at once, ahead of the next message. After the stop, the result is not needed.
                 let _ = requests.send(store.begin_life(next_stamp(clock)).boxed());
             }
         };
@@ -83,7 +83,7 @@ impl RollbackGuard {
         LivesWatch { state: self.lives.subscribe(), is_current: true }
     }
 
-    /// A failure is only logged: the watermark before stays valid.
+    /// Writes the watermark. A failure is only logged, because the previous watermark stays valid.
     pub(crate) async fn write_watermark(&self, is_final: bool) {
         let (time, next_id) = (self.clock.since_epoch(), self.ordinals.peek());
         let life = self.lives.borrow().lives.last().map_or(0, |(_, stamp)| *stamp);
@@ -121,7 +121,7 @@ impl RollbackGuard {
     }
 }
 
-/// The lives of the store, as an outgoing queue follows them.
+/// An outgoing queue's subscription to the store's epochs, which determine its sequence ids.
 #[derive(Clone, Debug)]
 pub(crate) struct LivesWatch {
     state: watch::Receiver<LivesState>,
@@ -133,7 +133,8 @@ impl LivesWatch {
         Lives::new(self.state.borrow().lives.iter().copied())
     }
 
-    /// Passes new lives on to `sequence`. Returns `false` while one is being committed: rows can't be numbered then.
+    /// Passes new epochs to `sequence`. Returns `false` while one is being committed, because rows cannot be numbered
+    /// then.
     pub(crate) fn update(&mut self, sequence: &mut OutgoingSequence) -> bool {
         if self.state.has_changed().unwrap_or(false) {
             let state = self.state.borrow_and_update();
@@ -155,12 +156,12 @@ impl LivesWatch {
     }
 }
 
-/// The next second. Couriers use no time stamp before its time, so this one is new.
+/// Returns the next second as a time stamp. Senders never use a time stamp early, so this one is unused.
 fn next_stamp(clock: Clock) -> u32 {
     u32::try_from(clock.unix_now() + 1).unwrap_or(u32::MAX)
 }
 
-/// `reserved` is the end of the ids that the store has reserved.
+/// Returns the first message id that is safe to use. `reserved` is the end of the ids that the store has reserved.
 fn first_id(watermark: Option<Watermark>, reserved: u32, now: Duration) -> u32 {
     /// The store's reservation is ahead of its own watermark by less than this.
     const MAX_LEAD: u32 = 1 << 28;

@@ -1,4 +1,5 @@
-//! The ports for sessions and pings. They close while the bridge could acknowledge nothing, so that senders go to another.
+//! The MSMQ session and ping ports. They close while the bridge cannot acknowledge anything, so that senders fail over
+//! to another bridge.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,18 +12,18 @@ use crate::bridge::services::live::Live;
 use crate::config::QueueManagerConfig;
 use crate::net::{Clock, LinkSettings, ListenError, Listener, PingResponder, Reception, Sessions, Stop, StopSwitch};
 
-/// How often routes and connections are looked at, and a port that is taken is tried.
+/// How often broker connections are checked, and a port that is in use is retried.
 const LOOK: Duration = Duration::from_millis(250);
-/// A connector that only moves to another node is back within this.
+/// How long all brokers may be unreachable before the ports close. A failover to another node takes less.
 const GRACE: Duration = Duration::from_secs(2);
 const CUT_OFF: &str = "all routes from MSMQ have acknowledge = \"confirmed\", and none reaches its broker";
 
-/// What an operator sees of the ports.
+/// The state of the MSMQ ports, for status reports.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PortState {
-    /// Where sessions are accepted now.
+    /// The addresses on which sessions are currently accepted.
     pub(crate) listen: Vec<String>,
-    /// A sentence that says why they are closed.
+    /// Why the ports are closed, if they are.
     pub(crate) closed: Option<String>,
 }
 
@@ -36,7 +37,7 @@ impl PortState {
     }
 }
 
-/// What is behind the ports.
+/// The dependencies needed to serve sessions on the ports.
 pub(crate) struct Service {
     pub(crate) clock: Clock,
     pub(crate) settings: LinkSettings,
@@ -62,7 +63,7 @@ impl Ports {
         self.keeper.state.clone()
     }
 
-    /// Serves until `stop`. The task ends before that only when a listener has ended by itself.
+    /// Serves until `stop`. The task ends earlier only if a listener ends unexpectedly.
     pub(crate) fn serve(self, service: Service, roster: Live<Roster>, stop: &Stop) -> JoinSet<()> {
         let serving = self.sockets.serve(&service);
         JoinSet::from_iter([self.keeper.run(serving, service, roster, stop.clone())])
@@ -107,7 +108,7 @@ impl Serving {
     }
 }
 
-/// Closes and opens the ports. Its addresses have the ports that the system chose at the start.
+/// Closes and reopens the ports. It keeps the addresses as first bound, including ports that the system assigned.
 struct Keeper {
     listen: Vec<SocketAddr>,
     ping: Vec<SocketAddr>,
@@ -128,7 +129,7 @@ impl Keeper {
             tracing::warn!(
                 event = "ports_closed",
                 reason = CUT_OFF,
-                "no sessions are taken; senders keep their messages or go to another bridge"
+                "closing the MSMQ ports; senders keep their messages or fail over to another bridge"
             );
             serving.close().await;
             serving = tokio::select! {
@@ -157,13 +158,13 @@ impl Keeper {
     fn not_opened(&self, error: &ListenError) {
         let state = PortState::closed(&error.to_string());
         if *self.state.now() != state {
-            tracing::warn!(event = "ports_closed", reason = %error, "a port can't be opened again; the bridge keeps trying");
+            tracing::warn!(event = "ports_closed", reason = %error, "cannot reopen a port; retrying");
             self.state.replace(state);
         }
     }
 }
 
-/// Resolves when the bridge has been cut off for longer than the grace.
+/// Resolves once no route has reached its broker for longer than the grace period.
 async fn cut_off(roster: &Live<Roster>, clock: Clock) {
     let mut lasted = Duration::ZERO;
     while lasted <= GRACE {

@@ -9,19 +9,19 @@ use super::RouteTable;
 use super::return_entry::ReturnEntry;
 use crate::config::Acknowledge;
 
-/// What a bridge runs: its routes, and the foreign systems that they lead to. Replaced as a whole.
+/// The routes and connectors that a bridge currently runs. A reload replaces the whole set.
 #[derive(Default)]
 pub(crate) struct Roster {
     pub(crate) routes: Arc<RouteTable>,
     pub(crate) return_routes: Vec<Arc<ReturnEntry>>,
     pub(crate) connectors: BTreeMap<String, Arc<dyn Connector>>,
-    /// How the connections are: for sending to a foreign system, and for receiving from it where a route does.
+    /// The status of each connector's publishing connection; `inlets` has that of its consuming connection.
     outlets: BTreeMap<String, watch::Receiver<Status>>,
     inlets: BTreeMap<String, watch::Receiver<Status>>,
 }
 
 impl Roster {
-    /// Begins to look after the connections that these routes need.
+    /// Creates the set and subscribes to the status of the connections that its routes need.
     pub(crate) fn new(
         routes: Arc<RouteTable>,
         return_routes: Vec<Arc<ReturnEntry>>,
@@ -29,7 +29,8 @@ impl Roster {
     ) -> Self {
         let sends = |name: &str| routes.entries().iter().any(|route| route.config.to.connector == name);
         let receives = |name: &str| return_routes.iter().any(|route| route.config.from.connector == name);
-        // A connection is made for what uses it; a connector that nothing uses is looked after all the same.
+        // Open only the connections that routes use. An unused connector still gets a publishing connection, so that it
+        // has a status.
         let outlets = connectors.iter().filter(|(name, _)| sends(name) || !receives(name));
         let inlets = connectors.iter().filter(|(name, _)| receives(name));
         Self {
@@ -41,17 +42,17 @@ impl Roster {
         }
     }
 
-    /// How the connection is on which a connector sends.
+    /// Returns the status of a connector's publishing connection.
     pub(crate) fn outlet(&self, connector: &str) -> Option<Status> {
         self.outlets.get(connector).map(|status| status.borrow().clone())
     }
 
-    /// The same of the one on which it receives.
+    /// Returns the status of a connector's consuming connection.
     pub(crate) fn inlet(&self, connector: &str) -> Option<Status> {
         self.inlets.get(connector).map(|status| status.borrow().clone())
     }
 
-    /// Whether there are routes from MSMQ, and each waits for a broker that it does not reach before it acknowledges.
+    /// Whether routes from MSMQ exist, and all of them have `acknowledge = "confirmed"` and an unreachable broker.
     pub(crate) fn is_cut_off(&self) -> bool {
         let routes = self.routes.entries();
         !routes.is_empty()
@@ -61,12 +62,13 @@ impl Roster {
             })
     }
 
-    /// All connections, by the names of their connectors.
+    /// Returns the status of every connection, with its connector's name.
     pub(crate) fn statuses(&self) -> impl Iterator<Item = (&String, &watch::Receiver<Status>)> {
         self.outlets.iter().chain(&self.inlets)
     }
 
-    /// Each connector with one of its connections, the one for sending where there is one.
+    /// Returns one status for each connector: of its publishing connection if it has one, else of its consuming
+    /// connection.
     pub(crate) fn connections(&self) -> Vec<(&str, Status)> {
         let inlets = self.inlets.iter().filter(|(name, _)| !self.outlets.contains_key(*name));
         let all = self.outlets.iter().chain(inlets);

@@ -1,4 +1,4 @@
-//! A bridge as it runs: its parts put together, started, changed and stopped.
+//! Assembles, starts, reloads and stops a bridge.
 
 pub(super) mod operations;
 pub(super) mod reload;
@@ -52,31 +52,31 @@ use crate::security::{CacheLimits, KeyCache, Keyring, SendKeyCache};
 use crate::store::{Store, StoreError};
 use crate::telemetry::Counters;
 
-/// What a bridge is made of.
+/// The configuration and dependencies that a bridge is started with.
 pub struct Parts {
-    /// What the operator asked for.
+    /// The configuration.
     pub config: Config,
-    /// This queue manager.
+    /// The GUID of this queue manager.
     pub guid: Guid,
     /// The durable queues.
     pub store: Store,
-    /// The foreign systems, by name.
+    /// The broker connectors, by name.
     pub connectors: BTreeMap<String, Arc<dyn Connector>>,
-    /// How many connections there may be.
+    /// The connection limits.
     pub places: Places,
-    /// What opens bodies.
+    /// The private keys that decrypt message bodies.
     pub keyring: Keyring,
-    /// What messages are signed with; needed when a route signs any.
+    /// The certificate and key for signing; required if any route signs.
     pub credentials: Option<Credentials>,
-    /// Who is who, when that is looked up anywhere.
+    /// The directory of users, machines and queues, if one is configured.
     pub directory: Option<Arc<dyn Directory>>,
-    /// Time.
+    /// The source of time.
     pub clock: Clock,
-    /// A number from 0 to 1, for waits that must not come in step.
+    /// Returns a random number from 0 to 1, used as jitter for retries.
     pub chance: fn() -> f64,
 }
 
-/// Where the private keys of a bridge are, to put others in while it runs. Cheap to clone.
+/// A handle for replacing the private keys of a running bridge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct KeySlots {
     opener: Opener,
@@ -84,32 +84,32 @@ pub struct KeySlots {
 }
 
 impl KeySlots {
-    /// Opens bodies with `keyring` and signs with `credentials` from now on. What was opened by a key that is not in it
-    /// any more is not opened from the cache either.
+    /// Decrypts with `keyring` and signs with `credentials` from now on. Cached session keys that came from a removed
+    /// private key are no longer used.
     pub fn replace(&self, keyring: Keyring, credentials: Option<Credentials>) {
         self.opener.replace(keyring);
         self.sealer.replace(credentials);
     }
 }
 
-/// A bridge that runs. Dropped, it ends as if it were killed.
+/// A running bridge. Dropping it aborts everything, as if the process were killed.
 pub struct Bridge {
     view: Arc<View>,
     keys: KeySlots,
-    /// Nothing comes in any more.
+    /// Closes the ports and inbound sessions.
     close: StopSwitch,
-    /// Nothing goes out any more.
+    /// Stops sending messages.
     drain: StopSwitch,
-    /// The sessions that were opened from here end.
+    /// Closes outbound sessions.
     hang_up: StopSwitch,
     net: JoinSet<()>,
     operations: Operations,
     refit: Refit,
-    /// Routes whose tasks have ended by themselves.
+    /// Reports route tasks that ended unexpectedly.
     losses: mpsc::UnboundedReceiver<&'static str>,
     outgoing: Outgoing,
     rollback: RollbackGuard,
-    /// What goes on beside the messages: summaries, order acknowledgments.
+    /// Background tasks, such as log summaries and order acknowledgments.
     background: JoinSet<()>,
 }
 
@@ -122,37 +122,37 @@ pub enum StartError {
     /// The routes contradict each other.
     #[error(transparent)]
     Routes(#[from] RouteTableError),
-    /// The store has no room for a queue.
+    /// The store failed, for example while creating a queue.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A route signs, and there is nothing to sign with.
+    /// A route signs messages, but no certificate was provided.
     #[error("route {0}: there is no certificate to sign with")]
     NoCertificate(String),
-    /// Who may send to our queues is not known.
+    /// The directory is unavailable, so the access lists cannot be resolved.
     #[error(transparent)]
     Directory(#[from] Unavailable),
-    /// A route's connector is not there.
+    /// A route names a connector that does not exist.
     #[error("route {route}: there is no connector {connector}")]
     NoConnector {
-        /// The route.
+        /// The route name.
         route: String,
-        /// The connector.
+        /// The name of the missing connector.
         connector: String,
     },
-    /// It was stopped before.
+    /// The bridge was stopped while it was starting.
     #[error(transparent)]
     Stopping(#[from] Stopping),
 }
 
 impl StartError {
-    /// Of several, the first.
+    /// Converts the first of several route errors.
     fn first(errors: Vec<RouteTableError>) -> Self {
         errors.into_iter().next().map_or(Self::Stopping(Stopping), Self::Routes)
     }
 }
 
 impl Bridge {
-    /// [`Self::start_with`] the default options.
+    /// Calls [`Self::start_with`] with the default options.
     pub async fn start(parts: Parts) -> Result<Self, StartError> {
         Self::start_with(parts, &Options::default()).await
     }
@@ -261,23 +261,23 @@ impl Bridge {
         Ok(Self { view, keys, close, drain, hang_up, net, operations, refit, losses, outgoing, rollback, background })
     }
 
-    /// Where its private keys can be replaced.
+    /// Returns a handle for replacing the private keys.
     pub fn keys(&self) -> KeySlots {
         self.keys.clone()
     }
 
-    /// Where its routes and connectors can be changed.
+    /// Returns a handle for reloading routes and connectors.
     pub fn refit(&self) -> Refit {
         self.refit.clone()
     }
 
-    /// What can be asked of it.
+    /// Returns a handle for status and queue administration.
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.view)
     }
 
-    /// Waits for a part of the bridge to end without having been stopped, which only a defect can bring about, and names
-    /// it. Whoever runs the bridge had better end then: it would look alive and not forward. Cancel safe.
+    /// Waits for a task of the bridge to end unexpectedly, which indicates a bug, and returns its name. The caller
+    /// should then exit, because the bridge would appear alive without forwarding. Cancel safe.
     pub async fn lost(&mut self) -> &'static str {
         tokio::select! {
             Some(_) = self.net.join_next() => "listener",
@@ -287,11 +287,11 @@ impl Bridge {
         }
     }
 
-    /// Stops: closes the ports and the sessions, waits for the confirms that are owed, closes the connectors and the
-    /// store. What is on its way to foreign systems, what is on its way to machines, and the connectors may take the configured
-    /// shutdown time-out each; a disk that does not write holds up the rest.
+    /// Stops gracefully: closes the ports and sessions, waits for outstanding confirms, then closes the connectors and
+    /// the store. Draining to brokers, draining to machines and closing the connectors may each take the configured
+    /// shutdown timeout; a stuck disk delays the rest.
     pub async fn stop(mut self) -> Result<(), StoreError> {
-        tracing::info!(event = "stopping", "no more messages are taken; waiting for what is on its way");
+        tracing::info!(event = "stopping", "no longer accepting messages; waiting for those in flight");
         // Before the ports close: order acknowledgments may arrive through them.
         self.operations.stop_intakes().await;
         self.close.stop();
@@ -331,7 +331,7 @@ pub(super) async fn foundation(
     }
 }
 
-/// Each route has its connector.
+/// Checks that the connector of every route exists.
 fn look_for_connectors(config: &Config, connectors: &BTreeMap<String, Arc<dyn Connector>>) -> Result<(), StartError> {
     let routes = config.routes.iter().map(|route| (&route.name, &route.to.connector));
     let return_routes = config.return_routes.iter().map(|route| (&route.name, &route.from.connector));
@@ -343,12 +343,12 @@ fn look_for_connectors(config: &Config, connectors: &BTreeMap<String, Arc<dyn Co
 
 /// `WindowSize` (MS-MQQB 3.1.3.2).
 pub(super) const SESSION_WINDOW: u16 = 64;
-/// `SymmetricKeyShortLifetime` (MS-MQQB 3.1.1.3): how long a key that was made here encrypts bodies.
+/// `SymmetricKeyShortLifetime` (MS-MQQB 3.1.1.3): how long a session key generated by the bridge is used to encrypt.
 const SEND_KEY_LIFETIME: Duration = Duration::from_mins(10);
-/// `AckWaitTimeout` until the other side names its own.
+/// The `AckWaitTimeout` that applies until the peer announces its own.
 const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Dropped, it ends as if it were killed: the couriers and their sessions, too.
+/// Aborts all tasks, including the senders of outgoing queues and their sessions.
 impl Drop for Bridge {
     fn drop(&mut self) {
         self.operations.abandon();
@@ -356,7 +356,7 @@ impl Drop for Bridge {
     }
 }
 
-/// The words to stop, in the order in which they are given.
+/// The stop signals, in the order in which they are triggered.
 struct Switches {
     close: (StopSwitch, Stop),
     drain: (StopSwitch, Stop),
@@ -387,7 +387,7 @@ fn lanes(
             longest: manager.retry_interval_max,
             connect: manager.connect_timeout,
         },
-        // Whoever asks for acknowledgments says which machines are called: that must not take the places of senders.
+        // Peers choose where acknowledgments go, so cap outbound sessions to leave capacity for inbound ones.
         most: (sessions.places().open / 8).max(32),
         ping_port: manager.ping_first.then_some(Ping::PORT),
         stop: hanging_up.clone(),
@@ -408,7 +408,7 @@ fn link_settings(manager: &QueueManagerConfig, own: Guid) -> LinkSettings {
     }
 }
 
-/// What goes on beside the messages.
+/// Spawns the background tasks.
 fn background(
     ground: &Ground,
     acknowledger: &AcknowledgerCell,
@@ -454,7 +454,7 @@ fn sealer(
     Ok(Sealer::new(own, credentials, locator.clone(), keys, opener.processors(), clock))
 }
 
-/// Where acknowledgments for what is sent from here are to come.
+/// Returns the queue that receives acknowledgments for messages sent by this bridge.
 fn acks_queue(name: &str) -> FormatName {
     let queue = QueuePath::Private { name: ACKS.to_owned(), suffix: None };
     FormatName::Direct(DirectName { protocol: Protocol::Os, address: name.to_owned(), queue })
@@ -469,7 +469,7 @@ mod tests {
     use super::*;
     use crate::store::StoreOptions;
 
-    /// Together they must not take the last processor.
+    /// Separate pools could together occupy the CPU core that is meant to stay free.
     #[tokio::test]
     async fn opening_and_sealing_share_one_pool_of_processors() {
         let folder = tempfile::tempdir().unwrap();

@@ -27,7 +27,7 @@ use crate::mqqb::wire::FormatName;
 use crate::net::{Stop, StopSwitch};
 use crate::telemetry::Counters;
 
-/// The routes in operation: a task for each, which can be stopped while the others go on. Cheap to clone.
+/// Supervises one task for each route, so that routes can be started and stopped individually. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Operations(Arc<Inner>);
 
@@ -38,7 +38,7 @@ struct Inner {
     lost: mpsc::UnboundedSender<&'static str>,
 }
 
-/// What the tasks of routes work with.
+/// The dependencies of the route tasks.
 pub(crate) struct Works {
     pub(crate) ground: Arc<Ground>,
     pub(crate) opener: Opener,
@@ -47,26 +47,26 @@ pub(crate) struct Works {
     pub(crate) outgoing: Outgoing,
     pub(crate) ordinals: Ordinals,
     pub(crate) deliveries: Deliveries,
-    /// Where acknowledgments for what is sent from here come.
+    /// The queue that receives acknowledgments for messages sent by this bridge.
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Live<OwnQueues>,
-    /// Nothing goes out any more.
+    /// Signals that sending must stop.
     pub(crate) drain: Stop,
-    /// How long what is on its way is waited for.
+    /// How long to wait for messages in flight when stopping.
     pub(crate) patience: Duration,
 }
 
 #[derive(Default)]
 struct State {
-    /// Nothing new begins.
+    /// Set during shutdown; no new route starts then.
     is_closing: bool,
     running: Vec<Operation>,
-    /// Stopped, and perhaps not at their end.
+    /// Routes that were signalled to stop and may not have finished.
     ending: Vec<Operation>,
     tasks: JoinSet<()>,
 }
 
-/// A route that runs, or is about to end.
+/// The handle of a route task that is running or stopping.
 struct Operation {
     route: Route,
     stop: StopSwitch,
@@ -80,27 +80,28 @@ enum Route {
     In(Arc<ReturnEntry>),
 }
 
-/// How an operation has ended, once it has: whether nothing of it is in flight.
+/// The result of a route task: `None` while it runs, then whether it ended with nothing in flight.
 type Ended = watch::Receiver<Option<bool>>;
 
-/// The bridge stops.
+/// The error returned when an operation is refused because the bridge is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bridge is stopping")]
 pub struct Stopping;
 
 impl Operations {
-    /// Nothing runs yet. With it comes what tells of [lost](crate::bridge::Bridge::lost) parts.
+    /// Creates the supervisor with no routes running, and a receiver for the names of
+    /// [lost](crate::bridge::Bridge::lost) tasks.
     pub(crate) fn new(works: Works, roster: Live<Roster>) -> (Self, mpsc::UnboundedReceiver<&'static str>) {
         let (lost, losses) = mpsc::unbounded_channel();
         (Self(Arc::new(Inner { works, roster, state: Mutex::default(), lost })), losses)
     }
 
-    /// What runs now.
+    /// Returns the current routes and connectors.
     pub(crate) fn roster(&self) -> Arc<Roster> {
         self.0.roster.now()
     }
 
-    /// Which queues lead where, for whatever comes from foreign systems.
+    /// Returns the lookup of local MSMQ queues that is used when translating messages from a broker.
     pub(crate) fn own_queues(&self) -> &Live<OwnQueues> {
         &self.0.works.own_queues
     }
@@ -109,8 +110,8 @@ impl Operations {
         &self.0.works.ground.counters
     }
 
-    /// Runs what is in `next` from now on. What ran before and is in it goes on untouched; everything else is stopped in
-    /// order, and what is new begins once whatever had its queue or its name has ended. Does not wait for that.
+    /// Switches to the routes in `next`, without waiting. Unchanged routes keep running, and the others stop
+    /// gracefully. A new route starts once any predecessor with the same queue or name has ended.
     pub(crate) fn run(&self, next: Roster) -> Result<(), Stopping> {
         let next = Arc::new(next);
         let mut state = self.locked();
@@ -140,7 +141,7 @@ impl Operations {
         let has_stopped = !stopped.is_empty();
         ending.extend(stopped);
         if has_stopped || !retired.is_empty() {
-            // One that was stopped before may still wait for its confirms on a connector that goes now.
+            // A route stopped by an earlier reload may still wait for confirms on a connector that is retired now.
             let users = ending.iter().map(|one| one.ended.clone()).collect();
             tasks.spawn(self.clone().clear_away(left, retired, users));
         }
@@ -153,7 +154,7 @@ impl Operations {
         Ok(())
     }
 
-    /// `None` only for a route without a connector, which no configuration has.
+    /// Spawns a route's task. Returns `None` only if its connector is missing, which validation rules out.
     fn begin(&self, route: Route, roster: &Roster, before: Vec<Ended>, tasks: &mut JoinSet<()>) -> Option<Operation> {
         let (switch, stop) = StopSwitch::new();
         let connector = Arc::clone(roster.connectors.get(route.connector())?);
@@ -184,13 +185,13 @@ impl Operations {
                 () = all(before) => false,
             };
             if !is_stopped {
-                // Nothing of what was before it counts: neither how that ended nor how often it failed.
+                // Reset the state and failure count of any earlier route with this name.
                 states.forget(&name);
                 beginning.begin(&name);
                 if topology.is_some_and(|queues| !beginning.declare(&name, queues)) {
                     tracing::warn!(
                         event = "declare_failed", route = %name, reason = "the connector can't create queues",
-                        "the route uses the exchanges and queues that exist"
+                        "cannot declare exchanges and queues; the route uses those that exist"
                     );
                 }
             }
@@ -225,8 +226,8 @@ impl Operations {
         }
     }
 
-    /// Does what is left once these have ended: says which queues nobody sends on. Closes
-    /// the connectors that nobody will use any more, once all their `users` have ended.
+    /// Cleans up after the `stopped` routes have ended: warns about queues left without a route, and closes the
+    /// `retired` connectors once all their `users` have ended.
     async fn clear_away(self, stopped: Vec<(Route, Ended)>, retired: Vec<Arc<dyn Connector>>, users: Vec<Ended>) {
         let Works { ground, internal, patience, .. } = &self.0.works;
         let mut queues = Vec::new();
@@ -250,7 +251,7 @@ impl Operations {
         }
     }
 
-    /// Stops taking messages from foreign systems, and begins nothing new.
+    /// Stops consuming from brokers, and prevents new routes from starting.
     pub(crate) async fn stop_intakes(&self) {
         let ends = {
             let mut state = self.locked();
@@ -260,14 +261,14 @@ impl Operations {
         all(ends).await;
     }
 
-    /// Stops everything, and then lets nothing go out any more. Says whether nothing is left in flight.
+    /// Stops all routes, then all sending. Returns whether nothing is left in flight.
     pub(crate) async fn finish(&self, drain: &StopSwitch) -> bool {
         let ends = {
             let mut state = self.locked();
             state.is_closing = true;
             state.stop(|_| true)
         };
-        // Now and not before: it makes a route give up that waits for the disk, and no floor knows of what that leaves.
+        // Not earlier: this aborts routes that wait for the disk, and no reader lock records what they leave in flight.
         drain.stop();
         let are_clean = join_all(ends.into_iter().map(ended)).await.into_iter().all(|is_clean| is_clean);
         are_clean && self.0.roster.now().routes.floors().are_clean().await
@@ -293,8 +294,9 @@ impl Operations {
 }
 
 impl State {
-    /// Stops those that are wanted, and gives the ends of all of them, those that were stopped before and have not ended
-    /// among them. How others have ended does not count any more: what they left is known by the floors of their queues.
+    /// Stops the selected routes and returns their results to wait for, including those of routes that are still
+    /// stopping. Routes that have already ended are omitted: their queues' reader locks record what they left in
+    /// flight.
     fn stop(&mut self, is_wanted: impl Fn(&Route) -> bool) -> Vec<Ended> {
         for operation in self.running.iter().filter(|one| is_wanted(&one.route)) {
             operation.stop.stop();
@@ -327,7 +329,7 @@ impl Route {
         }
     }
 
-    /// What it creates in its broker; `None` without `declare = true`.
+    /// Returns what the route declares in its broker; `None` without `declare = true`.
     fn topology(&self) -> Option<Vec<QueueDeclaration>> {
         match self {
             Self::Out(entry) => entry.options.declare.then(|| entry.config.topology()),
@@ -342,7 +344,7 @@ impl Route {
         }
     }
 
-    /// Equal only for the very same entry.
+    /// Returns the address of the entry, which identifies it across reloads.
     fn identity(&self) -> usize {
         match self {
             Self::Out(entry) => Arc::as_ptr(entry).addr(),
@@ -350,7 +352,7 @@ impl Route {
         }
     }
 
-    /// Whether the other one may begin only when this one has ended: it takes from the same queue, or has the same name.
+    /// Whether `other` must wait for this route to end, because it has the same source queue or name.
     fn is_before(&self, other: &Self) -> bool {
         let is_one_queue = match (self, other) {
             (Self::Out(one), Self::Out(other)) => one.queue == other.queue,
@@ -361,7 +363,7 @@ impl Route {
     }
 }
 
-/// Tells how an operation has ended, even when it panics.
+/// A guard that reports the end of a route task, even if the task panics.
 struct End {
     tell: watch::Sender<Option<bool>>,
     stop: Stop,
@@ -373,14 +375,14 @@ impl Drop for End {
     fn drop(&mut self) {
         self.tell.send_if_modified(|ended| ended.replace(ended.unwrap_or(false)).is_none());
         if !self.stop.is_requested() {
-            // Nobody listens when the bridge is gone, too.
+            // The receiver is gone if the bridge was dropped.
             let _ = self.lost.send(self.part);
         }
     }
 }
 
 async fn ended(mut operation: Ended) -> bool {
-    // Whoever is gone without a word has left something behind.
+    // A task that ended without reporting a result counts as unclean.
     operation.wait_for(Option::is_some).await.ok().and_then(|ended| *ended).unwrap_or(false)
 }
 
@@ -390,7 +392,7 @@ async fn all(operations: Vec<Ended>) {
     }
 }
 
-/// All at once: one that hangs must not take the time of the others.
+/// Closes connectors concurrently, so that one that hangs does not delay the others.
 async fn close_all(connectors: impl IntoIterator<Item = &Arc<dyn Connector>>, patience: Duration) {
     join_all(connectors.into_iter().map(|connector| close(connector, patience))).await;
 }

@@ -18,16 +18,16 @@ use crate::config::{Addresses, Config, Options, Problem, Protection, ReturnRoute
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
-/// Changes what a bridge runs while it runs. Cheap to clone.
+/// Reloads the routes and connectors of a running bridge. Cheap to clone.
 ///
-/// Everything that can fail is in the [plan](Refit::plan), which changes nothing; then nothing fails any more. Routes that are
-/// as they were are not touched: their sessions, what they have on its way, their order and counts stay. The others stop in
-/// order, and those in their place begin once they have ended. Messages that come meanwhile are stored.
+/// Everything that can fail happens in the [plan](Refit::plan), which changes nothing. Unchanged routes keep their
+/// sessions, messages in flight, order and counters. The others stop gracefully, and their replacements start once they
+/// have ended. Messages that arrive meanwhile are stored.
 #[derive(Clone)]
 pub struct Refit(Arc<Inner>);
 
 pub(crate) struct Inner {
-    /// Of the queue manager.
+    /// The queue manager's name.
     pub(crate) name: String,
     pub(crate) foundation: Foundation,
     pub(crate) locator: Locator,
@@ -36,19 +36,20 @@ pub(crate) struct Inner {
     pub(crate) admission: Arc<Admission>,
 }
 
-/// What was read anew.
+/// The input of a reload: the new configuration and the objects built from it.
 pub struct Renewal<'a> {
     /// The whole configuration.
     pub config: &'a Config,
-    /// Its connectors that were not there, or are others now.
+    /// The connectors that are new or have changed.
     pub connectors: BTreeMap<String, Arc<dyn Connector>>,
-    /// Routes that begin anew although their configuration is as it was: they name files that say something else now.
+    /// Routes that must restart although their configuration is unchanged, because a file that they refer to has
+    /// changed.
     pub routes: BTreeSet<String>,
-    /// The directory as it will be.
+    /// The directory that applies after the reload.
     pub directory: Option<&'a dyn Directory>,
 }
 
-/// How a bridge will be. Dropped, it stays as it is.
+/// A validated reload that is ready to apply. Dropping it changes nothing.
 pub struct Plan {
     table: RouteTable,
     return_routes: Vec<Arc<ReturnEntry>>,
@@ -60,7 +61,7 @@ pub struct Plan {
     changes: Changes,
 }
 
-/// What is another one now.
+/// The routes and connectors that a reload changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
     /// The routes, in either direction.
@@ -69,16 +70,16 @@ pub struct Changes {
     pub connectors: Differences,
 }
 
-/// Names, in their order. One whose queue is another one was removed and added.
+/// Sorted names, grouped by how a reload affects them. A route whose source queue changed counts as removed and added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Differences {
-    /// Were not there before.
+    /// Names that are new.
     pub added: Vec<String>,
-    /// Are others now.
+    /// Names whose configuration changed.
     pub changed: Vec<String>,
-    /// Are gone.
+    /// Names that are no longer configured.
     pub removed: Vec<String>,
-    /// Are as they were, and were not touched.
+    /// Names that the reload does not affect.
     pub unchanged: Vec<String>,
 }
 
@@ -87,23 +88,23 @@ impl Refit {
         Self(Arc::new(inner))
     }
 
-    /// What was counted.
+    /// Returns the bridge's counters.
     pub fn counters(&self) -> &Arc<Counters> {
         self.0.operations.counters()
     }
 
-    /// [`Self::plan_with`] the default options.
+    /// Calls [`Self::plan_with`] with the default options.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// Returns every problem found in the new configuration.
     pub async fn plan(&self, renewal: Renewal<'_>) -> Result<Plan, Vec<Problem>> {
         self.plan_with(renewal, &Options::default()).await
     }
 
-    /// Makes everything ready. Nothing has changed after it, but for queues that the store may have made.
+    /// Validates and prepares a reload. It changes nothing, except that the store may create queues.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// Returns every problem found in the new configuration.
     pub async fn plan_with(&self, renewal: Renewal<'_>, options: &Options) -> Result<Plan, Vec<Problem>> {
         let Inner { name, foundation, locator, operations, .. } = &*self.0;
         let Renewal { config, connectors: others, routes: renewed, directory } = renewal;
@@ -161,8 +162,7 @@ impl Refit {
                 .filter(|route| matches!(route.protection, Protection::Own { encrypt: Some(_), .. }))
                 .map(|route| (&route.name, "security.encrypt"));
             for (route, key) in of_routes.chain(of_return_routes) {
-                let why =
-                    "needs the section [directory], which takes effect at the next start only; restart the bridge";
+                let why = "needs the section [directory], which takes effect only at startup; restart the bridge";
                 faults.push(fault(route, Some(key), why.to_owned()));
             }
         }
@@ -179,10 +179,10 @@ impl Refit {
         Ok(Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
     }
 
-    /// Does it. Routes that stop may still finish what they have on its way when this returns.
+    /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
     ///
     /// # Errors
-    /// The bridge stops, and runs nothing new.
+    /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: Plan) -> Result<Changes, Stopping> {
         let Inner { foundation, locator, operations, routes, admission, .. } = &*self.0;
         let Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
@@ -196,7 +196,7 @@ impl Refit {
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
         operations.run(Roster::new(table, return_routes, connectors))?;
-        // The routes first: what was left with its sender comes again at once.
+        // Only after the routes are in place, because senders reconnect and resend held messages at once.
         if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(
                 event = "own_names_changed",
@@ -209,8 +209,8 @@ impl Refit {
     }
 }
 
-/// Makes the routes ready where that may block: a new queue waits for the disk, and files of authorities may be on another
-/// machine.
+/// Builds the route table on a blocking thread: creating a queue waits for the disk, and CA files may be on a network
+/// file system.
 async fn build(
     routes: Vec<Route>,
     options: Options,
@@ -229,7 +229,7 @@ async fn build(
 }
 
 impl Differences {
-    /// Whether nothing is another one.
+    /// Whether nothing was added, changed or removed.
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.changed.is_empty() && self.removed.is_empty()
     }
@@ -238,22 +238,22 @@ impl Differences {
         for route in &self.removed {
             tracing::info!(
                 event = "route_removed", route = %route,
-                "the route finishes what it has on its way and takes nothing more; what is in its queue stays in the store"
+                "route removed; messages in flight are completed, and queued messages stay in the store"
             );
         }
         for route in &self.changed {
             tracing::info!(
                 event = "route_changed", route = %route,
-                "the route finishes what it has on its way and begins anew as it is configured now"
+                "route changed; it restarts with the new configuration once its messages in flight are completed"
             );
         }
         for route in &self.added {
-            tracing::info!(event = "route_added", route = %route, "the route begins");
+            tracing::info!(event = "route_added", route = %route, "route added");
         }
     }
 }
 
-/// Which foreign address leads to which queue, by all its names.
+/// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`.
 pub(crate) async fn reply_addresses(routes: &[ReturnRoute], locator: &Locator) -> ReplyAddresses {
     let mut spellings = BTreeMap::new();
     for route in routes {
@@ -264,14 +264,14 @@ pub(crate) async fn reply_addresses(routes: &[ReturnRoute], locator: &Locator) -
             }
             Err(error) => tracing::warn!(
                 event = "directory_unavailable", route = %route.name, reason = %error,
-                "replies are recognised by the name in the route only"
+                "cannot look up other names of the destination; response queues match only the name in the route"
             ),
         }
     }
     ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default())
 }
 
-/// The key of a route that asks who somebody is.
+/// Returns the configuration key that makes a route need a directory, if any.
 fn needs_directory(route: &Route) -> Option<&'static str> {
     let from = &route.from;
     if route.reseal.is_some() {
@@ -285,13 +285,13 @@ fn needs_directory(route: &Route) -> Option<&'static str> {
     }
 }
 
-/// A fault of a route, in its file; in the main one when it has no name.
+/// Builds an error located in the route's file, or in the main file if `route` is empty.
 fn of_route(config: &Config, route: &str, key: Option<&str>, text: String) -> Problem {
     let file = config.route_file(route);
     Problem { severity: Severity::Error, file, line: None, key: key.map(str::to_owned), text }
 }
 
-/// The sentence without the name that the file says already.
+/// Returns the error text without its route prefix, since the file name already identifies the route.
 fn without_route(error: &RouteTableError) -> String {
     let text = error.to_string();
     text.split_once(": ").map_or(text.clone(), |(_, why)| why.to_owned())
@@ -345,7 +345,7 @@ fn of_connectors(
 }
 
 impl Differences {
-    /// `is_same` says whether it is the one that was there, if any was; `has_moved` that what it took from is another one.
+    /// Classifies a name. `is_same` is `None` if it is new; `has_moved` means that its source queue changed.
     fn note(&mut self, name: &str, is_same: Option<bool>, has_moved: bool) {
         match is_same {
             Some(true) => self.unchanged.push(name.to_owned()),

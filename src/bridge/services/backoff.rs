@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// Waits that double, with a part left to chance so that routes do not come back in step.
+/// Exponential back-off with jitter, so that routes do not retry in lockstep.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
@@ -14,7 +14,7 @@ impl Backoff {
         Self { next: Self::FIRST }
     }
 
-    /// The next wait: between a half and the whole of the step. `chance` is from 0 to 1.
+    /// Returns the next delay, between half the current step and all of it. `chance` is a random number from 0 to 1.
     pub(crate) fn step(&mut self, chance: f64) -> Duration {
         let step = self.next;
         self.next = (step * 2).min(Self::LONGEST);

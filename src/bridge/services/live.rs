@@ -1,23 +1,23 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Something that is replaced as a whole while others look at it. Whoever looks gets one that belongs together, and keeps it
-/// for as long as he needs it. Cheap to clone; all clones see what is put there.
+/// A shared value that is replaced atomically. A reader gets a consistent snapshot and may keep it. Cheap to clone; all
+/// clones see a replacement.
 #[derive(Debug, Default)]
 pub struct Live<T>(Arc<RwLock<Arc<T>>>);
 
 impl<T> Live<T> {
-    /// With this, until it is replaced.
+    /// Creates the cell with its initial value.
     pub fn new(first: T) -> Self {
         Self(Arc::new(RwLock::new(Arc::new(first))))
     }
 
-    /// What is there now.
+    /// Returns a snapshot of the current value.
     pub fn now(&self) -> Arc<T> {
-        // Each change is a single step.
+        // Poisoning is harmless, because each change is a single step.
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Puts another one there.
+    /// Replaces the value for all clones.
     pub(crate) fn replace(&self, next: impl Into<Arc<T>>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = next.into();
     }

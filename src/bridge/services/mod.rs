@@ -28,7 +28,7 @@ use crate::net::{Clock, Stop};
 use crate::store::Store;
 use crate::telemetry::Counters;
 
-/// The shared services: everything that runs needs some of them.
+/// The services that all components of a running bridge share.
 #[derive(Debug)]
 pub(crate) struct Ground {
     pub(crate) store: Store,

@@ -27,15 +27,15 @@ pub(super) struct Packet {
     _in_use: Option<InUse>,
 }
 
-/// A message as it goes out.
+/// A delivery translated to an MSMQ message, with its encoded packet and outgoing queue.
 pub(super) struct Prepared {
     message: UserMessage,
     packet: Bytes,
     destination: FormatName,
     queue: QueueId,
-    /// Why its body is not in the form that the route asks for.
+    /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
-    /// Whether it was a JWE for this bridge.
+    /// Whether the body was decrypted from a JWE for this bridge.
     is_opened: bool,
 }
 
@@ -49,7 +49,7 @@ impl RouteIntake {
                     tracing::warn!(
                         event = "body_unwritten", route = %config.name, message_id = %message.id(),
                         foreign_id = incoming.message_id.as_deref(), reason = %reason,
-                        "a body can't be converted for Windows, and goes on as it came"
+                        "cannot convert a body for Windows; it is sent unchanged"
                     );
                 }
                 if config.protection == Protection::Transparent
@@ -64,7 +64,7 @@ impl RouteIntake {
                 tracing::debug!(
                     event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
                     foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
-                    "a message came from the foreign system"
+                    "received a message from the broker"
                 );
                 let describe = || tap::taken(incoming, self.arrived(incoming, is_opened), &message);
                 self.ground.counters.taps.offer(&config.name, describe);
@@ -90,7 +90,8 @@ impl RouteIntake {
                     event = "delivery_refused", route = %config.name, queue = %config.from.queue,
                     foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
                     exchange = exchange(incoming), routing_key = %incoming.address.routing_key, reason = %reason,
-                    "a message can't be sent: it goes to the dead-letter exchange of its queue, and is dropped by the broker where there is none"
+                    "cannot send a message to MSMQ; the broker moves it to the dead-letter exchange of its \
+                     queue, or drops it if there is none"
                 );
                 self.ground.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, &reason));
                 Event::Invalid(job.number)
@@ -98,7 +99,7 @@ impl RouteIntake {
         }
     }
 
-    /// What is stored is what is sent: a body that is to be encrypted never reaches the disk in clear.
+    /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
     pub(super) async fn translate(&self, job: &Job) -> Result<Prepared, Unsealed> {
         let (config, incoming) = (&self.route.config, &job.message);
         let (now, own_queues) = (self.ground.clock.unix_now(), self.own_queues.now());
@@ -141,7 +142,7 @@ impl RouteIntake {
         }
     }
 
-    /// The delivery with the body that `to.body` asks for, or why it passes as it came.
+    /// Applies `to.body`. Returns the converted delivery, or the reason why it passes through unchanged.
     async fn convert(&self, incoming: &Incoming) -> Result<(Option<Incoming>, Option<String>), Unsealed> {
         let Some(body) = self.route.config.to.body else { return Ok((None, None)) };
         match (for_windows(incoming, body.form, &self.ground.processors).await, body.policy) {
@@ -169,7 +170,8 @@ impl RouteIntake {
     }
 }
 
-/// Gives a message another id. Queues that are numbers on its source machine stay on that machine.
+/// Gives a message a new id. Administration and response queues that were relative to the old source machine are made
+/// absolute.
 fn renumber(message: &mut UserMessage, id: MessageId) {
     let user = &mut message.user;
     for queue in [&mut user.admin, &mut user.response] {
@@ -180,7 +182,7 @@ fn renumber(message: &mut UserMessage, id: MessageId) {
     (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
 }
 
-/// The exchange that it was published to; none for the default one, whose name is empty.
+/// Returns the exchange that a delivery was published to; `None` for the default exchange.
 fn exchange(incoming: &Incoming) -> Option<&str> {
     Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty())
 }
