@@ -12,7 +12,7 @@ type Described<'a> = (Passage, Option<BodyRef<'a>>);
 
 const JWE: &str = "jwe";
 
-/// A message that is handed to the broker. `packet` is how it arrived.
+/// Describes a message that is published to the broker. `packet` is the MSMQ packet as received.
 pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> Described<'a> {
     let body = message.body.bytes();
     let encryption_out = match &message.body {
@@ -35,12 +35,12 @@ pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: b
     (passage, Some((body, body_type)))
 }
 
-/// A message that its route can't publish.
+/// Describes a message that its route cannot publish.
 pub(super) fn set_aside(packet: &Bytes, reason: &str) -> Described<'static> {
     (Passage { reason: Some(reason.to_owned()), ..stored("set-aside", packet) }, None)
 }
 
-/// A message from MSMQ that is refused on arrival.
+/// Describes a message from MSMQ that is refused on arrival.
 pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> Described<'static> {
     let (message_id, queue) = (Some(id.to_string()), Some(destination.to_owned()));
     (Passage { outcome: "refused".to_owned(), message_id, queue, reason: Some(reason), ..Passage::default() }, None)
@@ -50,14 +50,14 @@ pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> Descr
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Arrived {
     Clear,
-    /// As the MSMQ message that it becomes: the route is transparent.
+    /// The route is transparent, so the delivery is encrypted exactly as the resulting MSMQ message is.
     Unchanged,
     Jwe {
         is_opened: bool,
     },
 }
 
-/// A delivery that has become `message`.
+/// Describes a delivery that was translated to `message`.
 pub(super) fn taken<'a>(incoming: &Incoming, arrived: Arrived, message: &'a UserMessage) -> Described<'a> {
     let (properties, cipher) = (&message.properties, cipher_of(message));
     let (encryption_in, encryption_out) = match arrived {
@@ -74,7 +74,7 @@ pub(super) fn taken<'a>(incoming: &Incoming, arrived: Arrived, message: &'a User
     (passage, Some((&properties.body, properties.body_type)))
 }
 
-/// A delivery that can't become an MSMQ message.
+/// Describes a delivery that cannot be translated to an MSMQ message.
 pub(super) fn refused_delivery(incoming: &Incoming, reason: &str) -> Described<'static> {
     (Passage { reason: Some(reason.to_owned()), ..delivery("refused", incoming) }, None)
 }

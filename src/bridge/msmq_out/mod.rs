@@ -351,7 +351,7 @@ impl Outgoing {
         let (outgoing, unused, now) = (self.clone(), Arc::clone(queue), self.0.clock.now());
         let dropped = self.0.store.drop_queues(ids, Box::new(move || outgoing.forget_idle(&unused, now))).await;
         if let Err(error) = &dropped {
-            tracing::debug!(event = "outgoing_queue_not_dropped", queue = %queue.name, reason = %error, "an idle queue stays");
+            tracing::debug!(event = "outgoing_queue_not_dropped", queue = %queue.name, reason = %error, "cannot drop an idle outgoing queue");
         }
         match self.by_number(queue.id.number()) {
             Some(current) if Arc::ptr_eq(&current, queue) => {

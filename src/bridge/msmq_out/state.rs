@@ -81,7 +81,7 @@ impl State {
     pub(super) fn works(&self, peer: Peer) {
         self.set(OutgoingState::Connected);
         if !self.announced.swap(true, Ordering::Relaxed) {
-            tracing::info!(event = "outgoing_connected", queue = %self.queue, peer = %peer, "messages go out");
+            tracing::info!(event = "outgoing_connected", queue = %self.queue, peer = %peer, "the destination is accepting messages");
         }
     }
 
@@ -105,7 +105,7 @@ impl State {
                 "cannot send to the destination; messages stay queued in order"
             );
         } else {
-            tracing::debug!(event = "outgoing_retry_failed", queue = %self.queue, reason = %reason, attempt, "still not");
+            tracing::debug!(event = "outgoing_retry_failed", queue = %self.queue, reason = %reason, attempt, "still cannot send to the destination");
         }
     }
 

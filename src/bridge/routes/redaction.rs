@@ -1,7 +1,8 @@
-//! Takes message content out of the reasons that are served over HTTP, where nobody logs in.
+//! Redacts message content from the failure reasons that are served over HTTP, which has no authentication.
 //!
-//! A label gets into a reason as part of a routing key, an address or a group id. Brokers repeat those escaped, cut short, or in
-//! the answer to another message, so searching for the label would miss it. Instead, all that a reason quotes is removed.
+//! A label can appear in a reason as part of a routing key, an address or a group id. Brokers echo those escaped,
+//! truncated, or in the response to another message, so searching for the label would miss it. Instead, all quoted text
+//! is removed.
 
 use super::RouteTable;
 use crate::bridge::services::route_state::RouteState;
@@ -38,9 +39,9 @@ impl Figures {
     }
 }
 
-/// The stored reason of a set-aside message, without its label and without anything of its body.
+/// Returns the stored reason of a set-aside message, with its label and any body content redacted.
 ///
-/// `route` has the message's queue now, and may have been changed since the reason was stored.
+/// `route` is the queue's current route, which may have changed since the reason was stored.
 pub(crate) fn conceal_stored(reason: &str, label: Option<&str>, route: Option<&Route>) -> String {
     let mut words = label.unwrap_or_default().split(|letter: char| !letter.is_alphanumeric());
     let may_have_label = route.is_some_and(addresses_by_content)
@@ -51,7 +52,7 @@ pub(crate) fn conceal_stored(reason: &str, label: Option<&str>, route: Option<&R
     reason
 }
 
-/// A failed conversion may quote the body.
+/// Redacts the reason of a failed body conversion, which may quote the body.
 pub(crate) fn conceal_body(reason: &mut String) {
     if reason.contains("its body can't be converted") {
         *reason = conceal(reason, None);
@@ -69,7 +70,7 @@ fn addresses_by_content(route: &Route) -> bool {
     found
 }
 
-/// Keeps the words of a reason, and the names of exchanges and virtual hosts, which no message chooses.
+/// Redacts quoted text from a reason, except names of exchanges and virtual hosts, which never come from a message.
 fn conceal(reason: &str, route: Option<&Route>) -> String {
     // A redirect of AMQP 1.0 names its address without quotes.
     let mut rest = reason.split_once(", address ").map_or(reason, |(before, _)| before);
@@ -81,7 +82,7 @@ fn conceal(reason: &str, route: Option<&Route>) -> String {
         let is_fixed_name = shown.ends_with("exchange ") || shown.ends_with("vhost ");
         rest = after;
         match mark {
-            // Connectors quote with escapes, so the end is certain.
+            // Connectors escape what they quote, so the closing quote is unambiguous.
             '"' => {
                 let quoted;
                 (quoted, rest) = split_at_closing_quote(after);
@@ -101,7 +102,7 @@ fn conceal(reason: &str, route: Option<&Route>) -> String {
             // An apostrophe.
             '\'' if shown.ends_with(char::is_alphanumeric) => shown.push(mark),
             '(' if !ends_with_condition(&shown) => shown.push(mark),
-            // The broker's own text has no escapes: a label could pretend to end it.
+            // The broker's own text is not escaped, so a label could fake its end. Redact all the rest.
             _ => return shown + HIDDEN,
         }
     }

@@ -399,6 +399,6 @@ async fn close_all(connectors: impl IntoIterator<Item = &Arc<dyn Connector>>, pa
 
 async fn close(connector: &Arc<dyn Connector>, patience: Duration) {
     if tokio::time::timeout(patience, connector.close()).await.is_err() {
-        tracing::warn!(event = "connector_not_closed", connector = %connector.name(), "left behind");
+        tracing::warn!(event = "connector_not_closed", connector = %connector.name(), "the connector did not close within shutdown_timeout and was abandoned");
     }
 }

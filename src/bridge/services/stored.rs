@@ -1,4 +1,4 @@
-//! What every reader of a queue does with stored messages.
+//! Helpers shared by queue readers: decoding stored packets and retrying store writes.
 
 use std::time::Duration;
 
@@ -8,17 +8,18 @@ use crate::mqqb::wire::{Frame, UserMessage};
 use crate::net::Clock;
 use crate::store::StoreError;
 
-/// After a failure of the disk.
+/// The delay before a failed write is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The message in a stored packet, or a sentence that says why there is none.
+/// Decodes the message in a stored packet.
 pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, String> {
     Frame::new(packet.clone())
         .and_then(|frame| UserMessage::decode(&frame))
-        .map_err(|malformed| format!("the stored packet can't be read any more: {malformed}"))
+        .map_err(|malformed| format!("cannot decode the stored packet: {malformed}"))
 }
 
-/// Waits for a write, and tries it `again` until the disk takes it. Gives up when the store is closed or the message is damaged.
+/// Awaits a write, and retries it with `again` until it succeeds. Fails only if the store is closed or the message is
+/// damaged.
 pub(crate) async fn until_written<T, F: Future<Output = Result<T, StoreError>>>(
     clock: Clock,
     mut attempt: F,

@@ -34,9 +34,9 @@ enum Fault {
     SessionCut,
     WindowsOff,
     DiskLost,
-    /// The disk goes back to an earlier copy, and the bridge can tell.
+    /// The disk is restored from an earlier copy, and the bridge detects it.
     Restore,
-    /// The same, and it can't.
+    /// The disk is rolled back to an earlier copy, and the bridge cannot detect it.
     Snapshot,
     /// The bridge's clock jumps five days ahead.
     ClockJump,
@@ -61,7 +61,7 @@ struct Scenario {
     settle_after: Option<Duration>,
     ids: &'static [Ids],
     marks_redeliveries: bool,
-    /// Bodies repeat after so many messages.
+    /// The number of messages after which bodies repeat.
     distinct_bodies: u32,
     /// Whether messages that were sent and unsettled when their channel ended may arrive twice.
     allows_repeats: bool,
@@ -80,7 +80,7 @@ struct World {
 }
 
 impl World {
-    /// Whether a part that may be slow takes its turn.
+    /// Randomly decides whether a possibly slow component runs in this step.
     fn turn(&mut self) -> bool {
         self.rng.random_bool(0.6)
     }
@@ -116,7 +116,7 @@ fn simulate(scenario: Scenario) {
             audit: audit::Audit::default(),
         };
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
-        // Frequent faults hit the recovery from the last one.
+        // Frequent faults also strike during the recovery from the previous fault.
         let steps_per_fault = *[35, 6].choose(&mut world.rng).unwrap();
         let mut bridges: Vec<_> = (0..scenario.bridges).map(|_| Bridge::new(routes.clone(), &mut world)).collect();
         let mut unpublished = 0..MESSAGES;

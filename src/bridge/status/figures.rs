@@ -1,5 +1,5 @@
-//! The state of a running bridge, gathered in one place. Whatever an operator is shown is made from it: `/metrics`, `mqbridge
-//! status`, the status page, `/readyz`, and the summaries in the log.
+//! A snapshot of the state of a running bridge. It is the single source for `/metrics`, `mqbridge status`, the status
+//! page, `/readyz` and the log summaries.
 
 use std::collections::BTreeMap;
 
@@ -20,162 +20,162 @@ use crate::net::{Places, SessionRole, SessionTally};
 use crate::store::StoreCondition;
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteCounters, RouteReading, SkewReading};
 
-/// All that there is to show.
+/// A snapshot of the state and statistics of a bridge.
 #[derive(Debug)]
 pub struct Figures {
-    /// Which bridge this is.
+    /// The identity of this bridge.
     pub queue_manager: QueueManagerStatus,
-    /// When the bridge was started, seconds since 1970.
+    /// When the bridge was started, in Unix seconds.
     pub started_at: u64,
-    /// Whether every required route can forward, and the store's file is in its place.
+    /// Whether every required route can forward, the ports are open and the store file is in place.
     pub is_ready: bool,
-    /// If not, what is in the way, a sentence each.
+    /// The reasons why the bridge is not ready, one sentence each.
     pub not_ready: Vec<String>,
-    /// How often the configuration was read anew and taken, and how often it was faulty.
+    /// The numbers of successful and of failed configuration reloads.
     pub reloads: (u64, u64),
     /// The routes from MSMQ.
     pub routes: Vec<RouteFigures>,
     /// The routes to MSMQ.
     pub return_routes: Vec<RouteFigures>,
-    /// Refusals, of every kind that there can be for these routes.
+    /// Refusal counts for every reason that the current routes can have, including zeros.
     pub refusals: BTreeMap<Refusal, u64>,
-    /// Refusals that there were, those of routes that are gone among them.
+    /// Counts of the refusals that have occurred, including those of removed routes.
     pub refused: BTreeMap<Refusal, u64>,
-    /// Messages that were refused because they were for none of the routes.
+    /// Messages that were refused because they matched no route.
     pub refused_without_route: u64,
     /// All queues of the store.
     pub stored: Vec<QueueStatus>,
-    /// The queues that have a row of their own, and the others together.
+    /// The queues as reported in metrics; those with peer-chosen destinations are aggregated.
     pub queues: Vec<QueueFigures>,
-    /// The destinations of what is sent.
+    /// The outgoing queues.
     pub outgoing: Vec<OutgoingStatus>,
-    /// Their number, by the [word](crate::bridge::OutgoingState::word) of their state.
+    /// The number of outgoing queues, by the [name](crate::bridge::OutgoingState::word) of their state.
     pub destinations: BTreeMap<&'static str, u64>,
-    /// What went to other machines.
+    /// Counters of messages sent to other machines.
     pub outward: OutwardReading,
-    /// Transactional messages that were sent and not acknowledged in order.
+    /// Transactional messages that were sent and have no order acknowledgment yet.
     pub unacknowledged: u64,
-    /// Order and final acknowledgments that wait for the machines that sent transactional messages.
+    /// Order and final acknowledgments that are waiting to be sent.
     pub final_acks_owed: u64,
     /// Messages that were sent and wait for their final acknowledgment.
     pub final_acks_awaited: u64,
-    /// Sessions.
+    /// MSMQ session statistics.
     pub sessions: SessionFigures,
-    /// Signatures, by what came out.
+    /// Signature checks, by result.
     pub signatures: Vec<(&'static str, u64)>,
-    /// Encrypted bodies, by whether they could be opened.
+    /// Attempts to decrypt a body, by result.
     pub bodies: Vec<(&'static str, u64)>,
-    /// Transactional messages whose turn it was not, by why.
+    /// Transactional messages that arrived out of sequence, by reason.
     pub out_of_sequence: Vec<(&'static str, u64)>,
-    /// How encrypted bodies are opened.
+    /// Decryption and key cache statistics.
     pub opener: OpenerFigures,
-    /// How far clocks are apart.
+    /// The clock skew between senders and this machine.
     pub skew: SkewReading,
     /// The connectors.
     pub connectors: Vec<ConnectorFigures>,
-    /// Where users, machines and queues are looked up, when that is anywhere.
+    /// The state of the directory, if one is configured.
     pub directory: Option<DirectoryFigures>,
-    /// The store.
+    /// The usage and health of the store.
     pub store: StoreCondition,
 }
 
-/// One route.
+/// The state and statistics of one route.
 #[derive(Debug)]
 pub struct RouteFigures {
-    /// Its name.
+    /// The route name.
     pub name: String,
-    /// Its queue: one of this machine, or a foreign one.
+    /// The source queue: a local MSMQ queue, or a broker queue.
     pub queue: String,
-    /// The format names of one of this machine, besides the direct one.
+    /// For a route from MSMQ, the queue's format names besides the direct one.
     pub format_names: Vec<String>,
-    /// Where the messages of a foreign one go; `{reply_to}` for where each one says.
+    /// For a route to MSMQ, the destination; `{reply_to}` if each message names its own.
     pub destination: String,
-    /// Its connector.
+    /// The connector name.
     pub connector: String,
-    /// Whether `/readyz` depends on it.
+    /// Whether `/readyz` depends on this route.
     pub is_required: bool,
-    /// Whether it can work: its connector is connected and takes messages, and nothing is stuck.
+    /// Whether the route can forward: its connector is connected and not blocked, and it is not failing.
     pub is_ready: bool,
-    /// If not, what is in the way, a sentence each.
+    /// The reasons why the route is not ready, one sentence each.
     pub not_ready: Vec<String>,
-    /// What it does.
+    /// The current state.
     pub state: RouteState,
-    /// What it has done.
+    /// The route's counters.
     pub reading: RouteReading,
-    /// How long messages took; of routes from MSMQ.
+    /// The forwarding latency; only for routes from MSMQ.
     pub latency: Option<LatencyReading>,
-    /// Messages that it refused.
+    /// The number of messages that the route refused.
     pub refused: u64,
-    /// Its queue, when that is here.
+    /// The status of the route's queue; empty for a route to MSMQ.
     pub waiting: QueueStatus,
-    /// Messages that are set aside in sub-queues of its queue now.
+    /// The number of messages currently set aside in the route's sub-queues.
     pub set_aside: u64,
 }
 
-/// One queue, or some of them together.
+/// The statistics of one queue, or of an aggregated group of queues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueFigures {
-    /// Its name, as in MSMQ.
+    /// The queue name, in MSMQ notation.
     pub name: String,
-    /// Messages in it.
+    /// The number of messages in the queue.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the messages, in bytes.
     pub bytes: u64,
-    /// Age of the message at its head in seconds, 0 without one.
+    /// The age of the message at the head, in seconds; 0 if the queue is empty.
     pub oldest: u64,
-    /// The bytes that it may hold, for a route's queue.
+    /// The size limit in bytes; only for a route's queue.
     pub quota: Option<u64>,
 }
 
-/// Sessions.
+/// Statistics of MSMQ sessions.
 #[derive(Debug)]
 pub struct SessionFigures {
-    /// Each one that is open.
+    /// The status of each open session.
     pub each: Vec<SessionStatus>,
-    /// Their number, by this side's [role](SessionRole::word).
+    /// The number of open sessions, by the bridge's [role](SessionRole::word).
     pub open: Vec<(&'static str, u64)>,
-    /// Connections that have not become one.
+    /// Connections that have not completed the handshake.
     pub pending: u64,
-    /// How many there may be.
+    /// The connection limits.
     pub places: Places,
-    /// What became of them.
+    /// Cumulative counts of opened and closed sessions.
     pub tally: SessionTally,
 }
 
-/// One connector.
+/// The state and statistics of one connector.
 #[derive(Debug)]
 pub struct ConnectorFigures {
-    /// Its name.
+    /// The connector name.
     pub name: String,
-    /// Whether all its connections are there.
+    /// Whether all of the connector's connections are up.
     pub is_up: bool,
-    /// Whether the foreign system takes nothing on one of them.
+    /// Whether the broker blocks publishing on one of the connections.
     pub is_blocked: bool,
-    /// How often one of them had to be made again.
+    /// How often a lost connection was re-established.
     pub reconnects: u64,
-    /// The one for sending, if there is one.
+    /// The status of the publishing connection, or of the consuming one if there is no other.
     pub status: ConnectorStatus,
 }
 
-/// Where users, machines and queues are looked up.
+/// The state and statistics of the directory of users, machines and queues.
 #[derive(Debug)]
 pub struct DirectoryFigures {
-    /// Whether it can be asked, as far as is known.
+    /// Whether the directory is reachable, as far as is known.
     pub is_up: bool,
-    /// What the cache in front of it did.
+    /// The totals of the directory cache, if there is one.
     pub cache: Option<CacheCounts>,
-    /// More of that.
+    /// The detailed status.
     pub status: DirectoryStatus,
 }
 
-/// Destinations are counted by these states; those of a bridge that stops are in none.
+/// The states by which outgoing queues are counted. Stopped queues are not counted.
 const DESTINATION_STATES: [&str; 4] = ["connected", "failing", "idle", "waiting"];
 
-/// What stands for all queues that begin so and have no row of their own; no name of MSMQ ends so.
+/// The name suffix of an aggregated row, as in `outgoing:*`. No MSMQ queue name ends with it.
 const OTHERS: &str = "*";
 
 impl View {
-    /// The state of the bridge. Reads the store: not for where others wait.
+    /// Takes a snapshot of the bridge. Blocks on store reads, so avoid calling it where other tasks would wait.
     pub fn figures(&self) -> Figures {
         let (now, moment) = (self.clock.unix_now(), self.clock.now());
         let roster = self.roster.now();
@@ -285,7 +285,7 @@ impl View {
         figures.collect()
     }
 
-    /// What there is of routes in either direction.
+    /// Collects the statistics that routes of both directions have.
     fn route(
         &self,
         roster: &Roster,
@@ -297,7 +297,7 @@ impl View {
         let held_up = match status {
             Some(Status::Up { .. }) => roster.connectors.get(connector).and_then(|connector| connector.held_up(name)),
             Some(Status::Blocked { reason, .. }) => {
-                Some(format!("the broker behind connector {connector} takes nothing: {reason}"))
+                Some(format!("the broker of connector {connector} is blocking publishers: {reason}"))
             }
             _ => Some(format!("connector {connector} is not connected")),
         };
@@ -357,14 +357,14 @@ impl View {
     }
 }
 
-/// Messages in the queues of one kind whose names begin so.
+/// Counts the messages in the queues of one kind whose names start with `beginning`.
 fn messages_of(stored: &[QueueStatus], kind: Kind, beginning: &str) -> u64 {
     let queues = stored.iter().filter(|queue| queue.kind == kind.word() && queue.name.starts_with(beginning));
     queues.map(|queue| queue.messages).sum()
 }
 
-/// Of every kind, for every route and without one: what has not happened yet is there as 0. That of a route which is gone is not
-/// of interest any more.
+/// Returns a count for every possible refusal of the current routes, and of no route, with 0 for those that have not
+/// occurred. Removed routes are omitted.
 fn possible_refusals(roster: &Roster, refused: &BTreeMap<Refusal, u64>) -> BTreeMap<Refusal, u64> {
     let of_msmq = roster.routes.entries().iter().map(|route| route.config.name.as_str()).chain([""]);
     let refusals = of_msmq.flat_map(|route| Terms::ALL.iter().map(move |terms| (route, terms)));
@@ -377,7 +377,8 @@ fn possible_refusals(roster: &Roster, refused: &BTreeMap<Refusal, u64>) -> BTree
     possible.collect()
 }
 
-/// Nothing that a stranger sends makes a row: queues for destinations that others name are counted together.
+/// Builds the metric rows for queues. Destinations that peers choose are aggregated, so that a peer cannot add time
+/// series.
 fn queue_figures(roster: &Roster, stored: &[QueueStatus]) -> Vec<QueueFigures> {
     // MSMQ compares names without regard to case.
     let row =

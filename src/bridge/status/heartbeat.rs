@@ -6,24 +6,25 @@ use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
 use crate::telemetry::millis;
 
-/// That the bridge goes on: a beat every second, with a look at what all messages pass. It stops when the event loop does not
-/// turn, when its timers do not go off, or when a lock is never given back. Cheap to clone.
+/// A liveness heartbeat that beats every second, after taking the locks that all messages need. It stops if the event
+/// loop or its timers stall, or a lock is never released. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Heartbeat(Arc<AtomicU64>);
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Without a beat for so long it is taken for dead. Long enough for a machine that is short of processors, or was stopped.
+/// The bridge counts as dead after this long without a beat. It allows for a machine that is overloaded or was
+/// suspended.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
 
 impl Heartbeat {
-    /// With a first beat.
+    /// Creates a heartbeat whose first beat is at `now`.
     pub(crate) fn new(now: Moment) -> Self {
         let heartbeat = Self(Arc::default());
         heartbeat.beat(now);
         heartbeat
     }
 
-    /// Beats until the bridge stops, after each `look`.
+    /// Calls `look` and then beats, once a second until `stop`.
     pub(crate) async fn run(self, clock: Clock, look: impl Fn(), mut stop: Stop) {
         loop {
             tokio::select! {
@@ -35,7 +36,7 @@ impl Heartbeat {
         }
     }
 
-    /// How long there was none, when that is too long.
+    /// Returns the time since the last beat if it exceeds the limit.
     pub(crate) fn missed_for(&self, now: Moment) -> Option<Duration> {
         let last = Moment::from_start(Duration::from_millis(self.0.load(Ordering::Relaxed)));
         let since = now.saturating_since(last);

@@ -13,9 +13,9 @@ pub(super) enum Condition {
     Down,
     Blocked,
     Full,
-    /// A slow consumer frees a place now and then.
+    /// Full most of the time; a slow consumer occasionally frees a slot.
     NearlyFull,
-    /// Takes messages, but their confirms time out.
+    /// Accepts messages, but their confirms time out.
     Silent,
     /// No queue is bound.
     Unbound,

@@ -34,7 +34,7 @@ struct Publish {
     answer: Option<Result<(), DeliveryError>>,
 }
 
-/// Counts since the route started.
+/// Counts of publish attempts since the route started.
 #[derive(Default)]
 struct Attempts {
     outlets: usize,
@@ -63,11 +63,11 @@ pub(super) struct Node {
     lock: Option<Published>,
     outlet: Outlet,
     channel: VecDeque<Publish>,
-    /// On their way to the refusal exchange.
+    /// Messages in flight to the set-aside exchange.
     diverted: Vec<Position>,
     removals: BTreeMap<Position, Moment>,
     attempts: Attempts,
-    /// Expiry may be late until then.
+    /// Late expiry is tolerated until this time.
     excused_until: Moment,
 }
 
@@ -111,7 +111,7 @@ impl Node {
         }
     }
 
-    /// Loses the connection, with the confirms that were on their way.
+    /// Drops the connection, losing the confirms in flight.
     pub(super) fn cut(&mut self) {
         if self.outlet == Outlet::Open {
             self.outlet = Outlet::Broken;
@@ -308,7 +308,7 @@ impl Node {
         }
     }
 
-    /// Also returns the cursor's next value.
+    /// Returns up to `limit` messages and the cursor's next value.
     fn read(&self, from: u64, limit: usize, env: &Environment) -> (Vec<Queued<()>>, u64) {
         let rows = self.rows.range(Position::of_lowest_priority(from)..).take(limit);
         let messages: Vec<_> = rows.map(|(position, _)| self.queued(*position, env)).collect();
@@ -365,7 +365,7 @@ impl Node {
     fn remove(&mut self, position: Position, env: &mut Environment) {
         self.attempts.finished += 1;
         self.removals.insert(position, env.within(300));
-        // A route that makes progress may leave a message until its turn.
+        // A route that makes progress may leave an expired message until it reaches the head of the queue.
         self.excuse(env.now);
     }
 

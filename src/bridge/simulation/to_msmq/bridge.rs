@@ -1,4 +1,4 @@
-//! A bridge process. It stands in for the tasks that do the state machines' I/O.
+//! A simulated bridge process, which replaces the tasks that do the state machines' I/O.
 
 mod courier;
 mod intake;
@@ -46,7 +46,7 @@ pub(super) struct Bridge {
     routes: Routes,
     pub(super) disk: Disk,
     backup: Disk,
-    /// Seconds since 1970 at the start of the run, by its own clock.
+    /// The bridge's wall clock at the start of the run, in Unix seconds.
     epoch: u64,
     process: Option<Process>,
     start_at: Moment,
@@ -57,7 +57,7 @@ struct Process {
     intakes: Vec<Intake>,
     couriers: Vec<Courier>,
     writes: VecDeque<Write>,
-    /// Committed and not reported yet.
+    /// Writes that are committed but not yet reported.
     committed: Vec<Write>,
     is_stopping: bool,
 }
@@ -68,7 +68,7 @@ enum Write {
     Remove(RowKey, Outcome, courier::Cause),
 }
 
-/// What an intake or a courier can reach.
+/// The environment available to a simulated consumer or sender.
 struct Io<'a> {
     world: &'a mut World,
     disk: &'a mut Disk,
@@ -123,7 +123,7 @@ impl Bridge {
             Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
                 self.disk = self.backup.clone();
-                // They may have been returned to the broker since, and sent with other ids.
+                // Restored rows may since have been requeued at the broker and sent with other ids.
                 for ((queue, _), row) in self.disk.rows.iter().filter(|_| !world.scenario.transactional) {
                     world.audit.in_doubt[queue.0 as usize].insert(body(row));
                 }

@@ -1,4 +1,5 @@
-//! Queues with a single active consumer. Deliveries and settlements take time, and are lost with their channel.
+//! A simulated broker whose queues have a single active consumer. Deliveries and settlements take time, and are lost
+//! with their channel.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
@@ -12,7 +13,7 @@ pub(super) const PREFETCH: u16 = 12;
 
 pub(super) struct Broker {
     marks_redeliveries: bool,
-    /// Messages stay in their place until they are settled.
+    /// Messages keep their queue position until they are settled.
     queues: [BTreeMap<u32, Incoming>; QUEUES],
     channels: BTreeMap<u64, Channel>,
     next_channel: u64,
@@ -61,7 +62,7 @@ impl Broker {
         self.channels.get_mut(&id)?.deliveries.pop_front()
     }
 
-    /// Applies so many settlements of a channel, and fills its prefetch.
+    /// Applies up to `settlements` settlements of a channel, and fills its prefetch window.
     pub(super) fn serve(&mut self, id: u64, settlements: usize, audit: &mut Audit) {
         let Some(queue) = self.channels.get(&id).map(|channel| channel.queue) else { return };
         let Some((_, channel)) =

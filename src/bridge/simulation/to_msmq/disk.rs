@@ -1,4 +1,4 @@
-//! What survives a crash.
+//! The simulated store: the state that survives a crash.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use crate::bridge::services::stored::read_packet;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 
-/// Messages in one outgoing queue.
+/// The most messages in one outgoing queue.
 const QUOTA: usize = 30;
 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     pub(super) guid: Guid,
     pub(super) last_ordinal: u32,
-    /// `last_ordinal` at a time since 1970.
+    /// A value of `last_ordinal`, and the Unix time at which it was recorded.
     pub(super) watermark: (u32, Duration),
     pub(super) next_arrival: u64,
-    /// Rows that arrived before this came from a copy.
+    /// Rows with a lower arrival number come from a restored copy.
     pub(super) restored_below: u64,
     pub(super) lives: BTreeMap<u64, u32>,
     pub(super) rows: BTreeMap<RowKey, StoredMessage>,

@@ -1,4 +1,4 @@
-//! Connects a [`Transmitter`] to the models.
+//! Connects a [`Transmitter`] to the simulated disk and receiver.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ pub(super) struct Courier {
     sequence: OutgoingSequence,
     read_from: u64,
     session: Option<Session>,
-    /// A write has to be committed first.
+    /// A removal that must be committed before sending continues.
     awaits: Option<Cause>,
 }
 

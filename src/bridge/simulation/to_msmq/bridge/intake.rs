@@ -1,4 +1,4 @@
-//! Connects a [`Consumer`] to the models.
+//! Connects a [`Consumer`] to the simulated broker and disk.
 
 use std::time::Duration;
 
