@@ -1,27 +1,27 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How a route is.
+/// The operating state of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RouteState {
-    /// Its connector is not connected.
+    /// The route's connector is not connected.
     #[default]
     Waiting,
-    /// Messages go out.
+    /// Messages are being forwarded.
     Forwarding,
-    /// The foreign system does not take the message at the head of the queue.
+    /// The route cannot forward its next message, and retries.
     Failing {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
-        /// Since when, seconds since 1970.
+        /// When the failure began, in Unix seconds.
         since: u64,
     },
-    /// Shut down.
+    /// The route has stopped.
     Stopped,
 }
 
 impl RouteState {
-    /// The word for `status`.
+    /// Returns the state name that `status` shows.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -31,7 +31,7 @@ impl RouteState {
         }
     }
 
-    /// Why it fails, when it does.
+    /// Returns the cause if the route is failing.
     pub fn reason(&self) -> Option<&str> {
         match self {
             Self::Failing { reason, .. } => Some(reason),
@@ -45,21 +45,21 @@ impl RouteState {
 pub struct StateBoard(Arc<Mutex<BTreeMap<String, RouteState>>>);
 
 impl StateBoard {
-    /// The state of a route.
+    /// Returns the state of a route.
     pub fn of(&self, route: &str) -> RouteState {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(route).cloned().unwrap_or(RouteState::Waiting)
     }
 
-    /// A route of this name is no more, or begins anew.
+    /// Clears the state of a route that was removed or is restarting.
     pub(crate) fn forget(&self, route: &str) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(route);
     }
 
-    /// Records a state, and logs it when it is news.
+    /// Records a state, and logs it if it has changed.
     pub(crate) fn set(&self, route: &str, state: RouteState) {
         let mut board = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = board.get(route);
-        // That it fails, and why, is news; since when it fails is not.
+        // A new reason counts as a change; a new `since` does not.
         let same = match (before, &state) {
             (Some(RouteState::Failing { reason: old, .. }), RouteState::Failing { reason: new, .. }) => old == new,
             (before, state) => before == Some(state),
@@ -69,14 +69,14 @@ impl StateBoard {
         }
         match &state {
             RouteState::Waiting => {
-                tracing::info!(event = "route_waiting", route = %route, "the route waits for its connector");
+                tracing::info!(event = "route_waiting", route = %route, "the route is waiting for its connector");
             }
             RouteState::Forwarding => {
-                tracing::info!(event = "route_forwarding", route = %route, "the route forwards messages");
+                tracing::info!(event = "route_forwarding", route = %route, "the route is forwarding messages");
             }
             RouteState::Failing { reason, .. } => tracing::warn!(
                 event = "route_failing", route = %route, reason = %reason,
-                "the route is stuck; its messages wait in order and nothing is lost"
+                "the route cannot forward; its messages stay queued in order"
             ),
             RouteState::Stopped => tracing::info!(event = "route_stopped", route = %route, "the route has stopped"),
         }

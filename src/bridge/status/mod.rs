@@ -1,4 +1,4 @@
-//! What an operator sees of a running bridge.
+//! Status, health and statistics of a running bridge.
 
 pub(super) mod figures;
 pub(super) mod heartbeat;
@@ -32,7 +32,7 @@ use crate::store::{Pulse, QueueId, Store};
 use crate::telemetry::Counters;
 use crate::telemetry::tap::{Attached, TooManyTaps};
 
-/// What can be asked of a running bridge.
+/// A handle for querying a running bridge: status, health, statistics and queues.
 pub struct View {
     name: String,
     guid: Guid,
@@ -49,14 +49,14 @@ pub struct View {
     directory: Option<Arc<dyn Directory>>,
     clock: Clock,
     started: Moment,
-    /// The same by the wall clock.
+    /// The start time by the wall clock, in Unix seconds.
     started_at: u64,
     reconnects: Reconnects,
     heartbeat: Heartbeat,
     refusal_times: Mutex<RefusalTimes>,
 }
 
-/// What a view is made of.
+/// The dependencies of the status view.
 pub(super) struct ViewParts<'a> {
     pub(super) name: String,
     pub(super) guid: Guid,
@@ -69,12 +69,12 @@ pub(super) struct ViewParts<'a> {
     pub(super) directory: Option<Arc<dyn Directory>>,
 }
 
-/// Whether a bridge can do its work, for `/readyz`.
+/// Whether a bridge can forward messages, for `/readyz`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// Every required route can forward.
     Ready,
-    /// What is in the way, a sentence each.
+    /// The reasons why the bridge is not ready, one sentence each.
     NotReady(Vec<String>),
 }
 
@@ -110,7 +110,7 @@ impl View {
         &self.store
     }
 
-    /// The routes of both directions, sorted.
+    /// Returns the sorted names of the routes of both directions.
     pub(crate) fn route_names(&self) -> Vec<String> {
         let roster = self.roster.now();
         let to_broker = roster.routes.entries().iter().map(|route| &route.config.name);
@@ -124,30 +124,30 @@ impl View {
         self.counters.taps.attach(route, bodies, self.clock)
     }
 
-    /// This queue manager.
+    /// Returns the GUID of this queue manager.
     pub const fn guid(&self) -> Guid {
         self.guid
     }
 
-    /// The internal queues, for an operator.
+    /// Returns the handle for queue administration.
     pub const fn internal(&self) -> &InternalQueues {
         &self.internal
     }
 
-    /// All queues, by name.
+    /// Returns the status of all queues, sorted by name.
     pub fn queues(&self) -> Vec<QueueStatus> {
         let now = self.clock.unix_now();
         self.store.queues().into_iter().map(|(name, queue)| self.queue_status(name, queue, now)).collect()
     }
 
-    /// Whether it goes on by itself: the event loop turns, no lock is stuck, and the store has its writer. What can be
-    /// repaired from outside, a broker, a disk or a directory, is not looked at: a restart would not bring it back.
+    /// Checks that the event loop runs, no lock is stuck and the store's writer thread is alive. Brokers, disks and the
+    /// directory are not checked, because a restart would not repair them.
     ///
     /// # Errors
-    /// A sentence that says what is wrong.
+    /// Returns a description of the failed check.
     pub fn liveness(&self) -> Result<(), String> {
         if self.store.has_lost_its_writer() {
-            return Err("the thread that writes the store has ended by itself".to_owned());
+            return Err("the store's writer thread has ended unexpectedly".to_owned());
         }
         match self.heartbeat.missed_for(self.clock.now()) {
             Some(since) => Err(format!("the bridge has been stuck for {} seconds", since.as_secs())),
@@ -155,7 +155,7 @@ impl View {
         }
     }
 
-    /// What the view itself has to do, until the bridge stops: it says that the bridge goes on.
+    /// Runs the heartbeat, and samples stalls and refusals, until `stop`.
     pub(super) async fn keep(self: Arc<Self>, stop: Stop) {
         let look = || {
             self.sessions.open();
@@ -168,9 +168,9 @@ impl View {
         self.heartbeat.clone().run(self.clock, look, stop).await;
     }
 
-    /// The figures without message content in their reasons, for what is served over HTTP.
+    /// Takes a snapshot with message content redacted from its reasons, for serving over HTTP.
     fn concealed_figures(&self) -> Figures {
-        // A reload may come in between, and a reason may be of either table.
+        // A reload may happen meanwhile, so redact according to both the old and the new route table.
         let before = self.admission.routes();
         let mut figures = self.figures();
         figures.conceal(&before);
@@ -187,7 +187,7 @@ impl View {
         if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
     }
 
-    /// The bridge in a line, from what is in memory: a disk that hangs holds up nobody who asks.
+    /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.
     pub fn headline(&self) -> String {
         let roster = self.roster.now();
         let there = roster.routes.entries().iter().map(|route| &route.config.name);
@@ -205,22 +205,22 @@ impl View {
                 _ => {}
             }
         }
-        format!("{forwarding} of {routes} routes forward; {waiting} messages wait, {aside} are set aside")
+        format!("{forwarding} of {routes} routes forwarding; {waiting} messages waiting, {aside} set aside")
     }
 
-    /// What the store's thread was found doing.
+    /// Returns the latest observation of the store's writer thread, for the watchdog.
     pub fn pulse(&self) -> Pulse {
         self.store.pulse()
     }
 
-    /// Everything `status` shows.
+    /// Returns the report that `mqbridge status` shows.
     pub fn report(&self) -> StatusReport {
         self.figures().into()
     }
 
     fn queue_status(&self, name: String, queue: QueueId, now: u64) -> QueueStatus {
         let depth = self.store.depth(queue);
-        // The disk is asked only for the age of what is there.
+        // Read the disk only if the queue has a message whose age is needed.
         let oldest = (depth.messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
         QueueStatus {
             kind: Kind::of(&name, &self.admission).word().to_owned(),

@@ -1,4 +1,5 @@
-//! What needs an operator's attention. The status page and `mqbridge status` both show this list, and add nothing to it.
+//! The list of problems that need an operator's attention. The status page and `mqbridge status` both show exactly this
+//! list.
 
 #[cfg(test)]
 mod tests;
@@ -16,20 +17,21 @@ use crate::bridge::msmq_out::stall::Stall;
 use crate::bridge::queue_admin::Kind;
 use crate::config::problem::Visible;
 
-/// A stall is a problem from this length on, which covers the first three resends of transactional messages. The alert
-/// `MqbridgeDestinationStalled` has the same threshold.
+/// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
+/// alert `MqbridgeDestinationStalled` has the same threshold.
 const STALL_THRESHOLD: Duration = Duration::from_mins(5);
 
-/// One entry of the list.
+/// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Problem {
-    /// A stable word for programs. Not an enum: a newer bridge may know more kinds than the command that asks it.
+    /// A stable identifier for scripts. Not an enum, because a newer bridge may report kinds that the client does not
+    /// know.
     pub(crate) kind: String,
     /// The route, connector, destination or queue concerned.
     pub(crate) subject: Option<String>,
-    /// One line without control characters.
+    /// The description: one line without control characters.
     pub(crate) text: String,
-    /// What to do, unless `text` says so.
+    /// What to do, unless `text` already states it.
     pub(crate) remedy: Option<String>,
 }
 
@@ -51,7 +53,7 @@ struct ReceivedStatus {
 }
 
 impl From<ReceivedStatus> for FullStatus {
-    /// An older bridge sends no problems. Its report shows all but stalls and recent refusals.
+    /// An older bridge sends no problems, so derive them from its report, which lacks only stalls and recent refusals.
     fn from(ReceivedStatus { report, problems }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| find(&report, &HashMap::new(), &[]));
         Self { report, problems }
@@ -59,12 +61,12 @@ impl From<ReceivedStatus> for FullStatus {
 }
 
 impl View {
-    /// The report with its problems. Reads the store.
+    /// Returns the status report with its problems. Reads the store.
     pub(crate) fn full_status(&self) -> FullStatus {
         self.with_problems(self.report())
     }
 
-    /// The same for the status page: its reasons have no message content.
+    /// Like `full_status`, but with message content redacted from the reasons, for the status page.
     pub(crate) fn concealed_status(&self) -> FullStatus {
         self.with_problems(self.concealed_figures().into())
     }
@@ -80,7 +82,7 @@ impl View {
         FullStatus { report, problems }
     }
 
-    /// The kinds of refusal of the last hour, the latest first.
+    /// Returns the kinds of refusal that occurred in the last hour, latest first.
     pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
         let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
         times.sample(self.clock.now(), self.counters.advised_refusals())
@@ -89,7 +91,7 @@ impl View {
 
 impl Problem {
     fn new(kind: &str, subject: Option<&str>, text: &str) -> Self {
-        // Names and reasons come from other machines.
+        // Escape control characters: names and reasons come from other machines.
         let text = Visible(text).to_string();
         Self { kind: kind.to_owned(), subject: subject.map(str::to_owned), text, remedy: None }
     }
@@ -99,7 +101,7 @@ impl Problem {
     }
 }
 
-/// What holds up messages comes first. `stalls` is by destination.
+/// Lists the problems in a report, those that block messages first. `stalls` is keyed by destination.
 fn find(report: &StatusReport, stalls: &HashMap<String, Stall>, refusals: &[RecentRefusal]) -> Vec<Problem> {
     let not_ready = report.not_ready.iter().map(|reason| Problem::new("not-ready", None, reason));
     not_ready
@@ -181,7 +183,7 @@ fn refusal(refusal: &RecentRefusal) -> Problem {
     Problem::new("refused", route, &text).with_remedy(remedy)
 }
 
-/// Set-aside messages and dead letters.
+/// Reports set-aside messages and dead letters.
 fn kept_messages(report: &StatusReport) -> impl Iterator<Item = Problem> {
     let total = |kind: Kind| {
         let queues = report.queues.iter().filter(|queue| queue.kind == kind.word());
@@ -208,7 +210,7 @@ fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// A duration in its largest unit.
+/// Formats a duration in its largest unit.
 fn span(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds} s"),

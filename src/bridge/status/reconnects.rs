@@ -7,25 +7,25 @@ use tokio::task::JoinSet;
 
 use crate::net::Stop;
 
-/// How often each connector had to be connected again. Cheap to clone.
+/// Counts the reconnects of each connector. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reconnects(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// By the names of connectors, which only the configuration gives.
+    /// Keyed by connector name, so the configuration bounds its size.
     counts: Mutex<BTreeMap<String, u64>>,
     followed: Mutex<Vec<watch::Receiver<Status>>>,
 }
 
 impl Reconnects {
-    /// Those of one connector, all its connections together.
+    /// Returns the number of reconnects of a connector, over all its connections.
     pub(crate) fn of(&self, connector: &str) -> u64 {
         self.0.counts.lock().unwrap_or_else(PoisonError::into_inner).get(connector).copied().unwrap_or(0)
     }
 
-    /// Counts those of these connections, too, until their connectors are gone or the bridge stops. A connection that is lost and
-    /// there again before anybody could look is not counted.
+    /// Starts counting the reconnects of these connections, until their connectors are gone or the bridge stops. An
+    /// outage too short to be observed is not counted.
     pub(crate) fn follow<'a>(
         &self,
         connections: impl Iterator<Item = (&'a String, &'a watch::Receiver<Status>)>,
@@ -35,7 +35,7 @@ impl Reconnects {
         let mut followed = self.0.followed.lock().unwrap_or_else(PoisonError::into_inner);
         followed.retain(|status| status.has_changed().is_ok());
         for (name, status) in connections {
-            // A route that comes back finds the connection as it was.
+            // A connection that survives a reload must not be counted twice.
             if !followed.iter().any(|known| known.same_channel(status)) {
                 followed.push(status.clone());
                 tasks.spawn(self.clone().count(name.clone(), status.clone(), stop.clone()));

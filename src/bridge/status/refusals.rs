@@ -1,4 +1,4 @@
-//! When messages were last refused, and why. The counters of a bridge that runs for months don't say when.
+//! Tracks when each kind of refusal last occurred, which cumulative counters do not show, and explains each kind.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::mqqb::Moment;
 use crate::telemetry::{Advice, Refusal};
 
-/// How long a refusal counts as a problem: as far back as the charts of the status page go.
+/// How long a refusal counts as a problem. It matches the range of the charts on the status page.
 const RECENT: Duration = Duration::from_hours(1);
 
 /// Outcome, cause and remedy. docs/troubleshooting.md has more.
@@ -36,7 +36,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
 ];
 
-/// The cause and the remedy for the outcome of a refusal.
+/// Returns the cause and the remedy for a refusal's `outcome` value.
 pub(crate) fn explain_refusal(outcome: &str) -> Option<(&'static str, &'static str)> {
     EXPLANATIONS.iter().find(|(known, ..)| *known == outcome).map(|&(_, cause, remedy)| (cause, remedy))
 }
@@ -48,14 +48,14 @@ pub(super) struct RefusalTimes(BTreeMap<Refusal, (u64, Moment)>);
 /// A kind of refusal that occurred in the last hour.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct RecentRefusal {
-    /// Empty if the messages were for no route.
+    /// The route name; empty if the messages matched no route.
     pub(super) route: String,
     pub(super) outcome: &'static str,
-    /// Since the start.
+    /// The number of such refusals since startup.
     pub(super) messages: u64,
-    /// Seconds since the last one.
+    /// Seconds since the latest refusal.
     pub(super) ago_s: u64,
-    /// For the last one, where the outcome does not say enough.
+    /// Specific advice for the latest refusal, if the outcome alone is not enough.
     #[serde(skip)]
     pub(super) advice: Option<Advice>,
 }

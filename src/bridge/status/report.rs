@@ -9,43 +9,43 @@ use crate::mqqb::Moment;
 use crate::security::{CacheFigures, Holding, Provider};
 use crate::telemetry::millis;
 
-/// What `mqbridge status --json` prints.
+/// The status report that `mqbridge status --json` prints.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StatusReport {
-    /// This queue manager.
+    /// The identity of this queue manager.
     pub queue_manager: QueueManagerStatus,
-    /// Whether every required route can forward, as `/readyz` says.
+    /// Whether every required route can forward, as in `/readyz`.
     #[serde(default)]
     pub ready: bool,
-    /// What is in the way, a sentence each.
+    /// The reasons why the bridge is not ready, one sentence each.
     #[serde(default)]
     pub not_ready: Vec<String>,
-    /// Messages refused since the start because they were for none of the routes.
+    /// Messages refused since startup because they matched no route.
     pub rejected_without_route: u64,
     /// Messages refused since the start, by route, reason and class.
     #[serde(default)]
     pub refusals: Vec<RefusalStatus>,
-    /// Order and final acknowledgments of transactional messages that wait for the machines that sent those.
+    /// Order and final acknowledgments that are waiting to be sent.
     #[serde(default)]
     pub final_acks_owed: u64,
-    /// The routes, by name.
+    /// The routes from MSMQ, by name.
     pub routes: Vec<RouteStatus>,
-    /// The routes from foreign systems, by name.
+    /// The routes to MSMQ, by name.
     #[serde(default)]
     pub return_routes: Vec<ReturnRouteStatus>,
-    /// The destinations of what is sent.
+    /// The outgoing queues.
     #[serde(default)]
     pub outgoing: Vec<OutgoingStatus>,
     /// All queues of the store.
     pub queues: Vec<QueueStatus>,
     /// The open sessions.
     pub sessions: Vec<SessionStatus>,
-    /// Where users, machines and queues are looked up; nothing without a section `[directory]`.
+    /// The state of the directory; `None` without a `[directory]` section.
     #[serde(default)]
     pub directory: Option<DirectoryStatus>,
     /// The connectors, by name.
     pub connectors: Vec<ConnectorStatus>,
-    /// How encrypted bodies are opened.
+    /// Decryption and key cache statistics.
     #[serde(default)]
     pub key_cache: KeyCacheStatus,
 }
@@ -119,30 +119,30 @@ impl From<RouteFigures> for ReturnRouteStatus {
 /// Messages refused for one reason since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusalStatus {
-    /// The route; empty when they were for none.
+    /// The route name; empty if the messages matched no route.
     pub route: String,
-    /// The `outcome` of the log's `message_refused`.
+    /// The `outcome` field of the `message_refused` event.
     pub outcome: String,
-    /// What their senders were told, or would have been.
+    /// The class of the negative acknowledgment, whether or not one was sent.
     pub class: String,
-    /// How many.
+    /// The number of messages refused.
     pub messages: u64,
 }
 
-/// Where users, machines and queues are looked up.
+/// The state of the directory of users, machines and queues.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DirectoryStatus {
     /// `file` or `ldap`.
     pub kind: String,
-    /// `reachable`, `unreachable`, or `untried` before the first question.
+    /// `reachable`, `unreachable`, or `untried` before the first lookup.
     pub state: String,
     /// The server that answered last.
     pub server: Option<String>,
-    /// Why it can't be asked.
+    /// Why the directory is unreachable.
     pub reason: Option<String>,
-    /// For how long it could not be asked.
+    /// For how many seconds the directory has been unreachable.
     pub unreachable_for_s: Option<u64>,
-    /// What the cache in front of it did since the start, by kind of question; a file has none.
+    /// Cache statistics since startup, by kind of lookup. A file directory has no cache.
     pub cache: Option<CacheReport>,
 }
 
@@ -158,40 +158,40 @@ impl DirectoryStatus {
     }
 }
 
-/// How encrypted bodies are opened, counted since the start; no key and nothing of one.
+/// Statistics of the session key cache since startup. They contain no key material.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct KeyCacheStatus {
-    /// Sending machines whose keys are kept.
+    /// Sending machines with cached keys.
     pub machines: u64,
-    /// Keys that are kept.
+    /// The number of cached keys.
     pub keys: u64,
-    /// Bodies whose key was there.
+    /// Bodies whose session key was in the cache.
     pub hits: u64,
-    /// Bodies whose key took RSA.
+    /// Bodies whose session key needed an RSA operation.
     pub misses: u64,
-    /// Bodies that waited for another one's RSA.
+    /// Bodies that waited for an RSA operation already in progress for the same key.
     pub joined: u64,
-    /// Keys that went: for room, for age, or with the private key.
+    /// Keys evicted for capacity, for age, or because their private key was removed.
     pub evictions: u64,
-    /// RSA operations.
+    /// The number of RSA operations.
     pub rsa_operations: u64,
-    /// How long they took, together.
+    /// The total time of the RSA operations, in milliseconds.
     pub rsa_ms: u64,
-    /// The private keys, those that are published first.
+    /// The private keys, published ones first.
     pub private_keys: Vec<PrivateKeyStatus>,
 }
 
-/// What may be shown of a private key.
+/// The non-secret properties of a private key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PrivateKeyStatus {
-    /// Of the public half: the beginning of the SHA-256 hash of its `SubjectPublicKeyInfo`, hexadecimal.
+    /// The start of the SHA-256 hash of the public key's `SubjectPublicKeyInfo`, in hexadecimal.
     #[serde(default)]
     pub fingerprint: String,
-    /// Bits of the modulus.
+    /// The modulus size in bits.
     pub bits: u64,
-    /// The providers that it is published for: `base`, `enhanced`, `aes`.
+    /// The providers that the key is published for: `base`, `enhanced`, `aes`.
     pub published: Vec<String>,
-    /// The other ones whose bodies it opens.
+    /// The providers for which the key is no longer published but still decrypts.
     pub former: Vec<String>,
 }
 
@@ -226,75 +226,75 @@ impl PrivateKeyStatus {
     }
 }
 
-/// This queue manager.
+/// The identity, version and uptime of this queue manager.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct QueueManagerStatus {
-    /// Its computer name.
+    /// The computer name.
     pub name: String,
-    /// Its identifier.
+    /// The queue manager GUID.
     pub guid: String,
-    /// `mqbridge version`.
+    /// The program version, as `mqbridge version` prints it.
     pub version: String,
-    /// Where it listens.
+    /// The addresses on which it accepts sessions.
     pub listen: Vec<String>,
-    /// How long it runs.
+    /// The uptime in seconds.
     pub uptime_s: u64,
 }
 
-/// One route.
+/// The status of a route from MSMQ to a broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RouteStatus {
-    /// Its name.
+    /// The route name.
     pub name: String,
-    /// Its queue.
+    /// The MSMQ queue name.
     pub queue: String,
     /// The format names that senders can use besides the direct one.
     pub format_names: Vec<String>,
-    /// Its connector.
+    /// The connector name.
     pub connector: String,
     /// `waiting`, `forwarding`, `failing` or `stopped`.
     pub state: String,
-    /// Why it fails.
+    /// Why the route is failing, if it is.
     pub reason: Option<String>,
     /// Messages stored since the start.
     pub received_messages: u64,
-    /// Messages that came again.
+    /// Duplicate messages received.
     pub duplicates: u64,
-    /// Messages confirmed by the foreign system.
+    /// Messages confirmed by the broker.
     pub confirmed_messages: u64,
     /// Messages refused.
     pub rejected_messages: u64,
     /// Messages that became dead letters since the start.
     pub dead_lettered_messages: u64,
-    /// Messages that are set aside in sub-queues of its queue now.
+    /// Messages currently set aside in the route's sub-queues.
     #[serde(default)]
     pub set_aside_messages: u64,
-    /// Messages that wait.
+    /// Messages waiting in the queue.
     pub queue_messages: u64,
-    /// Their bytes.
+    /// The total size of the waiting messages, in bytes.
     pub queue_bytes: u64,
-    /// Age of the oldest.
+    /// The age of the oldest waiting message, in seconds.
     pub queue_oldest_seconds: u64,
 }
 
-/// One queue: the fields of a `queue list --json` row.
+/// The status of one queue: a row of `queue list --json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct QueueStatus {
-    /// Its name, as in MSMQ.
+    /// The queue name, in MSMQ notation.
     pub name: String,
-    /// `route`, `sub-queue`, `journal`, `dead-letter`, `outgoing`, `sent` (final acknowledgments are awaited), or `no-route` when
-    /// nothing takes its messages.
+    /// `route`, `sub-queue`, `journal`, `dead-letter`, `outgoing`, `sent` (awaiting final acknowledgments), or
+    /// `no-route` if its route was removed.
     pub kind: String,
-    /// Messages in it.
+    /// The number of messages in the queue.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the messages, in bytes.
     pub bytes: u64,
-    /// Age of the oldest.
+    /// The age of the oldest message, in seconds.
     pub oldest_age_s: Option<u64>,
 }
 
 impl QueueStatus {
-    /// Whether nothing takes its messages.
+    /// Whether the queue's route was removed, so that its messages are not forwarded.
     pub fn has_no_route(&self) -> bool {
         self.kind == Kind::NoRoute.word()
     }
@@ -303,11 +303,11 @@ impl QueueStatus {
 /// One message in a queue: a `queue peek --json` row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeekRow {
-    /// Its identifier; nothing when it can't be read any more, here and in what follows.
+    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
     pub message_id: Option<String>,
-    /// Its label.
+    /// The message label.
     pub label: Option<String>,
-    /// The class that it was set aside with, or else its own.
+    /// The class that the message was set aside with, or else its own class.
     pub class: Option<String>,
     /// Why it was set aside.
     pub reason: Option<String>,
@@ -315,7 +315,7 @@ pub struct PeekRow {
     pub origin: Option<String>,
     /// When it was set aside (RFC 3339).
     pub set_aside_at: Option<String>,
-    /// Bytes of its packet.
+    /// The packet size in bytes.
     pub bytes: u64,
     /// When it was sent, by its sender's clock (RFC 3339).
     pub sent_at: Option<String>,
@@ -323,38 +323,38 @@ pub struct PeekRow {
     pub delivery: Option<String>,
 }
 
-/// One session.
+/// The status of one MSMQ session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionStatus {
-    /// The address of the other end.
+    /// The peer's address.
     pub peer: String,
-    /// Its queue manager.
+    /// The peer's queue manager GUID.
     pub source_machine: String,
-    /// Who called whom.
+    /// `acceptor` if the peer opened the session, `initiator` if the bridge did.
     pub role: String,
-    /// How long it is open.
+    /// The age of the session, in seconds.
     pub age_s: u64,
-    /// Messages received on it.
+    /// Messages received on the session.
     pub received_messages: u64,
 }
 
-/// One connector.
+/// The status of one connector.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ConnectorStatus {
-    /// Its name.
+    /// The connector name.
     pub name: String,
     /// `up`, `blocked`, `connecting` or `closed`.
     pub state: String,
-    /// Where it is connected to.
+    /// The broker node that it is connected to.
     pub peer: Option<String>,
-    /// Why it is not connected, or blocked.
+    /// Why it is disconnected or blocked.
     pub reason: Option<String>,
-    /// Attempts since it was last connected.
+    /// Connection attempts since it was last connected.
     pub attempt: u32,
 }
 
 impl ConnectorStatus {
-    /// From what the connector says of itself.
+    /// Converts the status that a connector reports.
     pub fn new(name: &str, status: &connector_api::Status) -> Self {
         use connector_api::Status;
         let (state, peer, reason, attempt) = match status {
@@ -367,63 +367,64 @@ impl ConnectorStatus {
     }
 }
 
-/// One outgoing queue.
+/// The status of one outgoing queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OutgoingStatus {
-    /// Its name among the queues.
+    /// The queue's name in the store.
     pub queue: String,
-    /// Where its messages go.
+    /// The format name of the destination.
     pub destination: String,
     /// `idle`, `waiting`, `connected`, `failing` or `stopped`.
     pub state: String,
-    /// Why it fails.
+    /// Why sending is failing, if it is.
     pub reason: Option<String>,
-    /// For how long it has failed.
+    /// For how many seconds sending has been failing.
     pub failing_for_s: Option<u64>,
-    /// Failures since something last went through.
+    /// Failures since the last success.
     pub attempt: u32,
-    /// Messages that the other side has acknowledged since the start: to their session, transactional ones in order.
+    /// Messages that the destination has acknowledged since startup. Transactional ones count at their order
+    /// acknowledgment.
     pub sent_messages: u64,
-    /// Messages that were given up since the start.
+    /// Messages that expired or could not be sent, since startup.
     pub expired_messages: u64,
-    /// Messages that wait.
+    /// Messages waiting in the queue.
     pub queue_messages: u64,
-    /// Their bytes.
+    /// The total size of the waiting messages, in bytes.
     pub queue_bytes: u64,
-    /// Age of the oldest.
+    /// The age of the oldest waiting message, in seconds.
     pub queue_oldest_seconds: u64,
-    /// The number of the last transactional message that was acknowledged in order since the start.
+    /// The sequence number in the latest order acknowledgment since startup.
     #[serde(default)]
     pub last_acknowledged: Option<u32>,
-    /// Transactional messages that were sent and not acknowledged in order.
+    /// Transactional messages that were sent and have no order acknowledgment yet.
     #[serde(default)]
     pub unacknowledged_messages: u64,
-    /// Transactional messages that were acknowledged in order and are kept until their final acknowledgment.
+    /// Transactional messages that have their order acknowledgment and are kept until their final acknowledgment.
     #[serde(default)]
     pub final_acks_awaited: u64,
-    /// Those that are not acknowledged in order are sent again after this time.
+    /// Seconds until the messages without an order acknowledgment are resent.
     #[serde(default)]
     pub next_resend_s: Option<u64>,
 }
 
-/// One route from a foreign system to MSMQ.
+/// The status of a route from a broker to MSMQ.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReturnRouteStatus {
-    /// Its name.
+    /// The route name.
     pub name: String,
-    /// The foreign queue.
+    /// The broker queue that the route consumes.
     pub queue: String,
-    /// Its connector.
+    /// The connector name.
     pub connector: String,
-    /// Where its messages go; `{reply_to}` for where each one says.
+    /// The MSMQ destination; `{reply_to}` if each message names its own.
     pub destination: String,
     /// `waiting`, `forwarding`, `failing` or `stopped`.
     pub state: String,
-    /// Why it fails.
+    /// Why the route is failing, if it is.
     pub reason: Option<String>,
-    /// Messages taken from the foreign system since the start.
+    /// Messages received from the broker since startup.
     pub received_messages: u64,
-    /// Messages that came again.
+    /// Duplicate deliveries received.
     pub duplicates: u64,
     /// Messages refused.
     pub rejected_messages: u64,

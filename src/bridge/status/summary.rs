@@ -10,21 +10,21 @@ use crate::net::Stop;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-/// What the last lines said.
+/// The counter values at the previous summary, used to compute rates and detect changes.
 #[derive(Default)]
 struct Before {
-    /// Messages that went on, by route.
+    /// Messages forwarded, by route.
     routes: HashMap<String, u64>,
     /// Messages sent, by destination.
     sent: HashMap<String, u64>,
-    /// Messages that were for none of the routes.
+    /// Messages refused because they matched no route.
     nowhere: u64,
     /// Lookups in the key cache, and RSA operations.
     opened: u64,
 }
 
-/// Logs a line for each route every ten seconds, and for each destination where something waits or was sent: the log is the monitor.
-/// Afterwards it is tidied up.
+/// Every ten seconds, logs a summary of each route and each active destination, so that the log alone is enough for
+/// monitoring. Also expires the key cache and the duplicate history.
 pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
     let mut before = Before::default();
     loop {
@@ -42,33 +42,33 @@ pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
         }
         before.log_keys(&figures.opener, &view.opener);
         if let Err(error) = view.store.expire_history(view.clock.unix_now()).await {
-            tracing::warn!(event = "history_not_expired", reason = %error, "old message ids could not be forgotten");
+            tracing::warn!(event = "history_not_expired", reason = %error, "cannot remove old message ids from the duplicate history");
         }
     }
 }
 
 impl Before {
-    /// Says how many messages were for none of the routes, when there are more of them.
+    /// Logs the number of messages that matched no route, if it has changed.
     fn log_nowhere(&mut self, figures: &Figures) {
         let nowhere = figures.refused_without_route;
         if std::mem::replace(&mut self.nowhere, nowhere) != nowhere {
             tracing::info!(
                 event = "refusals_without_route",
                 rejected_messages = nowhere,
-                "messages that were for none of the routes, since the start"
+                "messages refused since startup because they matched no route"
             );
         }
     }
 
     fn log_routes(&mut self, figures: &Figures) {
-        // A route that is gone and comes back begins anew.
+        // Forget removed routes, so that one that is added again starts from zero.
         let last = std::mem::take(&mut self.routes);
         let routes = figures.routes.iter().map(|route| (route, true));
         for (route, is_from_msmq) in routes.chain(figures.return_routes.iter().map(|route| (route, false))) {
             let RouteFigures { name, reading, waiting, .. } = route;
             let done = if is_from_msmq { reading.confirmed } else { reading.received() };
             let before = last.get(name).copied().unwrap_or(0);
-            // What the others don't have is left out.
+            // Omit the fields that routes to MSMQ do not have.
             let there = |number: u64| is_from_msmq.then_some(number);
             tracing::info!(
                 event = "route_summary",
@@ -86,7 +86,7 @@ impl Before {
                 queue_bytes = there(waiting.bytes),
                 queue_oldest_seconds = there(waiting.oldest_age_s.unwrap_or(0)),
                 rate = done.saturating_sub(before) / EVERY.as_secs(),
-                "what the route has done"
+                "route statistics"
             );
             self.routes.insert(name.clone(), done);
         }
@@ -95,7 +95,7 @@ impl Before {
     fn log_destinations(&mut self, outgoing: &[OutgoingStatus]) {
         let last = std::mem::take(&mut self.sent);
         for queue in outgoing {
-            // One that was dropped and made anew counts from the beginning.
+            // A queue that was dropped and recreated counts from zero again.
             let sent = last.get(&queue.destination).and_then(|last| queue.sent_messages.checked_sub(*last));
             let sent = sent.unwrap_or(queue.sent_messages);
             self.sent.insert(queue.destination.clone(), queue.sent_messages);
@@ -112,12 +112,12 @@ impl Before {
                 queue_bytes = queue.queue_bytes,
                 queue_oldest_seconds = queue.queue_oldest_seconds,
                 rate = sent / EVERY.as_secs(),
-                "what was sent"
+                "outgoing queue statistics"
             );
         }
     }
 
-    /// Says what the key cache has done, when it has done anything.
+    /// Logs the key cache statistics, if they have changed.
     fn log_keys(&mut self, figures: &OpenerFigures, opener: &Opener) {
         let cache = &figures.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
@@ -132,7 +132,7 @@ impl Before {
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
                 most_misses = opener.most_misses(),
-                "how encrypted bodies were opened, since the start"
+                "key cache statistics since startup"
             );
         }
     }
