@@ -14,33 +14,31 @@ use super::{PrivateKey, PublicKey};
 
 pub use received::{BadJwe, OpenedJwe, ReceivedJwe};
 
-/// A body in the compact form of JSON Web Encryption (RFC 7516): a key for it under RSA-OAEP-256, the body under
-/// A256GCM. Any library of any language opens it, and unlike MSMQ's own form it shows whether it was altered.
+/// A body in the compact form of JSON Web Encryption (RFC 7516), using RSA-OAEP-256 for the key and A256GCM for the
+/// content. Unlike MSMQ's own format, it is widely supported and detects tampering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jwe(String);
 
-/// Why a JWE can't be made.
+/// An error in creating a JWE.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the receiver's key is too short for RSA-OAEP-256 (it needs 784 bits), or the source of randomness failed")]
+#[error("the receiver's key is too short for RSA-OAEP-256 (it needs 784 bits), or the random number generator failed")]
 pub struct CannotSealJwe;
 
-/// Why a JWE stays closed.
+/// An error in decrypting a compact JWE.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnopenedJwe {
-    /// Not five parts of base64url with a JSON header.
-    #[error("it is not a JWE in compact form")]
+    /// The text is not five base64url parts with a JSON header.
+    #[error("the text is not a JWE in compact form")]
     Form,
-    /// Made with something else.
-    #[error(
-        "it is made with {0}; RSA-OAEP-256 with A256GCM is expected, neither compressed nor with critical extensions"
-    )]
+    /// The JWE uses an unsupported algorithm, compression or critical extension.
+    #[error("the JWE uses {0}; expected RSA-OAEP-256 with A256GCM, without compression or critical extensions")]
     Algorithm(String),
-    /// Everything else, in one word for all of it.
-    #[error("it can't be opened: damaged, or encrypted for another receiver")]
+    /// Any other failure. The causes are deliberately indistinguishable.
+    #[error("cannot decrypt the JWE: it is damaged or encrypted for another receiver")]
     Closed,
 }
 
-/// What is looked at in a header.
+/// The JWE header fields that are checked.
 #[derive(Deserialize)]
 struct Header {
     alg: String,
@@ -55,7 +53,7 @@ const NONCE_SIZE: usize = 12;
 const TAG_SIZE: usize = 16;
 
 impl Jwe {
-    /// Encrypts a body for `receiver`. Each has a key of its own.
+    /// Encrypts a body for `receiver` with a fresh content key.
     pub fn seal<R: TryCryptoRng + ?Sized>(
         plaintext: &[u8],
         receiver: &PublicKey,
@@ -75,12 +73,12 @@ impl Jwe {
         Ok(Self(format!("{header}.{}", parts.join("."))))
     }
 
-    /// The text.
+    /// Returns the compact serialization.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Opens a text with the first of `keys` that does.
+    /// Decrypts a compact JWE with the first of `keys` that works.
     pub fn open<'a, R: TryCryptoRng + ?Sized>(
         text: &str,
         keys: impl IntoIterator<Item = &'a PrivateKey>,
@@ -187,7 +185,7 @@ mod tests {
             let text = format!("{}.{rest}", Base64UrlUnpadded::encode_string(header.as_bytes()));
             assert!(matches!(open(&text), Err(UnopenedJwe::Algorithm(_))), "{header}");
         }
-        // Another header, even one that means the same, is not the one that was sealed.
+        // The header is authenticated byte for byte, so an equivalent one fails.
         let header = r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#;
         let text = format!("{}.{rest}", Base64UrlUnpadded::encode_string(header.as_bytes()));
         assert_eq!(open(&text), Err(UnopenedJwe::Closed));

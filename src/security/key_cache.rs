@@ -1,7 +1,8 @@
-//! The keys of bodies that were opened, by the machine that sent them (MS-MQQB 3.1.1.3.3).
+//! Caches the symmetric keys of decrypted bodies per source machine (MS-MQQB 3.1.1.3.3).
 //!
-//! RSA costs milliseconds, a look-up less than a microsecond, and senders use a key for hours. The cache never does RSA
-//! itself, never holds a lock while somebody does, and never waits: it says who is to do it, and lets others await it.
+//! RSA costs milliseconds, a lookup less than a microsecond, and senders use a key for hours. The cache never performs
+//! or waits for RSA, and holds no lock during it: it selects one caller to do the operation and lets the others await
+//! the result.
 
 use std::hash::{Hash, Hasher};
 use std::num::NonZeroUsize;
@@ -19,47 +20,48 @@ use super::{Cipher, ProvenKey, Provider, SealedBody, UnwrappedKeys};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 
-/// How much a cache may hold, and for how long.
+/// The size and lifetime limits of a key cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheLimits {
-    /// Machines. Beyond them the one that was quiet for longest goes, with its keys.
+    /// Maximum number of machines. The least recently used one is evicted with its keys.
     pub machines: NonZeroUsize,
-    /// Keys of each. Beyond them its least recently used one goes: a machine that floods the cache loses its own keys.
+    /// Maximum number of keys per machine. Its least recently used key is evicted, so that a flood displaces only that
+    /// machine's keys.
     pub keys_per_machine: NonZeroUsize,
-    /// How long a key is kept, from the message that brought it.
+    /// How long a key is kept after the first message that used it.
     pub lifetime: Duration,
 }
 
-/// Keys of bodies, wiped when they leave. For many threads.
+/// A thread-safe cache of symmetric body keys, which are zeroized on eviction.
 ///
-/// What a source machine is, is the sender's word. Whoever can encrypt for us can invent machines, and so drive out
-/// others; it takes a well-formed message and an RSA operation for each.
+/// The source machine is not authenticated. Any sender with the public key can invent machines and so evict others, at
+/// the cost of a well-formed message and an RSA operation each.
 #[derive(Debug)]
 pub struct KeyCache {
     machines: DashMap<Guid, Machine>,
-    /// Held while a machine is added, so that there are never too many.
+    /// Held while a machine is added, so that the limit is never exceeded.
     growing: Mutex<()>,
     flights: Arc<Flights>,
     limits: CacheLimits,
-    /// Hits of machines that are gone.
+    /// Hits of evicted machines.
     past_hits: Arc<AtomicU64>,
     misses: AtomicU64,
     joined: AtomicU64,
     evictions: AtomicU64,
 }
 
-/// What a cache did and holds.
+/// The statistics of a key cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheFigures {
-    /// Look-ups that found a key.
+    /// Lookups that found a key.
     pub hits: u64,
-    /// Look-ups that have to do RSA.
+    /// Lookups that required an RSA operation.
     pub misses: u64,
-    /// Look-ups that wait for another one's RSA.
+    /// Lookups that waited for another caller's RSA operation.
     pub joined: u64,
-    /// Keys that went: for room, for age, or by [`KeyCache::clear`].
+    /// Keys removed for capacity, for age, or by [`KeyCache::clear`].
     pub evictions: u64,
-    /// RSA operations.
+    /// RSA operations performed.
     pub rsa_operations: u64,
     /// Machines in the cache.
     pub machines: usize,
@@ -67,20 +69,20 @@ pub struct CacheFigures {
     pub keys: usize,
 }
 
-/// What the cache knows of a body's key.
+/// The result of looking up a body's key in the cache.
 #[derive(Debug)]
 pub enum Lookup {
-    /// The key. Open the body.
+    /// The key is cached and can decrypt the body.
     Hit(UnwrappedKeys),
-    /// Nothing. Do the RSA operation, [land](Flight::land) what comes out, open the body, put the key into the cache,
-    /// and drop the flight only then.
+    /// The key is not cached. Perform the RSA operation, [publish](Flight::land) its result, decrypt the body, put the
+    /// key into the cache, and only then drop the guard.
     Miss(Flight),
-    /// Another one does the RSA operation for this key just now: await it, open the body, and put the key into the cache,
-    /// since the other one's body may not have opened. `None` means that it gave up; look again.
+    /// Another caller is unwrapping this key. Await it, decrypt the body, and put the key into the cache, because the
+    /// other caller's body may fail to decrypt. On `None` it was cancelled; repeat the lookup.
     Joined(Landing),
 }
 
-/// What a key is found by, within its machine.
+/// Identifies a cached key within its source machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyId {
     pub(super) provider: Provider,
@@ -88,22 +90,22 @@ pub(super) struct KeyId {
     pub(super) encryption_key: Bytes,
 }
 
-/// Some bytes of an encrypted key do: they are out of RSA, so that nobody can make many that agree in them. To hash all 140
-/// and more would only take time.
+/// Hashes only the last eight bytes, for speed. They are RSA output, so a sender cannot produce many valid keys that
+/// collide.
 impl Hash for KeyId {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.encryption_key.last_chunk().map_or(0, |last| u64::from_ne_bytes(*last)));
     }
 }
 
-/// What each hit writes stands together: it goes from one processor to another as one line of memory.
+/// The cache entry of one source machine. The fields that a hit writes are adjacent, to share one cache line.
 #[derive(Debug)]
 #[repr(C)]
 struct Machine {
-    /// Nanoseconds since the start of time.
+    /// Time of the last lookup, in nanoseconds since the clock's start.
     last_used: AtomicU64,
-    /// Counted here, where the threads seldom meet, and written only under the lock of the keys: with one number for all
-    /// machines, each hit would wait for what another thread has just written.
+    /// Counted per machine, because a global counter would be contended on every hit. Written only while `keys` is
+    /// locked.
     hits: AtomicU64,
     past_hits: Arc<AtomicU64>,
     keys: Mutex<Keys>,
@@ -115,14 +117,14 @@ impl Drop for Machine {
     }
 }
 
-/// The keys of one machine.
+/// The cached keys of one machine, in approximate LRU order.
 ///
-/// Of two keys the one that was used since the last key came is the younger. Which of those was used last nobody asks: to
-/// put each hit at the front would write to half a dozen places that other threads have just read.
+/// A key is promoted only on its first hit after each insertion. Promoting on every hit would write to several cache
+/// lines that other threads are reading.
 #[derive(Debug)]
 struct Keys {
     held: LruCache<KeyId, Held>,
-    /// Keys that came.
+    /// Number of keys inserted so far.
     came: u64,
 }
 
@@ -130,7 +132,7 @@ struct Keys {
 struct Held {
     key: UnwrappedKeys,
     since: Moment,
-    /// Keys that had come when this one was put at the front last.
+    /// The insertion count when this key was last promoted.
     at_front: u64,
 }
 
@@ -139,7 +141,7 @@ impl Keys {
         Self { held: LruCache::sparse(most), came: 0 }
     }
 
-    /// The key, and since when it is there.
+    /// Returns the key and the time when it was cached.
     fn get(&mut self, id: &KeyId) -> Option<(UnwrappedKeys, Moment)> {
         let held = self.held.peek_mut(id)?;
         let found = (held.key.clone(), held.since);
@@ -150,7 +152,7 @@ impl Keys {
         Some(found)
     }
 
-    /// Adds one that is not there. Says whether another one went for it.
+    /// Inserts a new key. Returns whether another one was evicted.
     fn add(&mut self, id: KeyId, key: UnwrappedKeys, since: Moment) -> bool {
         self.came += 1;
         self.held.push(id, Held { key, since, at_front: self.came }).is_some()
@@ -158,7 +160,7 @@ impl Keys {
 }
 
 impl KeyCache {
-    /// An empty cache.
+    /// Creates an empty cache.
     pub fn new(limits: CacheLimits) -> Self {
         Self {
             machines: DashMap::new(),
@@ -172,17 +174,17 @@ impl KeyCache {
         }
     }
 
-    /// Looks for the key of `body`.
+    /// Looks up the key of `body`.
     pub fn look_up(&self, body: &SealedBody, now: Moment) -> Lookup {
         self.search(body, now, 1)
     }
 
-    /// Like [`Self::look_up`], for a body whose hit or miss has been counted.
+    /// Like [`Self::look_up`], for a body whose hit or miss has already been counted.
     pub(crate) fn look_up_again(&self, body: &SealedBody, now: Moment) -> Lookup {
         self.search(body, now, 0)
     }
 
-    /// Adds `count` to the counter of the result.
+    /// Looks up the key, and adds `count` to the hit, miss or joined counter.
     fn search(&self, body: &SealedBody, now: Moment, count: u64) -> Lookup {
         if let Some(key) = self.find(body.source(), body.key_id(), now, count) {
             return Lookup::Hit(key);
@@ -193,7 +195,8 @@ impl KeyCache {
                 Lookup::Joined(flying.get().landing())
             }
             Entry::Vacant(place) => {
-                // The key may have come since it was looked for: whoever brings one ends the flight afterwards.
+                // Check again: a caller caches its key before it ends its operation, which may have happened since the
+                // first check.
                 let (source, id) = place.key();
                 if let Some(key) = self.find(*source, id, now, count) {
                     return Lookup::Hit(key);
@@ -218,10 +221,10 @@ impl KeyCache {
         None
     }
 
-    /// Keeps a key that a body was opened with.
+    /// Caches a key that successfully decrypted a body.
     pub fn put(&self, key: &ProvenKey, now: Moment) {
         let machine = self.machine(key.source, now);
-        // A copy: a slice of the message would keep all of it in memory.
+        // Copy the bytes: a slice would keep the whole message in memory.
         let id = KeyId { encryption_key: Bytes::copy_from_slice(&key.id.encryption_key), ..key.id };
         let mut keys = lock(&machine.keys);
         if keys.held.contains(&id) {
@@ -232,7 +235,7 @@ impl KeyCache {
         }
     }
 
-    /// The machine in the cache, made when it is not there.
+    /// Returns a machine's entry, creating it if necessary.
     fn machine(&self, source: Guid, now: Moment) -> Ref<'_, Guid, Machine> {
         if let Some(machine) = self.machines.get(&source) {
             return machine;
@@ -259,8 +262,8 @@ impl KeyCache {
         }
     }
 
-    /// Lets keys go whose time is over, and machines that have none left. To be called now and then: a key that nobody
-    /// asks for would stay.
+    /// Removes expired keys, and machines that have none left. Call it periodically, because otherwise keys expire only
+    /// when looked up.
     pub fn sweep(&self, now: Moment) {
         let mut expired = 0;
         self.machines.retain(|_, machine| {
@@ -280,8 +283,8 @@ impl KeyCache {
         self.evictions.fetch_add(expired, Ordering::Relaxed);
     }
 
-    /// Lets all keys go, as when a private key is not to open anything any more. Whoever looks for a key from now on
-    /// does not join RSA operations that are under way either; what comes out of those must not be put in.
+    /// Removes all keys, for example after a private key is retired. Later lookups do not join RSA operations in
+    /// progress, and the caller must not cache their results.
     pub fn clear(&self) {
         self.flights.forget();
         let sources: Vec<Guid> = self.machines.iter().map(|machine| *machine.key()).collect();
@@ -290,7 +293,7 @@ impl KeyCache {
         }
     }
 
-    /// What the cache did and holds.
+    /// Returns the current statistics.
     pub fn figures(&self) -> CacheFigures {
         let present: u64 = self.machines.iter().map(|machine| machine.hits.load(Ordering::Relaxed)).sum();
         CacheFigures {
@@ -309,7 +312,7 @@ fn nanoseconds(moment: Moment) -> u64 {
     u64::try_from(moment.since_start().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// What a lock guards here is whole at any time: a thread that panicked elsewhere while it held it changes nothing.
+/// Locks a mutex and ignores poisoning, because the data guarded here is consistent at all times.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

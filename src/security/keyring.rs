@@ -3,39 +3,39 @@ use zeroize::Zeroizing;
 
 use super::{PrivateKey, Provider, PublicKey, SealedBody, UnwrappedKey, UnwrappedKeys};
 
-/// The private keys of this queue manager: for each provider the one that is published, and former ones that senders
-/// may still encrypt for.
+/// The private keys of this queue manager: for each provider the published key, and former ones that senders may still
+/// use.
 ///
-/// Rotation: [put](Keyring::put) the new key, publish it, and [retire](Keyring::retire) the former one when no sender
-/// can have it any more: Windows keeps keys from the directory, and bodies in its outgoing queues, for days.
+/// To rotate a key, [put](Keyring::put) the new one, publish it, and [retire](Keyring::retire) the former one once no
+/// sender can still use it. Windows keeps directory keys, and encrypted bodies in its outgoing queues, for days.
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
-    /// The newest of each provider first.
+    /// Ordered newest first within each provider.
     keys: Vec<(Provider, PrivateKey)>,
 }
 
-/// What may be shown of a private key.
+/// The non-secret description of a private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holding {
-    /// Of the public half; see [`PublicKey::fingerprint`].
+    /// The fingerprint of the public key; see [`PublicKey::fingerprint`].
     pub fingerprint: String,
     /// Bits of the modulus.
     pub bits: usize,
-    /// The providers that it is published for.
+    /// The providers for which the key is published.
     pub published: Vec<Provider>,
-    /// The other ones whose bodies it opens.
+    /// The providers for which it is a former key that still decrypts.
     pub former: Vec<Provider>,
 }
 
 impl Keyring {
-    /// The most keys that a message is tried with; each costs an RSA operation.
+    /// Maximum number of keys tried for a message; each costs an RSA operation.
     pub const MAX_KEYS_PER_PROVIDER: usize = 4;
-    /// So the most of them that are not published any more.
+    /// Maximum number of former keys per provider.
     pub const MAX_FORMER: usize = Self::MAX_KEYS_PER_PROVIDER - 1 /* published */;
-    /// The longest key that opens bodies, in bits.
+    /// Maximum size of a decryption key, in bits.
     pub const MAX_BITS: usize = 4096;
 
-    /// One key for all providers.
+    /// Creates a keyring with one key for all providers.
     pub fn new(key: &PrivateKey) -> Self {
         let mut ring = Self::default();
         for provider in Provider::ALL {
@@ -44,8 +44,8 @@ impl Keyring {
         ring
     }
 
-    /// Makes `key` the one to be published for `provider`. A key that is there already moves to the front; beyond
-    /// [`Keyring::MAX_KEYS_PER_PROVIDER`] the oldest one goes. Returns whether it was put in: too long a key is not.
+    /// Makes `key` the published key of `provider`. An existing key moves to the front; beyond
+    /// [`Keyring::MAX_KEYS_PER_PROVIDER`] the oldest is dropped. Returns `false` if the key is too long to be added.
     pub fn put(&mut self, provider: Provider, key: PrivateKey) -> bool {
         if key.public().bits() > Self::MAX_BITS {
             return false;
@@ -60,19 +60,19 @@ impl Keyring {
         true
     }
 
-    /// Takes a key out, whatever it was for. Returns whether it was there.
+    /// Removes a key from all providers. Returns whether it was present.
     pub fn retire(&mut self, key: &PublicKey) -> bool {
         let before = self.keys.len();
         self.keys.retain(|(_, held)| held.public() != key);
         self.keys.len() < before
     }
 
-    /// Whether everything that `former` opens is opened by this one, too.
+    /// Returns whether this keyring can decrypt everything that `former` can.
     pub fn opens_all_of(&self, former: &Self) -> bool {
         former.keys.iter().all(|(provider, key)| self.of(*provider).any(|held| held.public() == key.public()))
     }
 
-    /// What may be shown of the keys, each once, the published ones first.
+    /// Describes each distinct key, the published ones first.
     pub fn holdings(&self) -> Vec<Holding> {
         let mut holdings: Vec<(&PublicKey, Holding)> = Vec::new();
         for provider in Provider::ALL {
@@ -93,12 +93,12 @@ impl Keyring {
         holdings
     }
 
-    /// The key that is to be published for a provider.
+    /// Returns the public key to publish for a provider.
     pub fn published(&self, provider: Provider) -> Option<&PublicKey> {
         self.of(provider).next().map(PrivateKey::public)
     }
 
-    /// Each key once, whatever it is for.
+    /// Returns the distinct private keys of all providers.
     pub(super) fn private_keys(&self) -> Vec<&PrivateKey> {
         let mut keys: Vec<&PrivateKey> = Vec::new();
         for (_, key) in &self.keys {
@@ -109,8 +109,8 @@ impl Keyring {
         keys
     }
 
-    /// The key that JOSE calls by this name (`kid`, RFC 7517 4.5): its fingerprint, as it is shown here, or its thumbprint
-    /// (RFC 7638), which libraries give to keys that have no other name.
+    /// Finds a key by its JOSE key ID (`kid`, RFC 7517 4.5): either its fingerprint, or its thumbprint (RFC 7638),
+    /// which libraries use by default.
     pub(super) fn called(&self, name: &str) -> Option<&PrivateKey> {
         self.private_keys().into_iter().find(|key| {
             let public = key.public();
@@ -122,18 +122,19 @@ impl Keyring {
         self.keys.iter().filter(move |(at, _)| *at == provider).map(|(_, key)| key)
     }
 
-    /// Decrypts the key of a body: one RSA operation for each key of the body's provider and of the right length, which
-    /// is one but for rotation. It takes milliseconds and belongs where blocking is allowed.
+    /// Unwraps a body's symmetric key. Costs one RSA operation per private key with the right provider and length,
+    /// usually one except during rotation. Blocks for milliseconds.
     ///
-    /// Whether a key is the right one shows only when the body is opened with it. There may be none at all, which is
-    /// for the body to say, too.
+    /// The results are candidates: only decrypting the body shows which one is right. An empty result is also reported
+    /// only then.
     pub fn unwrap<R: TryCryptoRng + ?Sized>(&self, body: &SealedBody, random: &mut R) -> UnwrappedKeys {
         let (mut keys, mut operations) = (Vec::new(), 0);
         for private in self.of(body.provider()) {
             let Some(value) = body.blob().value_for(private.public().size()) else { continue };
             operations += 1;
             if let Some(opened) = private.decrypt(&value, random) {
-                // How long it is tells what failed. Wiped together both are as long as the modulus.
+                // The result's length would reveal a failure. Zeroize the remainder too, so that the total is always
+                // the modulus length.
                 let _rest = Zeroizing::new(vec![0_u8; private.public().size().saturating_sub(opened.len())]);
                 keys.push(UnwrappedKey::new(body.provider(), body.cipher(), &opened, private.public().bits()));
             }

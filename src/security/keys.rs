@@ -13,48 +13,48 @@ use zeroize::Zeroizing;
 
 use super::public_key_blob as blob;
 
-/// The RSA key that opens what senders encrypt for this queue manager. Never printed; wiped when dropped.
+/// An RSA private key of this queue manager. Never printed; zeroized when dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateKey {
     key: rsa::PrivateKey,
-    /// Checked once, when the key was made.
+    /// Validated once, at construction.
     public: PublicKey,
 }
 
-/// The half that senders get.
+/// An RSA public key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PublicKey {
     key: rsa::PublicKey,
-    /// As a PUBLICKEYBLOB has it.
+    /// The public exponent, as a PUBLICKEYBLOB stores it.
     exponent: u32,
 }
 
-/// Why a key is of no use.
+/// An error in reading, generating or encoding an RSA key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// PKCS#1.
-    #[error("it is a key in the older PKCS#1 form; convert it: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW")]
+    /// The key is in PKCS#1 format.
+    #[error("the key is in the older PKCS#1 format; convert it: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW")]
     Pkcs1,
-    /// Protected by a password.
-    #[error("it is protected by a password; take that off: openssl pkcs8 -in OLD -out NEW")]
+    /// The key is protected by a password.
+    #[error("the key is protected by a password; remove it: openssl pkcs8 -in OLD -out NEW")]
     Encrypted,
-    /// The bytes that PEM would have between its lines.
-    #[error("it is in DER; convert it: openssl pkey -inform DER -in OLD -out NEW")]
+    /// The key is in DER instead of PEM.
+    #[error("the key is in DER format; convert it: openssl pkey -inform DER -in OLD -out NEW")]
     Der,
-    /// A certificate, a public key, another algorithm, or no PEM at all.
+    /// The input is a certificate, a public key, a key of another algorithm, or not PEM.
     #[error("it is not an RSA private key in PKCS#8 PEM (BEGIN PRIVATE KEY)")]
     NotAKey,
-    /// A public key in another form.
+    /// The input is not a public key in a supported format.
     #[error("it is not an RSA public key: neither PEM (BEGIN PUBLIC KEY) nor a PUBLICKEYBLOB")]
     NotAPublicKey,
-    /// Too short or too long.
-    #[error("it has {0} bits; a key has {min} to {max}", min = PublicKey::MIN_BITS, max = PublicKey::MAX_BITS)]
+    /// The key is too short or too long.
+    #[error("the key has {0} bits; {min} to {max} are allowed", min = PublicKey::MIN_BITS, max = PublicKey::MAX_BITS)]
     Size(usize),
-    /// An exponent of more than 32 bits.
-    #[error("its public exponent does not fit into a PUBLICKEYBLOB; use 65537")]
+    /// The public exponent has more than 32 bits.
+    #[error("the key's public exponent does not fit into a PUBLICKEYBLOB; use 65537")]
     Exponent,
-    /// The key could not be made.
-    #[error("no key could be made: the source of randomness failed")]
+    /// Key generation failed.
+    #[error("cannot generate a key: the random number generator failed")]
     Generation,
     /// The key could not be written as PEM.
     #[error("the key can't be written as PEM")]
@@ -62,20 +62,20 @@ pub enum KeyError {
 }
 
 impl PrivateKey {
-    /// Bits of a key that is made here: the largest that every Windows since 2000 takes.
+    /// Size of generated keys in bits: the largest that every Windows version since 2000 accepts.
     pub const BITS: usize = 2048;
 
-    /// Makes a key. Takes some tenths of a second.
+    /// Generates a key, which takes some tenths of a second.
     pub fn generate<R: TryCryptoRng + ?Sized>(random: &mut R) -> Result<Self, KeyError> {
         let key = rsa::PrivateKey::new(random, Self::BITS).map_err(|_| KeyError::Generation)?;
         Self::new(key)
     }
 
-    /// Reads the bytes of a file with PKCS#8 PEM, and knows the form that it would have to be converted from.
+    /// Parses the contents of a PKCS#8 PEM file. For other formats, the error explains how to convert them.
     pub fn from_file(bytes: &[u8]) -> Result<Self, KeyError> {
         match (std::str::from_utf8(bytes), bytes) {
             (Ok(text), _) => Self::from_pem(text),
-            // A sequence with a long length, as that of every RSA key.
+            // A DER sequence with a long-form length, which every RSA key starts with.
             (Err(_), [0x30, 0x81..=0x84, ..]) => Err(KeyError::Der),
             (Err(_), _) => Err(KeyError::NotAKey),
         }
@@ -100,32 +100,32 @@ impl PrivateKey {
         Ok(Self { key, public })
     }
 
-    /// PKCS#8 PEM, for the file that it is kept in and nothing else.
+    /// Encodes the key as PKCS#8 PEM. Use this only to write the key file.
     pub fn to_pem(&self) -> Result<Zeroizing<String>, KeyError> {
         self.key.to_pkcs8_pem(LineEnding::LF).map_err(|_| KeyError::Encoding)
     }
 
-    /// The half that senders get.
+    /// Returns the public key.
     pub const fn public(&self) -> &PublicKey {
         &self.public
     }
 
-    /// Signs a hash, RSASSA-PKCS1-v1_5; the value big-endian. `None` when the key is too short for the hash, or the
-    /// source of randomness failed.
+    /// Signs a hash with RSASSA-PKCS1-v1_5 and returns the big-endian signature. Returns `None` if the key is too short
+    /// for the hash or the random number generator failed.
     pub(super) fn sign<R: TryCryptoRng + ?Sized>(&self, prefix: &[u8], hash: &[u8], random: &mut R) -> Option<Vec<u8>> {
         let scheme = Pkcs1v15Sign { hash_len: Some(hash.len()), prefix: prefix.into() };
         self.key.sign_with_rng(random, scheme, hash).ok()
     }
 
-    /// Opens what was encrypted for this key, RSAES-PKCS1-v1_5; the value big-endian, as long as the modulus.
+    /// Decrypts a big-endian, modulus-sized value with RSAES-PKCS1-v1_5.
     ///
-    /// A value that does not open well gives octets and a length that look like chance but are always the same for it:
-    /// nothing here tells them from a genuine key. `None` only for what no sender can have encrypted.
+    /// Uses implicit rejection: invalid padding gives deterministic pseudorandom bytes and length, indistinguishable
+    /// from a real key. Returns `None` only for a value that cannot be an RSA ciphertext.
     pub(super) fn decrypt<R: TryCryptoRng + ?Sized>(&self, value: &[u8], random: &mut R) -> Option<Zeroizing<Vec<u8>>> {
         self.key.decrypt_blinded(random, Pkcs1v15Encrypt, value).ok().map(Zeroizing::new)
     }
 
-    /// Opens what was encrypted with RSAES-OAEP and SHA-256; big-endian. `None` when it is nothing of that kind.
+    /// Decrypts a big-endian value with RSAES-OAEP and SHA-256. Returns `None` if it is invalid.
     pub(super) fn decrypt_oaep<R: TryCryptoRng + ?Sized>(
         &self,
         value: &[u8],
@@ -134,7 +134,7 @@ impl PrivateKey {
         self.key.oaep_decrypt_with_rng::<sha2::Sha256, _>(random, value).ok().map(Zeroizing::new)
     }
 
-    /// The same with SHA-1, which is no weakness of OAEP: what JOSE calls RSA-OAEP.
+    /// Decrypts with RSAES-OAEP and SHA-1 (RSA-OAEP in JOSE). The weaknesses of SHA-1 do not affect OAEP.
     pub(super) fn decrypt_oaep_sha1<R: TryCryptoRng + ?Sized>(
         &self,
         value: &[u8],
@@ -143,7 +143,7 @@ impl PrivateKey {
         self.key.oaep_decrypt_with_rng::<sha1::Sha1, _>(random, value).ok().map(Zeroizing::new)
     }
 
-    /// The key of the library, to sign certificates with.
+    /// Returns the library's key, for signing certificates.
     pub(super) const fn inner(&self) -> &rsa::PrivateKey {
         &self.key
     }
@@ -156,11 +156,11 @@ impl fmt::Debug for PrivateKey {
 }
 
 impl PublicKey {
-    /// The shortest key that is read at all: what Windows made for its base provider. Policy may ask for more.
+    /// The shortest key that can be parsed, as Windows generated for its base provider. A policy may require more.
     pub const MIN_BITS: usize = 512;
-    /// The longest: what a signature may cost is bounded by it.
+    /// The longest key that can be parsed, which bounds the cost of a signature.
     pub const MAX_BITS: usize = 8192;
-    /// The shortest key that a JWE is encrypted for (RFC 7518 4.2, 4.3).
+    /// The shortest key that JWE allows (RFC 7518 4.2, 4.3).
     pub const MIN_JWE_BITS: usize = 2048;
 
     fn new(key: rsa::PublicKey) -> Result<Self, KeyError> {
@@ -172,7 +172,7 @@ impl PublicKey {
         Ok(Self { key, exponent })
     }
 
-    /// From the numbers, each big-endian.
+    /// Creates a key from its big-endian modulus and exponent.
     fn from_numbers(modulus: &[u8], exponent: &[u8]) -> Result<Self, KeyError> {
         let zeros = modulus.iter().take_while(|byte| **byte == 0).count();
         let modulus = modulus.get(zeros..).unwrap_or_default();
@@ -232,25 +232,25 @@ impl PublicKey {
         self.exponent
     }
 
-    /// Octets of the modulus, and so of every signature and every encrypted key.
+    /// Returns the modulus length in bytes, which is also that of signatures and encrypted keys.
     pub(super) fn size(&self) -> usize {
         self.key.size()
     }
 
-    /// Encrypts a symmetric key, RSAES-PKCS1-v1_5; the value big-endian. `None` when the key does not fit, or the
-    /// source of randomness failed.
+    /// Encrypts a symmetric key with RSAES-PKCS1-v1_5; the result is big-endian. Returns `None` if the key does not fit
+    /// or the random number generator failed.
     pub(super) fn encrypt<R: TryCryptoRng + ?Sized>(&self, key: &[u8], random: &mut R) -> Option<Vec<u8>> {
         self.key.encrypt(random, Pkcs1v15Encrypt, key).ok()
     }
 
-    /// Encrypts a symmetric key, RSAES-OAEP with SHA-256; the value big-endian. `None` when the key does not fit, or the
-    /// source of randomness failed.
+    /// Encrypts a symmetric key with RSAES-OAEP and SHA-256; the result is big-endian. Returns `None` if the key does
+    /// not fit or the random number generator failed.
     pub(super) fn encrypt_oaep<R: TryCryptoRng + ?Sized>(&self, key: &[u8], random: &mut R) -> Option<Vec<u8>> {
         self.key.oaep_encrypt_with_rng::<sha2::Sha256, _>(random, key).ok()
     }
 
-    /// The encoded message inside a signature (RSAVP1, RFC 8017 5.2.2), as long as the modulus; both big-endian.
-    /// `None` when the value is not below the modulus.
+    /// Recovers the modulus-sized encoded message from a signature (RSAVP1, RFC 8017 5.2.2); both are big-endian.
+    /// Returns `None` if the value is not below the modulus.
     pub(super) fn open_signature(&self, value: &[u8]) -> Option<Vec<u8>> {
         let modulus: &BoxedUint = self.key.n();
         let value = BoxedUint::from_be_slice(value, modulus.bits_precision()).ok()?;
@@ -262,12 +262,13 @@ impl PublicKey {
         opened.get(at..).map(<[u8]>::to_vec)
     }
 
-    /// `SubjectPublicKeyInfo` PEM (`BEGIN PUBLIC KEY`).
+    /// Encodes the key as `SubjectPublicKeyInfo` PEM (`BEGIN PUBLIC KEY`).
     pub fn to_pem(&self) -> Result<String, KeyError> {
         self.key.to_public_key_pem(LineEnding::LF).map_err(|_| KeyError::Encoding)
     }
 
-    /// By what people tell keys apart: the first eight octets of the SHA-256 hash of `SubjectPublicKeyInfo`, hexadecimal.
+    /// Returns a short identifier for display: the first eight bytes of the SHA-256 hash of `SubjectPublicKeyInfo`, in
+    /// hexadecimal.
     pub fn fingerprint(&self) -> Result<String, KeyError> {
         let info = self.key.to_public_key_der().map_err(|_| KeyError::Encoding)?;
         let hash = sha2::Sha256::digest(info.as_bytes());
@@ -275,7 +276,7 @@ impl PublicKey {
         Ok(format!("{first:016x}"))
     }
 
-    /// By what JOSE tells keys apart: the SHA-256 hash of the key as JWK, in base64url (RFC 7638).
+    /// Returns the JOSE thumbprint: the SHA-256 hash of the key as a JWK, in base64url (RFC 7638).
     pub fn thumbprint(&self) -> String {
         let number = |number: &BoxedUint| {
             let octets = number.to_be_bytes();
@@ -287,7 +288,7 @@ impl PublicKey {
         Base64UrlUnpadded::encode_string(&sha2::Sha256::digest(key.as_bytes()))
     }
 
-    /// PUBLICKEYBLOB (MS-MQQB 2.4.1).
+    /// Encodes the key as a PUBLICKEYBLOB (MS-MQQB 2.4.1).
     pub fn to_blob(&self) -> Vec<u8> {
         blob::encode(&self.key, self.exponent)
     }

@@ -1,16 +1,16 @@
-//! Is it genuine, may its sender write here, and what does it contain? Pure functions over bytes: no I/O, no clock,
-//! randomness is passed in.
+//! Message signatures, access control and encryption, as pure functions over bytes: no I/O, no clock, and randomness is
+//! passed in.
 //!
-//! * [`Authenticity`] — what the signature of a message proves, [`Owner`] — whose it is, and [`Permit`] — that he may.
-//!   Everything that takes no plaintext comes first: [`SignatureClaim`], [`Claimant`], [`OpenedSignature`].
-//! * [`Trust`] — which authorities certificates may come from.
-//! * [`ClearBody`] — what is in a body: [`SealedBody`] opened with what a [`Keyring`] or a [`KeyCache`] has for it.
-//! * [`Signer`] and [`SealingKey`] — the same in the other direction.
-//! * [`Jwe`] — the same for receivers that are no queue managers; [`ReceivedJwe`] — what such senders encrypt for this one.
-//! * [`PrivateKey`], [`PublicKey`], [`Certificate`] — as PEM, as PUBLICKEYBLOB, as X.509.
+//! * [`Authenticity`] is the result of verifying a signature, [`Owner`] identifies the sender, and [`Permit`]
+//!   authorizes it. The steps that need no plaintext run first: [`SignatureClaim`], [`Claimant`], [`OpenedSignature`].
+//! * [`Trust`] holds the trusted certificate authorities.
+//! * [`ClearBody`] is a plaintext: a [`SealedBody`] decrypted with a key from a [`Keyring`] or a [`KeyCache`].
+//! * [`Signer`] and [`SealingKey`] sign and encrypt outgoing messages.
+//! * [`Jwe`] encrypts for recipients that are not queue managers; [`ReceivedJwe`] decrypts what they send.
+//! * [`PrivateKey`], [`PublicKey`] and [`Certificate`] read and write PEM, PUBLICKEYBLOB and X.509.
 //!
-//! A proof can only be made here: [`OpenedSignature`], [`Proof`], [`Claimant`], [`Owner`], [`Permit`], [`ClearBody`], [`Trusted`] and [`ProvenKey`] have no
-//! public constructor but the function that proves them.
+//! [`OpenedSignature`], [`Proof`], [`Claimant`], [`Owner`], [`Permit`], [`ClearBody`], [`Trusted`] and [`ProvenKey`]
+//! can be created only by the function that performs the corresponding check.
 
 mod access;
 mod authenticity;

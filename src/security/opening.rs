@@ -1,4 +1,4 @@
-//! What is in a body (MS-MQQB 3.1.5.8.3, decryption).
+//! Decryption of message bodies (MS-MQQB 3.1.5.8.3).
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::simple_blob::SimpleBlob;
 use super::{Cipher, KeyForm, Keyring, Provider};
 use crate::mqqb::wire::{Guid, UserMessage};
 
-/// A body that can be read, because it was never encrypted or because it was opened well. Can only come from
-/// [`ClearBody::of`] and [`SealedBody::open`].
+/// A plaintext body: either never encrypted or successfully decrypted. Only [`ClearBody::of`] and [`SealedBody::open`]
+/// create it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClearBody {
     plaintext: Bytes,
@@ -22,62 +22,66 @@ pub struct ClearBody {
     alternative: Option<(Bytes, KeyForm)>,
 }
 
-/// How a body was encrypted.
+/// The parameters with which a body was encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedWith {
-    /// The provider that its privacy level selects.
+    /// The provider selected by the privacy level.
     pub provider: Provider,
     /// The cipher.
     pub cipher: Cipher,
-    /// Bits of our RSA key that its key was encrypted for.
+    /// Size in bits of the RSA key that wrapped the symmetric key.
     pub key_bits: usize,
-    /// Which way the key was used.
+    /// How the symmetric key was applied.
     pub form: KeyForm,
 }
 
-/// Which encrypted bodies a queue opens.
+/// The ciphers and key sizes that a queue accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CipherPolicy {
-    /// The ciphers.
+    /// The accepted ciphers.
     pub ciphers: Vec<Cipher>,
-    /// The shortest RSA key: 1024 bits, or 512 where "rsa512" is allowed.
+    /// The shortest accepted RSA key: 1024 bits, or 512 if `rsa512` is allowed.
     pub min_key_bits: usize,
 }
 
-/// AES, under keys of 1024 bits or more.
+/// Accepts AES with RSA keys of at least 1024 bits.
 impl Default for CipherPolicy {
     fn default() -> Self {
         Self { ciphers: vec![Cipher::Aes128, Cipher::Aes192, Cipher::Aes256], min_key_bits: 1024 }
     }
 }
 
-/// Why a body stays closed. To the sender both are bad encryption.
+/// The reason why a body cannot be decrypted. The sender gets the same acknowledgment class for all of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unopened {
-    /// The queue does not want what the message openly says it is encrypted with.
+    /// The queue does not accept the cipher named in the message's header.
     #[error("the body is encrypted with {0}, which the queue does not accept")]
     Cipher(Cipher),
-    /// The key was encrypted for a key of ours that is too short for the queue.
-    #[error("the body's key is encrypted for an RSA key of {found} bits, {least} is the least that the queue accepts")]
+    /// The symmetric key was wrapped with an RSA key that is shorter than the queue allows.
+    #[error("the body's key is encrypted for an RSA key of {found} bits; the queue requires at least {least}")]
     ShortKey {
-        /// The key that it would take.
+        /// The RSA key size in bits.
         found: usize,
-        /// The policy's.
+        /// The policy's minimum in bits.
         least: usize,
     },
-    /// Everything else. Nobody is told more: who knows which step failed can find out what is in the body.
-    #[error("the body can't be opened: damaged, encrypted for another queue manager, or not as its header says")]
+    /// Any other failure. The causes are indistinguishable, because revealing the failed step would create a decryption
+    /// oracle.
+    #[error(
+        "cannot decrypt the body: it is damaged, encrypted for another queue manager, or does not match its \
+         header"
+    )]
     Closed,
 }
 
 impl ClearBody {
-    /// The body of a message that is not encrypted; `None` when it is.
+    /// Returns the body of an unencrypted message, or `None` if it is encrypted.
     pub fn of(message: &UserMessage) -> Option<Self> {
         let plaintext = message.properties.body.clone();
         (!message.is_encrypted()).then_some(Self { plaintext, sealed_with: None, alternative: None })
     }
 
-    /// Opens the body of `message`, whether it is encrypted or not, without a key cache. May take milliseconds.
+    /// Returns the body of `message`, decrypting it if necessary without a key cache. May block for milliseconds.
     pub fn open<R: TryCryptoRng + ?Sized>(
         message: &UserMessage,
         keyring: &Keyring,
@@ -91,22 +95,23 @@ impl ClearBody {
         Ok(sealed.open(&keyring.unwrap(&sealed, random), policy)?.0)
     }
 
-    /// What is in it.
+    /// Returns the plaintext.
     pub const fn plaintext(&self) -> &Bytes {
         &self.plaintext
     }
 
-    /// How it was encrypted; `None` when it was not.
+    /// Returns the encryption parameters, or `None` if the body was not encrypted.
     pub const fn sealed_with(&self) -> Option<SealedWith> {
         self.sealed_with
     }
 
-    /// What else it can be: where the specification leaves open how a 40-bit key is used, and no padding tells.
+    /// Returns the second candidate plaintext, if the use of a 40-bit key is ambiguous and the padding does not decide
+    /// it.
     pub(super) fn alternative(&self) -> Option<&Bytes> {
         self.alternative.as_ref().map(|(plaintext, _)| plaintext)
     }
 
-    /// The signature says that the other plaintext is the right one.
+    /// Switches to the alternative plaintext, after the signature has matched it.
     pub(super) fn take_alternative(&mut self) {
         if let (Some((plaintext, form)), Some(sealed_with)) = (self.alternative.take(), &mut self.sealed_with) {
             self.plaintext = plaintext;
@@ -115,14 +120,14 @@ impl ClearBody {
     }
 }
 
-/// The size and how it was encrypted, never the contents.
+/// Shows the size and encryption parameters, never the content.
 impl fmt::Debug for ClearBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ClearBody({} bytes, {:?})", self.plaintext.len(), self.sealed_with)
     }
 }
 
-/// An encrypted body with all it takes to open it but the key. Owned, so that it can be taken to where RSA may block.
+/// An encrypted body with its parameters and wrapped key. Owns its data, so that it can move to a blocking thread.
 #[derive(Clone, Debug)]
 pub struct SealedBody {
     source: Guid,
@@ -132,7 +137,7 @@ pub struct SealedBody {
 }
 
 impl SealedBody {
-    /// The encrypted body of a message, as far as it makes sense without a key and `policy` wants it.
+    /// Extracts the encrypted body of a message, checking `policy` and everything that needs no key.
     pub fn of(message: &UserMessage, policy: &CipherPolicy) -> Result<Self, Unopened> {
         let properties = &message.properties;
         let security = message.security.as_ref().filter(|security| security.is_encrypted()).ok_or(Unopened::Closed)?;
@@ -153,7 +158,7 @@ impl SealedBody {
         Ok(Self { source, key_id: KeyId { provider, cipher, encryption_key }, blob, body: properties.body.clone() })
     }
 
-    /// The queue manager that sent the message first, by its own word.
+    /// Returns the source queue manager that the message claims; not verified.
     pub const fn source(&self) -> Guid {
         self.source
     }
@@ -181,7 +186,7 @@ impl SealedBody {
         &self.blob
     }
 
-    /// Opens the body with the keys that its key may be. The one that did comes with it, for the cache.
+    /// Decrypts the body with the candidate keys. Also returns the key that worked, for the cache.
     pub fn open(&self, keys: &UnwrappedKeys, policy: &CipherPolicy) -> Result<(ClearBody, ProvenKey), Unopened> {
         let least = policy.min_key_bits;
         let (allowed, short): (Vec<_>, Vec<_>) = keys.keys.iter().partition(|key| key.key_bits >= least);
@@ -191,8 +196,8 @@ impl SealedBody {
         let mut opened = allowed.into_iter().filter_map(|key| Some((key, self.open_with(key)?)));
         let (key, body) = opened.next().ok_or(Unopened::Closed)?;
         if opened.next().is_some() {
-            // The wrong one of two private keys gives a fake of the right length once in a hundred times, and RC4 has no
-            // padding that would tell. Better refused than garbled.
+            // A wrong private key yields a fake key of the right length about once in a hundred times, and RC4 has no
+            // padding to detect it. Refuse rather than risk a garbled body.
             return Err(Unopened::Closed);
         }
         let proven = ProvenKey {
@@ -203,7 +208,7 @@ impl SealedBody {
         Ok((body, proven))
     }
 
-    /// `None` when the key is not the right one, or the body not one of it: both take as long as success.
+    /// Decrypts with one key. Returns `None` for a wrong key or a damaged body; both take as long as success.
     fn open_with(&self, key: &UnwrappedKey) -> Option<ClearBody> {
         let forms = self.cipher().key_forms(key.octets.len());
         let mut found: Vec<_> = Vec::new();
@@ -213,7 +218,8 @@ impl SealedBody {
                 found.push((decrypted, *form));
             }
         }
-        // Two forms may both look right, one of them by chance, which a longer padding makes less likely.
+        // Two key forms may both give valid padding, one by chance. Prefer the longer padding, which is less likely to
+        // be chance.
         found.sort_by_key(|(decrypted, _)| std::cmp::Reverse(decrypted.padding()));
         let mut found = found.into_iter().map(|(decrypted, form)| (Bytes::from(decrypted.into_plaintext()), form));
         let (plaintext, form) = found.next()?;
@@ -222,8 +228,8 @@ impl SealedBody {
     }
 }
 
-/// What may be the key of a body: for each private key that was tried, what came out. No more than a guess until a
-/// body was opened with it. Clones share one copy, which is wiped with the last of them.
+/// The candidate symmetric keys of a body, one per private key tried. Unverified until one decrypts the body. Clones
+/// share one copy, which is zeroized with the last of them.
 #[derive(Clone, Debug, Default)]
 pub struct UnwrappedKeys {
     keys: Arc<[UnwrappedKey]>,
@@ -231,22 +237,22 @@ pub struct UnwrappedKeys {
 }
 
 impl UnwrappedKeys {
-    /// What came out of so many RSA operations.
+    /// Wraps the results of `operations` RSA operations.
     pub(super) fn new(keys: Vec<UnwrappedKey>, operations: u64) -> Self {
         Self { keys: keys.into(), operations }
     }
 
-    /// RSA operations that it took.
+    /// Returns the number of RSA operations performed.
     pub const fn operations(&self) -> u64 {
         self.operations
     }
 }
 
-/// One of them. It always has the length that cipher and provider ask for, so that it can be tried.
+/// One candidate symmetric key. It always has the length that the cipher and provider require, so that it can be tried.
 #[derive(Clone)]
 pub(super) struct UnwrappedKey {
     octets: Zeroizing<Vec<u8>>,
-    /// 1 when what came out of RSA had that length, else 0.
+    /// 1 if the RSA result had the required length, else 0.
     right_length: u8,
     key_bits: usize,
 }
@@ -255,7 +261,7 @@ impl UnwrappedKey {
     pub(super) fn new(provider: Provider, cipher: Cipher, opened: &[u8], key_bits: usize) -> Self {
         let size = provider.key_size(cipher).unwrap_or_default();
         let mut octets = Zeroizing::new(vec![0; size]);
-        // As much is copied whatever the length.
+        // Copy the same number of bytes for any result length, to keep the time constant.
         for (octet, opened) in octets.iter_mut().zip(opened.iter().chain(std::iter::repeat(&0))) {
             *octet = *opened;
         }
@@ -267,14 +273,14 @@ impl UnwrappedKey {
     }
 }
 
-/// Only how long it is.
+/// Shows only the key length.
 impl fmt::Debug for UnwrappedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "UnwrappedKey({} bits)", self.octets.len() * 8)
     }
 }
 
-/// A key with which a body was opened well: the only thing that a key cache takes.
+/// A key that has successfully decrypted a body. The key cache accepts only these.
 #[derive(Clone, Debug)]
 pub struct ProvenKey {
     pub(super) source: Guid,

@@ -1,45 +1,45 @@
-//! Whose message is it (MS-MQQB 3.1.5.8.3, second half)?
+//! Verifies that the signing certificate belongs to the sender (MS-MQQB 3.1.5.8.3, second half).
 
 use bytes::Bytes;
 
 use super::{Authenticity, Certificate};
 use crate::mqqb::wire::{Malformed, SecurityHeader, SenderId, UserMessage};
 
-/// Whom a message names as its sender, and whether the directory has the certificate of its signature for that one. It says
-/// nothing of the signature. Can only come from [`Claimant::of`].
+/// The sender that a message claims, and whether its certificate is registered for that sender. The signature itself is
+/// not verified yet. Only [`Claimant::of`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claimant {
     sender: SenderId,
-    /// The certificate that is registered.
+    /// The message's certificate, if it is registered for the sender.
     registered: Option<Bytes>,
 }
 
-/// Who sent a message, and how sure that is. Can only come from [`Claimant::owner`].
+/// A message's sender, and whether it is authenticated. Only [`Claimant::owner`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     sender: SenderId,
     proven: bool,
 }
 
-/// What the directory knows of a sender.
+/// The result of looking up a sender's certificates in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryAnswer<'a> {
-    /// The directory could not be asked. That says nothing of the message: it must be neither accepted nor refused.
+    /// The directory is unavailable. The message must be neither accepted nor refused.
     Unavailable,
     /// There is no such user or machine.
     Unknown,
     /// The certificates, in DER, that are registered for the sender; there may be none.
     Certificates(&'a [Bytes]),
-    /// The same, but what is registered is damaged: these are those that can be read.
+    /// The registration is damaged; these are the certificates that could be read.
     Damaged(&'a [Bytes]),
 }
 
-/// Why a signed message is not its sender's. To the sender it is a bad signature, but for
+/// The reason why a certificate is not accepted as the sender's. Reported to the sender as a bad signature, except for
 /// [`WrongOwner::DirectoryUnavailable`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WrongOwner {
-    /// Ask again later.
-    #[error("the directory can't be asked whose certificate it is")]
+    /// The directory is unavailable; retry later.
+    #[error("cannot look up the certificate's owner: the directory is unavailable")]
     DirectoryUnavailable,
     /// The directory does not know the sender.
     #[error("the sender is not in the directory")]
@@ -47,22 +47,23 @@ pub enum WrongOwner {
     /// The sender is known, but not with this certificate.
     #[error("the certificate is not registered for the sender")]
     OtherCertificate,
-    /// The sender is known, but what is registered for it is damaged, and this certificate is not in what can be read.
+    /// The sender's registration is damaged, and its readable part does not contain this certificate.
     #[error(
-        "the certificates registered for the sender are damaged in the directory, and none that can be read is this one"
+        "the certificates registered for the sender are damaged in the directory, and none of the readable ones \
+         matches"
     )]
     DamagedRegistration,
-    /// A sender id that makes no sense.
-    #[error("the sender id makes no sense: {0}")]
+    /// The sender ID is malformed.
+    #[error("the sender id is malformed: {0}")]
     Malformed(Malformed),
 }
 
 impl Claimant {
-    /// Who the sender of `message` says it is, when its signature comes with `certificate`.
+    /// Determines the claimed sender of `message`, whose signature comes with `certificate`.
     ///
-    /// A signed message with a sender id is only accepted when the directory has exactly this certificate for exactly
-    /// this sender: without that, whoever altered a message could sign it again with a certificate of his own. `ask`
-    /// is called for no other message.
+    /// A signed message with a sender ID is accepted only if the directory registers exactly this certificate for this
+    /// sender. Otherwise an attacker could alter a message and sign it again with another certificate. `ask` is called
+    /// only for such messages.
     pub fn of<'a>(
         message: &UserMessage,
         certificate: Option<&Certificate>,
@@ -76,7 +77,7 @@ impl Claimant {
         match ask(&sender) {
             DirectoryAnswer::Unavailable => Err(WrongOwner::DirectoryUnavailable),
             DirectoryAnswer::Unknown => Err(WrongOwner::UnknownSender),
-            // Byte for byte, as 3.1.5.8.3 has it; an MD5 digest would not do.
+            // Compare byte for byte, as 3.1.5.8.3 requires; an MD5 digest is not collision resistant.
             DirectoryAnswer::Certificates(registered) | DirectoryAnswer::Damaged(registered)
                 if registered.contains(certificate.der()) =>
             {
@@ -87,7 +88,7 @@ impl Claimant {
         }
     }
 
-    /// Whom the message names.
+    /// Returns the claimed sender.
     pub const fn sender(&self) -> &SenderId {
         &self.sender
     }
@@ -97,7 +98,8 @@ impl Claimant {
         self.registered.is_some()
     }
 
-    /// The claim with what the signature has turned out to be: proven when it is that of the registered certificate.
+    /// Combines the claim with the signature check. The sender is authenticated if the registered certificate signed
+    /// the message.
     pub fn owner(self, authenticity: &Authenticity) -> Owner {
         let signed_with = authenticity.proof().map(|proof| proof.certificate().der());
         let proven = self.registered.is_some() && signed_with == self.registered.as_ref();
@@ -106,8 +108,8 @@ impl Claimant {
 }
 
 impl Owner {
-    /// Who the sender of `message` is, when its signature proves what `authenticity` says: [`Claimant::of`] and
-    /// [`Claimant::owner`] in one go.
+    /// Determines the sender of `message` from its verified signature: [`Claimant::of`] and [`Claimant::owner`] in one
+    /// step.
     pub fn of<'a>(
         message: &UserMessage,
         authenticity: &Authenticity,
@@ -117,12 +119,12 @@ impl Owner {
         Ok(Claimant::of(message, certificate, ask)?.owner(authenticity))
     }
 
-    /// Who the sender is or claims to be.
+    /// Returns the sender ID, which may be only a claim.
     pub const fn sender(&self) -> &SenderId {
         &self.sender
     }
 
-    /// Whether signature and directory prove it. Without that a sender id is a claim.
+    /// Returns whether the signature and the directory authenticate the sender.
     pub const fn is_proven(&self) -> bool {
         self.proven
     }

@@ -30,7 +30,7 @@ impl Provider {
         }
     }
 
-    /// `PrivacyLevel`.
+    /// Returns the value of the `PrivacyLevel` field.
     pub const fn privacy_level(self) -> u32 {
         match self {
             Self::Base => 1,
@@ -39,7 +39,7 @@ impl Provider {
         }
     }
 
-    /// The name that Windows gives it.
+    /// Returns the provider's name in Windows.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Base => "Microsoft Base Cryptographic Provider v1.0",
@@ -56,8 +56,8 @@ impl Provider {
         }
     }
 
-    /// The shortest RSA key that a queue manager has for it, in bits. Shorter ones than 1024 are broken by anybody; only
-    /// the base provider has them, for the oldest senders.
+    /// Returns the shortest RSA key for this provider, in bits. Keys under 1024 bits are easily broken; only the base
+    /// provider allows them, for the oldest senders.
     pub const fn min_key_bits(self) -> usize {
         match self {
             Self::Base => 512,
@@ -65,7 +65,7 @@ impl Provider {
         }
     }
 
-    /// Octets of a symmetric key of this provider; `None` for a cipher that it does not have (MS-MQMQ 2.2.19.3).
+    /// Returns the symmetric key length in bytes, or `None` if the provider lacks the cipher (MS-MQMQ 2.2.19.3).
     pub const fn key_size(self, cipher: Cipher) -> Option<usize> {
         match (self, cipher) {
             (Self::Aes, Cipher::Aes128) | (Self::Enhanced, Cipher::Rc2 | Cipher::Rc4) => Some(16),

@@ -8,10 +8,10 @@ const RESERVED: [u8; 2] = [0, 0];
 const KEY_EXCHANGE: [u8; 4] = [0x00, 0xA4, 0x00, 0x00];
 /// `aiKeyAlg` `CALG_RSA_SIGN`: a key that verifies signatures.
 const SIGNATURE: [u8; 4] = [0x00, 0x24, 0x00, 0x00];
-/// The letters that say that the public half follows.
+/// The magic number of an RSA public key.
 const MAGIC: [u8; 4] = *b"RSA1";
 
-/// The exponent of a key, when a PUBLICKEYBLOB has room for it.
+/// Returns the key's exponent if it fits into a PUBLICKEYBLOB.
 pub(super) fn exponent(key: &rsa::PublicKey) -> Option<u32> {
     let bytes = key.e_bytes();
     let mut exponent = [0; 4];
@@ -20,7 +20,7 @@ pub(super) fn exponent(key: &rsa::PublicKey) -> Option<u32> {
     Some(u32::from_be_bytes(exponent))
 }
 
-/// A public key as queue managers exchange it (MS-MQQB 2.4.1): everything little-endian, the modulus too.
+/// Encodes a public key as a PUBLICKEYBLOB (MS-MQQB 2.4.1). All numbers are little-endian, including the modulus.
 pub(super) fn encode(key: &rsa::PublicKey, exponent: u32) -> Vec<u8> {
     let octets = key.size();
     let mut modulus = key.n_bytes().into_vec();
@@ -39,7 +39,7 @@ pub(super) fn encode(key: &rsa::PublicKey, exponent: u32) -> Vec<u8> {
     blob
 }
 
-/// The numbers in a PUBLICKEYBLOB.
+/// The modulus and exponent of a PUBLICKEYBLOB.
 #[derive(Debug)]
 pub(super) struct Numbers<'a> {
     /// Little-endian.
@@ -47,12 +47,12 @@ pub(super) struct Numbers<'a> {
     pub(super) exponent: u32,
 }
 
-/// Reads a PUBLICKEYBLOB of either kind of key, which must take all of `blob`.
+/// Decodes the PUBLICKEYBLOB of an encryption or signature key, which must fill `blob` exactly.
 pub(super) fn decode(blob: &[u8]) -> Option<Numbers<'_>> {
     decode_behind(blob.strip_prefix(&PREFIX)?.strip_prefix(&RESERVED)?)
 }
 
-/// As [`decode`], also with one reserved byte only, as MS-MQMQ 2.2.20.6 draws the key of a certificate.
+/// Like [`decode`], but also accepts a single reserved byte, as MS-MQMQ 2.2.20.6 shows for a certificate's key.
 pub(super) fn decode_in_certificate(blob: &[u8]) -> Option<Numbers<'_>> {
     decode(blob).or_else(|| decode_behind(blob.strip_prefix(&PREFIX)?.strip_prefix(&RESERVED[..1])?))
 }

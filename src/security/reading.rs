@@ -1,16 +1,16 @@
-//! Where the specification leaves the bytes of a signature open, and which way a signature took.
+//! Signature versions, and the possible layouts of the signed bytes where the specification is ambiguous.
 
 use std::fmt;
 
-/// Which of the three signatures of MSMQ (MS-MQMQ 2.5).
+/// The version of an MSMQ signature, which determines the signed fields (MS-MQMQ 2.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SignatureVersion {
-    /// 2.5.1: correlation id, application value, body, label, response and administration queue.
+    /// Covers correlation ID, application value, body, label, response queue and administration queue (2.5.1).
     V1,
-    /// 2.5.2: these, and source, delivery, priority, journaling, acknowledgments, class, body type, connector and
-    /// destination.
+    /// Adds source, delivery, priority, journaling, acknowledgments, class, body type, connector and destination
+    /// (2.5.2).
     V2,
-    /// 2.5.3: these with the extension, and the list of destinations instead of the one.
+    /// Adds the extension, and covers the list of destinations instead of a single one (2.5.3).
     V3,
 }
 
@@ -35,34 +35,35 @@ impl fmt::Display for SignatureVersion {
     }
 }
 
-/// Which reading of the open points a signature follows. `Display` gives it in words for the log.
+/// The layout of a signature: one choice for each ambiguity in the specification. `Display` formats it for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::struct_excessive_bools, reason = "each is one open point of the specification")]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent ambiguity in the specification")]
 pub struct Reading {
-    /// How queues are written.
+    /// How queue names are encoded.
     pub queue_names: QueueNames,
-    /// Whether the label has its NUL (A-03: it has).
+    /// Whether the label includes its NUL (A-03; by default it does).
     pub label_with_nul: bool,
-    /// Whether an absent connector type is 16 zero bytes (A-03: it is nothing).
+    /// Whether an absent connector type is hashed as 16 zero bytes (A-03; by default it is omitted).
     pub absent_connector_as_zeros: bool,
-    /// Whether a response queue that is "the administration queue" is hashed as that (A-03: it is nothing).
+    /// Whether a response queue marked as equal to the administration queue is hashed as that queue (A-03; by default
+    /// it is omitted).
     pub same_as_admin_repeated: bool,
     /// Which lists a 3.0 signature covers.
     pub lists: FormatNameLists,
-    /// Which body is signed (A-01: the plaintext).
+    /// Whether the ciphertext is signed instead of the plaintext (A-01; by default it is not).
     pub ciphertext: bool,
-    /// Whether the hash is in a `DigestInfo` (A-01: it is).
+    /// Whether the hash is wrapped in a `DigestInfo` (A-01; by default it is).
     pub digest_info: bool,
-    /// Whether the value is big-endian (A-01: it is little-endian).
+    /// Whether the signature is big-endian (A-01; by default it is little-endian).
     pub big_endian: bool,
 }
 
-/// How the hash has the queues.
+/// The encoding of queue names in the signed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueNames {
     /// The property form: the format name as UTF-16 text, `DIRECT=OS:host\private$\q`, with its NUL.
     Property,
-    /// The wire form: the field as it stands in the packet, without padding.
+    /// The wire form: the field as in the packet, without padding.
     Wire,
     /// The wire form with its padding.
     WireWithPadding,
@@ -81,7 +82,7 @@ pub enum QueueNames {
 }
 
 impl QueueNames {
-    /// In the order in which a receiver tries them.
+    /// All encodings, in the order in which verification tries them.
     pub(super) const ALL: [Self; 9] = [
         Self::Property,
         Self::Wire,
@@ -95,7 +96,7 @@ impl QueueNames {
     ];
 }
 
-/// What `FormatNameList` is.
+/// The queue lists that a 3.0 signature covers as `FormatNameList`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FormatNameLists {
     /// The destinations.
@@ -104,7 +105,7 @@ pub enum FormatNameLists {
     DestinationWithPadding,
     /// Destinations, administration and response queues.
     All,
-    /// All three, each with its padding.
+    /// All three lists, each with its padding.
     AllWithPadding,
 }
 
@@ -114,7 +115,7 @@ impl FormatNameLists {
 }
 
 impl Reading {
-    /// The default of every point but the queue names, of which there are two.
+    /// Creates the default layout with the given encoding of queue names.
     pub(super) const fn new(queue_names: QueueNames) -> Self {
         Self {
             queue_names,
@@ -129,7 +130,7 @@ impl Reading {
     }
 }
 
-/// The queue names, then what differs from the default: `queues=property label=without-nul`.
+/// Formats the queue name encoding and any non-default choices: `queues=property label=without-nul`.
 impl fmt::Display for Reading {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.queue_names {

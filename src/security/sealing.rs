@@ -8,8 +8,8 @@ use super::simple_blob::SimpleBlob;
 use super::{Cipher, Provider, PublicKey};
 use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 
-/// A symmetric key for one receiver, and how it travels to it (MS-MQQB 3.1.7.1.5). Made once and used for many bodies:
-/// see [`SendKeyCache`](super::SendKeyCache).
+/// A symmetric key for one receiver, with its wrapped form (MS-MQQB 3.1.7.1.5). Reused for many bodies; see
+/// [`SendKeyCache`](super::SendKeyCache).
 pub struct SealingKey {
     provider: Provider,
     cipher: Cipher,
@@ -20,24 +20,24 @@ pub struct SealingKey {
 /// Why a body can't be encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CannotSeal {
-    /// AES with the base or enhanced provider, or the like.
-    #[error("the {provider} provider has no {cipher}")]
+    /// The provider does not support the cipher, such as AES with the base provider.
+    #[error("the {provider} provider does not support {cipher}")]
     NoSuchCipher {
         /// The provider.
         provider: Provider,
-        /// What it does not have.
+        /// The unsupported cipher.
         cipher: Cipher,
     },
-    /// Too short an RSA key, or no randomness.
-    #[error("the receiver's key is too short, or the source of randomness failed")]
+    /// The RSA key is too short, or the random number generator failed.
+    #[error("the receiver's key is too short, or the random number generator failed")]
     Failed,
-    /// Encrypted already.
-    #[error("the message is encrypted already")]
+    /// The message is already encrypted.
+    #[error("the message is already encrypted")]
     Encrypted,
 }
 
 impl SealingKey {
-    /// Makes a key and encrypts it for `receiver`.
+    /// Generates a symmetric key and wraps it for `receiver`.
     pub fn generate<R: TryCryptoRng + ?Sized>(
         provider: Provider,
         cipher: Cipher,
@@ -51,7 +51,7 @@ impl SealingKey {
         Ok(Self { provider, cipher, octets, encryption_key: SimpleBlob::encode(cipher, &value) })
     }
 
-    /// The provider, and so the privacy level.
+    /// Returns the provider, which determines the privacy level.
     pub const fn provider(&self) -> Provider {
         self.provider
     }
@@ -61,9 +61,9 @@ impl SealingKey {
         self.cipher
     }
 
-    /// Encrypts the body of `message` and says so in its headers. Sign before.
+    /// Encrypts the body of `message` and sets its encryption fields. Sign the message first.
     ///
-    /// A signed message leaves the provider to the privacy level, an unsigned one names it.
+    /// An unsigned message names the provider explicitly; in a signed one the privacy level implies it.
     pub fn seal(&self, message: &mut UserMessage) -> Result<(), CannotSeal> {
         if message.is_encrypted() {
             return Err(CannotSeal::Encrypted);
@@ -87,7 +87,7 @@ impl SealingKey {
     }
 }
 
-/// Never the key.
+/// Omits the key.
 impl fmt::Debug for SealingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SealingKey({}, {})", self.provider, self.cipher)

@@ -11,8 +11,8 @@ use super::{CannotSeal, Cipher, Provider, PublicKey, SealingKey};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 
-/// The keys that were made for receivers (MS-MQQB 3.1.7.1.5), so that these, too, have an RSA operation to do now and
-/// then only.
+/// Caches the symmetric keys generated for receivers (MS-MQQB 3.1.7.1.5), so that the receivers rarely need an RSA
+/// operation.
 pub struct SendKeyCache {
     keys: Mutex<LruCache<(Guid, Provider, Cipher), Held>>,
     lifetime: Duration,
@@ -20,18 +20,18 @@ pub struct SendKeyCache {
 
 struct Held {
     key: Arc<SealingKey>,
-    /// Whom it was encrypted for: a machine that publishes a new key gets a new one.
+    /// The public key that wrapped it. A machine that publishes a new public key gets a new symmetric key.
     receiver: PublicKey,
     since: Moment,
 }
 
 impl SendKeyCache {
-    /// An empty cache of so many keys, each used for `lifetime`.
+    /// Creates an empty cache for up to `keys` keys, each used for `lifetime`.
     pub fn new(keys: NonZeroUsize, lifetime: Duration) -> Self {
         Self { keys: Mutex::new(LruCache::new(keys)), lifetime }
     }
 
-    /// The key for bodies that go to `machine`, whose public key is `receiver`; made when there is none.
+    /// Returns the symmetric key for `machine`, whose public key is `receiver`, generating one if necessary.
     pub fn key_for<R: TryCryptoRng + ?Sized>(
         &self,
         machine: Guid,
@@ -48,7 +48,7 @@ impl SendKeyCache {
                 return Ok(Arc::clone(&held.key));
             }
         }
-        // Without the lock. Two at once make two keys, both of which are good.
+        // Generate outside the lock. Concurrent callers may create two keys, both of which are valid.
         let key = Arc::new(SealingKey::generate(provider, cipher, receiver, random)?);
         let held = Held { key: Arc::clone(&key), receiver: receiver.clone(), since: now };
         lock(&self.keys).put(id, held);

@@ -6,7 +6,7 @@ use cbc::cipher::{Array, BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyI
 use hmac::{Hmac, Mac};
 use sha2::{Sha256, Sha384, Sha512};
 
-/// How what is in a JWE is encrypted (RFC 7518 5.1).
+/// The content encryption algorithm of a JWE (RFC 7518 5.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContentEncryption {
     A128Gcm,
@@ -17,7 +17,7 @@ pub(super) enum ContentEncryption {
     A256CbcHs512,
 }
 
-/// What is encrypted, and what its tag covers besides.
+/// The encrypted content of a JWE, with its IV, tag and authenticated data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Sealed {
     pub(super) initialization_vector: Vec<u8>,
@@ -28,7 +28,7 @@ pub(super) struct Sealed {
 }
 
 impl ContentEncryption {
-    /// The value of `enc`; `None` for one that is not in the table.
+    /// Parses the value of `enc`. Returns `None` if it is not supported.
     pub(super) fn of(enc: &str) -> Option<Self> {
         Some(match enc {
             "A128GCM" => Self::A128Gcm,
@@ -41,7 +41,7 @@ impl ContentEncryption {
         })
     }
 
-    /// The plaintext; `None` when the key has another length, or anything was altered.
+    /// Decrypts the content. Returns `None` if the key length is wrong or authentication fails.
     pub(super) fn open(self, key: &[u8], sealed: &Sealed) -> Option<Vec<u8>> {
         match self {
             Self::A128Gcm => open_gcm::<Aes128Gcm>(key, sealed),
@@ -54,7 +54,7 @@ impl ContentEncryption {
     }
 }
 
-/// RFC 7518 5.3.
+/// Decrypts AES-GCM (RFC 7518 5.3).
 fn open_gcm<C: AeadInOut + KeyInit>(key: &[u8], sealed: &Sealed) -> Option<Vec<u8>> {
     let cipher = C::new_from_slice(key).ok()?;
     let nonce = Nonce::<C>::try_from(sealed.initialization_vector.as_slice()).ok()?;
@@ -64,8 +64,8 @@ fn open_gcm<C: AeadInOut + KeyInit>(key: &[u8], sealed: &Sealed) -> Option<Vec<u
     Some(text)
 }
 
-/// RFC 7518 5.2.2.2: the first half of the key is the code's, the second one the cipher's. Nothing is decrypted before the
-/// code is right, so that the padding tells nobody anything.
+/// Decrypts AES-CBC with HMAC (RFC 7518 5.2.2.2): the first half of the key is for the MAC, the second for the cipher.
+/// The MAC is verified first, so that there is no padding oracle.
 fn open_cbc<C: BlockCipherDecrypt + KeyInit, M: Mac + KeyInit>(
     key: &[u8],
     key_size: usize,

@@ -8,68 +8,68 @@ use super::content::ContentEncryption;
 use super::serialized::{Header, Receiver, Serialized};
 use crate::security::{Keyring, PrivateKey, PublicKey};
 
-/// A JWE that has come here, for whomever (RFC 7516).
+/// A parsed incoming JWE (RFC 7516), which may be for any recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedJwe(Serialized);
 
-/// What was in a JWE for this queue manager.
+/// The decrypted content of a JWE addressed to this queue manager.
 #[derive(Clone, PartialEq, Eq)]
 pub struct OpenedJwe {
-    /// The content.
+    /// The decrypted content.
     pub plaintext: Bytes,
-    /// The media type of it (`cty`), when its sender says that.
+    /// The content's media type (`cty`), if the sender gave one.
     pub content_type: Option<String>,
 }
 
-/// Why a JWE that is for this queue manager stays closed.
+/// The reason why a JWE addressed to this queue manager cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadJwe {
-    /// Another algorithm.
+    /// The key or content algorithm is not supported.
     #[error(
-        "its key is encrypted by {0:?} and its content by {1:?}; RSA-OAEP or RSA-OAEP-256 and one of A128GCM, A192GCM, A256GCM, \
-         A128CBC-HS256, A192CBC-HS384 and A256CBC-HS512 are expected"
+        "it uses {0:?} for the key and {1:?} for the content; expected RSA-OAEP or RSA-OAEP-256, and one of \
+         A128GCM, A192GCM, A256GCM, A128CBC-HS256, A192CBC-HS384 and A256CBC-HS512"
     )]
     Algorithm(String, String),
-    /// `zip`.
-    #[error("it is compressed (zip), and nothing is unpacked here")]
+    /// The content is compressed (`zip`).
+    #[error("it is compressed (zip), which is not supported")]
     Compressed,
-    /// `crit`.
-    #[error("it needs an extension of JOSE to be understood (crit), and none is known here")]
+    /// The header lists critical extensions (`crit`).
+    #[error("it requires a critical JOSE extension (crit), and none is supported")]
     Critical,
-    /// RFC 7518 4.2, 4.3.
-    #[error("it is encrypted for a key of {0} bits; a JWE needs {least} at least (RFC 7518 4.3)", least = PublicKey::MIN_JWE_BITS)]
+    /// The RSA key is shorter than RFC 7518 4.2 and 4.3 require.
+    #[error("it is encrypted for a key of {0} bits; a JWE requires at least {least} (RFC 7518 4.3)", least = PublicKey::MIN_JWE_BITS)]
     ShortKey(usize),
-    /// Everything else, in one word for all of it.
-    #[error("it is damaged, or not encrypted as its header says")]
+    /// Any other failure. The causes are deliberately indistinguishable.
+    #[error("it is damaged, or its encryption does not match its header")]
     Closed,
 }
 
-/// How the key of the content is encrypted (RFC 7518 4.3).
+/// The key encryption algorithm of a JWE (RFC 7518 4.3).
 #[derive(Clone, Copy)]
 enum KeyEncryption {
     RsaOaep,
     RsaOaep256,
 }
 
-/// The key of the content, and whose it is.
+/// A decrypted content key, with the recipient header and private key that matched.
 struct Found<'a> {
     header: &'a Header,
     private: &'a PrivateKey,
     content_key: Zeroizing<Vec<u8>>,
 }
 
-/// RSA operations at most to find out whether a JWE is for us: its sender says for how many receivers it is.
+/// Maximum RSA operations for finding a matching recipient, because the sender controls their number.
 const MOST_OPERATIONS: usize = 16;
 
 impl ReceivedJwe {
-    /// Reads the compact form or JSON. `None` for what is no JWE, such as another object of JOSE.
+    /// Parses the compact or JSON serialization. Returns `None` if the text is not a JWE, such as another JOSE object.
     pub fn read(text: &[u8]) -> Option<Self> {
         Serialized::read(std::str::from_utf8(text).ok()?).map(Self)
     }
 
-    /// Opens it when it is encrypted for one of these keys; `None` when it is for somebody else. Takes milliseconds for each
-    /// key, and belongs where blocking is allowed.
+    /// Decrypts the JWE with the keyring. Returns `None` if it is for another recipient. Blocks for milliseconds per
+    /// key.
     pub fn open<R: TryCryptoRng + ?Sized>(
         &self,
         keyring: &Keyring,
@@ -91,8 +91,8 @@ impl ReceivedJwe {
         Ok(Some(OpenedJwe { plaintext: plaintext.into(), content_type: header.cty.as_deref().map(media_type) }))
     }
 
-    /// By the name of the key (`kid`), where it is one of ours. Any other name is its sender's own, and says nothing: then
-    /// the key shows by opening.
+    /// Finds the recipient whose `kid` names one of the keys. Senders may use key names of their own, so otherwise it
+    /// tries each key.
     fn find<'a, R: TryCryptoRng + ?Sized>(
         &'a self,
         keyring: &'a Keyring,
@@ -142,19 +142,19 @@ impl KeyEncryption {
     }
 }
 
-/// What its sender wrote may be anything, and is shown short.
+/// Builds the error for an unsupported algorithm, truncating the sender-controlled names.
 fn other_algorithm(header: &Header) -> BadJwe {
     const LONGEST: usize = 32;
     let [alg, enc] = [&header.alg, &header.enc].map(|name| name.chars().take(LONGEST).collect());
     BadJwe::Algorithm(alg, enc)
 }
 
-/// `application/` is left out in `cty` where nothing else has a slash (RFC 7516 4.1.12).
+/// Expands `cty` to a media type: a value without a slash implies `application/` (RFC 7516 4.1.12).
 fn media_type(cty: &str) -> String {
     if cty.contains('/') { cty.to_owned() } else { format!("application/{cty}") }
 }
 
-/// The size, never the contents.
+/// Shows the size, never the content.
 impl fmt::Debug for OpenedJwe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "OpenedJwe({} bytes, {:?})", self.plaintext.len(), self.content_type)

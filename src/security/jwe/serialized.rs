@@ -4,34 +4,34 @@ use serde_json::{Map, Value};
 
 use super::content::Sealed;
 
-/// A JWE as it is written (RFC 7516 7): in compact form, or as JSON for one receiver or several.
+/// A parsed JWE (RFC 7516 7), from the compact form or from JSON with one or more recipients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Serialized {
     pub(super) receivers: Vec<Receiver>,
     pub(super) sealed: Sealed,
 }
 
-/// Whom it is for.
+/// One recipient of a JWE: its header and encrypted content key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Receiver {
     pub(super) header: Header,
     pub(super) encrypted_key: Vec<u8>,
 }
 
-/// What is looked at in a header (RFC 7516 4.1).
+/// The JWE header fields that are used (RFC 7516 4.1).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Header {
     pub(super) alg: String,
     pub(super) enc: String,
     pub(super) kid: Option<String>,
     pub(super) cty: Option<String>,
-    /// Not looked into: nothing is unpacked here.
+    /// Only its presence matters: compression is not supported.
     pub(super) zip: Option<Value>,
-    /// The same: no extension is known here.
+    /// Only its presence matters: no critical extension is supported.
     pub(super) crit: Option<Value>,
 }
 
-/// The JSON form, for one receiver (`header`, `encrypted_key`) or for several.
+/// The JSON serialization, flattened for one recipient (`header`, `encrypted_key`) or general.
 #[derive(Deserialize)]
 struct Json {
     protected: Option<String>,
@@ -52,7 +52,7 @@ struct JsonReceiver {
 }
 
 impl Serialized {
-    /// `None` for what is no JWE.
+    /// Parses either serialization. Returns `None` if the text is not a JWE.
     pub(super) fn read(text: &str) -> Option<Self> {
         let text = text.trim();
         if text.starts_with('{') { Self::read_json(text) } else { Self::read_compact(text) }
@@ -112,7 +112,7 @@ fn protected(text: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&decode(text)?).ok()
 }
 
-/// One header of its parts, which have no name in common (RFC 7516 7.2.1).
+/// Merges the parts of a header, which must not share any name (RFC 7516 7.2.1).
 fn joined<const PARTS: usize>(parts: [Option<Map<String, Value>>; PARTS]) -> Option<Header> {
     let mut header = Map::new();
     for (name, value) in parts.into_iter().flatten().flatten() {
