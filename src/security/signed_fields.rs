@@ -4,25 +4,25 @@ use super::hash::Hasher;
 use super::{FormatNameLists, QueueNames, Reading, SignatureVersion};
 use crate::mqqb::wire::{AddressList, FormatName, QueueField, UserHeader, UserMessage, WideText};
 
-/// What may be hashed, beyond the body and for all readings together. An extension of several megabytes is hashed for
-/// as many readings as fit; without a bound one message could cost seconds.
+/// Maximum bytes hashed after the body, across all layouts. Without a limit, a message with an extension of several
+/// megabytes could cost seconds.
 const MAX_HASHED: usize = 16 << 20;
 
-/// Hashes what all versions and readings begin with: correlation id, application value, body.
+/// Hashes the prefix common to all versions and layouts: correlation ID, application value and body.
 pub(super) fn hash_beginning(message: &UserMessage, body: &[u8], hash: &mut Hasher) {
     hash.update(&message.properties.correlation_id);
     hash.update(&message.properties.app_specific.to_le_bytes());
     hash.update(body);
 }
 
-/// The rest of what a signature covers under one reading; `None` when the reading gives a queue no name.
+/// Returns the remaining signed bytes for one layout, or `None` if a queue has no name in that layout.
 pub(super) fn ending(message: &UserMessage, version: SignatureVersion, reading: Reading) -> Option<Vec<u8>> {
     let queues = Queues::of(message, reading.queue_names)?;
     Some(queues.ending(message, version, reading))
 }
 
-/// The first reading under which `matches` is true of the ending, which is tried for each that makes a difference to
-/// this message: every combination for the property form and the wire form, one by one for the others.
+/// Returns the first layout whose remaining signed bytes satisfy `matches`. Tries only layouts that differ for this
+/// message: all combinations for the property and wire forms, and only the default for the other forms.
 pub(super) fn find_reading(
     message: &UserMessage,
     version: SignatureVersion,
@@ -53,7 +53,7 @@ pub(super) fn find_reading(
     None
 }
 
-/// The readings with these queue names that differ for this message, the default first.
+/// Returns the layouts with this queue name encoding that differ for this message, the default first.
 fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNames) -> Vec<Reading> {
     let default = Reading::new(names);
     if !matches!(names, QueueNames::Property | QueueNames::Wire) {
@@ -83,12 +83,12 @@ fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNa
     readings
 }
 
-/// The queues of a message in one of the forms.
+/// A message's queue names, encoded for hashing.
 #[derive(PartialEq, Eq)]
 struct Queues {
     destination: Vec<u8>,
     admin: Vec<u8>,
-    /// Empty also when it is the administration queue.
+    /// Also empty if it is marked as equal to the administration queue.
     response: Vec<u8>,
 }
 
@@ -131,7 +131,7 @@ impl Queues {
     }
 }
 
-/// What 2.0 and 3.0 signatures have in common, from the source to the connector.
+/// Appends the fields common to 2.0 and 3.0 signatures, from the source to the connector type.
 fn properties(message: &UserMessage, reading: Reading, out: &mut Vec<u8>) {
     let user = &message.user;
     out.extend_from_slice(&user.source_queue_manager.to_wire());
@@ -152,7 +152,7 @@ fn properties(message: &UserMessage, reading: Reading, out: &mut Vec<u8>) {
     }
 }
 
-/// `MultiQueueFormatHeader.FormatNameList`.
+/// Appends `MultiQueueFormatHeader.FormatNameList`.
 fn lists(message: &UserMessage, lists: FormatNameLists, out: &mut Vec<u8>) {
     let Some(multi_queue) = &message.multi_queue else { return };
     let mut put = |list: &AddressList, with_padding: bool| {
@@ -174,7 +174,7 @@ fn lists(message: &UserMessage, lists: FormatNameLists, out: &mut Vec<u8>) {
     }
 }
 
-/// A queue in one of the forms; `name` makes its format name.
+/// Encodes a queue for hashing. `name` builds its format name if needed.
 fn queue(field: &QueueField, name: impl FnOnce() -> Option<FormatName>, names: QueueNames) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     match (names, field) {
@@ -200,7 +200,7 @@ fn queue(field: &QueueField, name: impl FnOnce() -> Option<FormatName>, names: Q
     Some(out)
 }
 
-/// The name of a queue that has a GUID.
+/// Formats a GUID-based queue name with the case and zero padding that `names` selects.
 fn spelt(name: &FormatName, names: QueueNames) -> Option<String> {
     let lower = matches!(names, QueueNames::PropertyLower | QueueNames::PropertyLowerShort);
     let short = matches!(names, QueueNames::PropertyShort | QueueNames::PropertyLowerShort);

@@ -5,54 +5,54 @@ use super::signed_fields::{ending, hash_beginning};
 use super::{Certificate, HashAlgorithm, PrivateKey, QueueNames, Reading, SignatureVersion};
 use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 
-/// Signs messages for the owner of a certificate (MS-MQQB 3.1.7.1.4).
+/// Signs messages with a private key and its certificate (MS-MQQB 3.1.7.1.4).
 ///
-/// Sign what is complete, and before it is encrypted: the signature covers the plaintext, and everything that
-/// its version covers. The sender id is not covered by any; the caller puts it in.
+/// Sign a message when it is complete and before it is encrypted: the signature covers the plaintext. No version
+/// covers the sender ID, which the caller must set.
 #[derive(Debug)]
 pub struct Signer<'a> {
-    /// The key.
+    /// The private key.
     pub key: &'a PrivateKey,
-    /// The certificate with the key's public half.
+    /// The certificate with the matching public key.
     pub certificate: &'a Certificate,
-    /// What the hash is made with.
+    /// The hash algorithm.
     pub hash: HashAlgorithm,
-    /// How queues are written.
+    /// How queue names are encoded in the signed bytes.
     pub form: SignatureForm,
 }
 
-/// The two forms in which we sign.
+/// The encoding of queue names when signing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SignatureForm {
-    /// Format names as text, which is what every published description suggests that Windows hashes.
+    /// Format names as text. All published descriptions suggest that Windows uses this.
     #[default]
     Property,
-    /// The fields as they stand in the packet.
+    /// The fields as they appear in the packet.
     Wire,
 }
 
 /// Why a message can't be signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CannotSign {
-    /// MD2 and MD4.
-    #[error("{0} signatures are not made")]
+    /// The hash algorithm is MD2 or MD4.
+    #[error("signing with {0} is not supported")]
     ObsoleteHash(HashAlgorithm),
-    /// A queue without a format name.
+    /// One of the message's queues has no format name.
     #[error("a queue of the message has no format name to sign")]
     NoName,
-    /// A signature of version 3.0 belongs to a message for several queues.
+    /// A version 3.0 signature requires a message addressed to multiple queues.
     #[error("a 3.0 signature needs a message with lists of queues")]
     NoLists,
-    /// The certificate is another key's.
-    #[error("the certificate has another key than the one that signs")]
+    /// The certificate does not match the private key.
+    #[error("the certificate does not match the signing key")]
     OtherKey,
-    /// Too short a key for the hash, or no randomness.
-    #[error("the key is too short for a {0} signature, or the source of randomness failed")]
+    /// The key is too short for the hash, or the random number generator failed.
+    #[error("the key is too short for a {0} signature, or the random number generator failed")]
     Failed(HashAlgorithm),
 }
 
 impl Signer<'_> {
-    /// Puts signature, certificate and hash algorithm into `message`.
+    /// Signs `message`, and sets its signature, certificate and hash algorithm.
     pub fn sign<R: TryCryptoRng + ?Sized>(
         &self,
         message: &mut UserMessage,
@@ -88,7 +88,7 @@ impl Signer<'_> {
 impl SignatureForm {
     const fn reading(self) -> Reading {
         match self {
-            // An application that names one queue twice has set both properties.
+            // An application that uses one queue for both purposes has set both properties.
             Self::Property => Reading { same_as_admin_repeated: true, ..Reading::new(QueueNames::Property) },
             Self::Wire => Reading::new(QueueNames::Wire),
         }

@@ -1,5 +1,5 @@
-//! Which authorities are trusted: MSMQ verifies signatures and leaves to the receiver who issued an external certificate
-//! and until when it is valid.
+//! Certificate chain validation. MSMQ verifies signatures, but leaves checking the issuer and validity period of an
+//! external certificate to the receiver.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,124 +16,126 @@ use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints};
 
 use super::{Certificate, Claimant, HashAlgorithm, KeyError, PublicKey};
 
-/// The certificates of authorities that an external certificate may come from: roots, at which a chain ends, and
-/// intermediate ones, which messages don't bring along. Without a root nothing is trusted.
+/// The trusted certificate authorities: roots, and the intermediates, which messages do not include. Without a root
+/// nothing is trusted.
 ///
-/// A chain is checked as RFC 5280 6 has it, by the library that does it for TLS. Not looked at: revocation, the dates of
-/// roots, and what a certificate is for beyond signing.
+/// Chains are validated according to RFC 5280 6 by the library used for TLS. Revocation, the validity period of roots
+/// and extended key usage are not checked.
 #[derive(Clone, Default)]
 pub struct Trust {
     roots: Vec<TrustAnchor<'static>>,
     intermediates: Vec<CertificateDer<'static>>,
 }
 
-/// The certificate of a signature may count, when the signature is genuine. Can only come from [`Trust::judge`].
+/// Proof that a certificate is trusted, regardless of any signature made with it. Only [`Trust::judge`] creates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trusted(());
 
-/// Why a certificate does not count, whatever is signed with it. To the sender it is a bad signature.
+/// The reason why a certificate is not trusted. Reported to the sender as a bad signature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Untrusted {
-    /// MSMQ's internal kind: who has signed it says nothing.
-    #[error("the certificate is its own issuer; such a one counts only for a sender whom the directory has it for")]
+    /// The certificate is self-issued, like MSMQ's internal ones, so no authority vouches for it.
+    #[error("the certificate is self-signed and is trusted only if the directory registers it for the sender")]
     SelfIssued,
     /// No chain leads to a root.
-    #[error("the certificate comes from none of the trusted authorities")]
+    #[error("the certificate was not issued by a trusted authority")]
     UnknownIssuer,
-    /// A name matches, the signature does not.
+    /// An issuer's name matches, but its signature does not verify.
     #[error(
         "the signature of the certificate's issuer does not verify, or an RSA key in the chain has less than 2048 bits"
     )]
     IssuerSignature,
-    /// SHA-1, MD5, DSA, curves other than P-256 and P-384.
+    /// The chain uses SHA-1, MD5, DSA, or a curve other than P-256 and P-384.
     #[error("a certificate of the chain is signed with an algorithm that is not accepted, such as SHA-1")]
     IssuerAlgorithm,
-    /// Too late.
+    /// A certificate of the chain has expired.
     #[error("{whose} has expired: it was valid until {}", Date(*.until))]
     Expired {
         /// Which certificate of the chain.
         whose: Whose,
-        /// Its last second, since 1970 (UTC).
+        /// The end of its validity, in Unix seconds.
         until: u64,
     },
-    /// Too early.
-    #[error("{whose} is not yet valid: it will be from {} on", Date(*.from))]
+    /// A certificate of the chain is not valid yet.
+    #[error("{whose} is not yet valid: its validity starts at {}", Date(*.from))]
     NotYetValid {
         /// Which certificate of the chain.
         whose: Whose,
-        /// Its first second, since 1970 (UTC).
+        /// The start of its validity, in Unix seconds.
         from: u64,
     },
-    /// X.509 of 1988 or 1993.
-    #[error("the certificate, or one of its chain, is not X.509 of version 3")]
+    /// A certificate is X.509 version 1 or 2.
+    #[error("the certificate, or one in its chain, is not X.509 version 3")]
     Version,
-    /// Its extension "key usage" speaks of other things only.
-    #[error("the certificate is not for signatures: its key usage allows none")]
+    /// The key usage extension does not allow signatures.
+    #[error("the certificate's key usage does not allow signatures")]
     Usage,
-    /// An authority does not sign messages itself.
-    #[error("the certificate is that of an authority")]
+    /// A CA certificate was used to sign a message.
+    #[error("the certificate is a CA certificate, which may not sign messages")]
     Authority,
-    /// What the issuer may issue, and how far down.
+    /// An issuer's basic, name or path length constraints are violated.
     #[error("an authority of the chain may not issue such a certificate")]
     Constraint,
-    /// A critical extension that nobody here understands, a structure out of order, a chain beyond all bounds.
+    /// Any other error, such as an unknown critical extension, a malformed structure or an overlong chain.
     #[error("the certificate's chain can't be checked: {0}")]
     Other(String),
 }
 
-/// A place in a chain.
+/// A certificate's position in a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
-    /// That which came with the message.
+    /// The sender's certificate, which came with the message.
     Senders,
-    /// One between it and the root.
+    /// An intermediate certificate between the sender's and the root.
     Intermediate,
 }
 
-/// Why a file with the certificates of authorities is of no use; the second half of a sentence about it.
+/// The reason why a file of CA certificates is unusable. The text is meant to follow the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadAuthority {
-    /// DER, a key, or something else.
-    #[error("holds no certificate in PEM (BEGIN CERTIFICATE); convert DER: openssl x509 -inform DER -in OLD -out NEW")]
+    /// The file contains no PEM certificate.
+    #[error("contains no PEM certificate (BEGIN CERTIFICATE); convert DER: openssl x509 -inform DER -in OLD -out NEW")]
     NoCertificate,
-    /// Whoever has it can issue certificates: it has no business here.
+    /// The file contains a private key, which would allow its readers to issue certificates.
     #[error(
-        "holds a private key; write the certificate of its authority (BEGIN CERTIFICATE), and keep the key from everybody"
+        "contains a private key; use the authority's certificate instead (BEGIN CERTIFICATE), and keep the key \
+         secret"
     )]
     PrivateKey,
-    /// Broken base64, no end.
-    #[error("is broken PEM")]
+    /// The PEM has invalid base64 or no end line.
+    #[error("is not valid PEM")]
     NotPem,
-    /// Counted from 1.
-    #[error("holds no X.509 certificate as its certificate {0}")]
+    /// The certificate at this position, counted from 1, is not X.509.
+    #[error("contains invalid X.509 data (certificate {0})")]
     NotX509(usize),
-    /// Without `cA` in its basic constraints, which X.509 v3 demands of everyone who issues.
-    #[error("holds a certificate of no authority, its certificate {0}; write that of the authority that issued it")]
+    /// The certificate's basic constraints lack `cA`, which X.509 v3 requires of an issuer.
+    #[error("contains a certificate that is not a CA certificate (certificate {0}); use the certificate of its issuer")]
     NoAuthority(usize),
-    /// Its key usage is there without `keyCertSign` (RFC 5280 6.1.4 (n)).
+    /// The certificate's key usage lacks `keyCertSign` (RFC 5280 6.1.4 (n)).
     #[error(
-        "holds, as its certificate {0}, an authority that may not sign certificates: its key usage lacks keyCertSign; write that \
-         of the authority that issued it"
+        "contains an authority that may not sign certificates (certificate {0}): its key usage lacks \
+         keyCertSign; use the certificate of its issuer"
     )]
     MayNotSign(usize),
-    /// Its name constraints speak of other names than those of computers.
+    /// The certificate has name constraints other than on DNS names and IP addresses.
     #[error(
-        "holds, as its certificate {0}, an authority whose name constraints can't be applied here: only those on DNS names and IP \
-         addresses can, and those on directory names, mail addresses and others would be passed over or refuse everybody"
+        "contains an authority with unsupported name constraints (certificate {0}): only constraints on DNS \
+         names and IP addresses can be enforced, not those on directory names, mail addresses or others"
     )]
     NameConstraints(usize),
-    /// Issuer and subject are one name, but MD5 or an unusual kind of key leaves open who has signed it.
+    /// The certificate is self-issued, but an unsupported algorithm such as MD5 prevents checking whether it is
+    /// self-signed.
     #[error(
-        "holds, as its certificate {0}, an authority that is its own issuer by its name, signed in a way that can't be checked \
-         here (such as MD5), so that nothing says whether it is a root"
+        "contains a self-issued authority with an unsupported signature algorithm such as MD5 (certificate \
+         {0}), so it cannot be identified as a root"
     )]
     UnknownSignature(usize),
-    /// Below what chains are accepted with.
-    #[error("holds, as its certificate {at}, an authority whose RSA key has {bits} bits; chains need {least}", least = Trust::MIN_BITS)]
+    /// The authority's RSA key is shorter than chain validation requires.
+    #[error("contains an authority whose RSA key has {bits} bits (certificate {at}); at least {least} are required", least = Trust::MIN_BITS)]
     ShortKey {
-        /// Counted from 1.
+        /// The certificate's position in the file, counted from 1.
         at: usize,
-        /// Of the modulus.
+        /// The key size in bits.
         bits: usize,
     },
 }
@@ -142,7 +144,7 @@ impl Trust {
     /// The shortest RSA key of an issuer.
     pub const MIN_BITS: usize = 2048;
 
-    /// Adds the certificates of a PEM file: those that are signed with their own key as roots, others as intermediate ones.
+    /// Adds the certificates of a PEM file: self-signed ones as roots, the others as intermediates.
     pub fn add_pem(&mut self, pem: &[u8]) -> Result<(), BadAuthority> {
         let mut added = Self::default();
         let mut count = 0;
@@ -171,7 +173,7 @@ impl Trust {
         };
         let may_issue = match tbs.get_extension::<BasicConstraints>() {
             Ok(Some((_, constraints))) => constraints.ca,
-            // Roots older than the extension are trusted because they were written down.
+            // Version 1 roots predate the extension, and are trusted because they are configured.
             Ok(None) => is_root && tbs.version() == Version::V1,
             Err(_) => false,
         };
@@ -206,9 +208,8 @@ impl Trust {
         !self.roots.is_empty()
     }
 
-    /// Whether the certificate of a signature counts at `now`, in seconds since 1970 (UTC): it comes from a trusted
-    /// authority, or is its own issuer and the directory says whose it is. Whether the signature is genuine is another
-    /// question.
+    /// Checks that a certificate is trusted at `now` (Unix seconds): it chains to a trusted authority, or it is
+    /// self-issued and registered for the sender in the directory. Does not verify the message's signature.
     pub fn judge(&self, certificate: &Certificate, claimant: &Claimant, now: u64) -> Result<Trusted, Untrusted> {
         match self.trace(certificate, now) {
             Err(Untrusted::SelfIssued) if claimant.is_registered() => Ok(Trusted(())),
@@ -216,7 +217,7 @@ impl Trust {
         }
     }
 
-    /// Whether a chain leads from `certificate` to a root at `now`, in seconds since 1970 (UTC).
+    /// Checks that `certificate` chains to a root at `now` (Unix seconds).
     pub fn trace(&self, certificate: &Certificate, now: u64) -> Result<(), Untrusted> {
         let der = CertificateDer::from(&certificate.der()[..]);
         let parsed = x509_cert::Certificate::from_der(&der).map_err(|error| Untrusted::Other(error.to_string()))?;
@@ -239,7 +240,7 @@ impl Trust {
     }
 }
 
-/// What issuers may sign with: RSA from 2048 bits on, two curves and Ed25519; SHA-256 and stronger.
+/// The accepted issuer algorithms: RSA of at least 2048 bits, P-256, P-384 and Ed25519, with SHA-256 or stronger.
 const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
     ring::RSA_PKCS1_2048_8192_SHA256,
     ring::RSA_PKCS1_2048_8192_SHA384,
@@ -254,7 +255,7 @@ const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
     ring::ED25519,
 ];
 
-/// No extended key usage was ever defined for messages of MSMQ.
+/// Accepts any extended key usage, because none is defined for MSMQ messages.
 struct AnyUsage;
 
 impl ExtendedKeyUsageValidator for AnyUsage {
@@ -267,8 +268,8 @@ fn is_self_issued(tbs: &TbsCertificate) -> bool {
     tbs.issuer() == tbs.subject()
 }
 
-/// Whether the signature of a certificate is that of its own key. `None` when the algorithm is unknown. SHA-1 will do: whoever
-/// wrote a root down trusts its key, and not its signature.
+/// Returns whether a certificate is signed with its own key, or `None` for an unknown algorithm. SHA-1 is acceptable
+/// here, because a configured root is trusted for its key, not its signature.
 fn is_self_signed(der: &[u8], parsed: &x509_cert::Certificate) -> Option<bool> {
     let info = parsed.tbs_certificate().subject_public_key_info();
     let key = info.subject_public_key.as_bytes()?;
@@ -298,8 +299,8 @@ fn is_self_signed(der: &[u8], parsed: &x509_cert::Certificate) -> Option<bool> {
 /// RFC 8017 A.2.4.
 const SHA1_WITH_RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.5");
 
-/// Whether the constraints are of the kinds that are checked along a chain. By those on mail addresses one in the subject would
-/// slip, and by those on directory names nobody would.
+/// Returns whether the constraints are only of kinds that chain validation enforces. A mail constraint would miss an
+/// address in the subject, and a directory name constraint would refuse every certificate.
 fn are_of_computers(constraints: &NameConstraints) -> bool {
     let subtrees = constraints.permitted_subtrees.iter().chain(&constraints.excluded_subtrees).flatten();
     subtrees.into_iter().all(|subtree| {
@@ -351,19 +352,19 @@ impl fmt::Display for Whose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Senders => "the certificate",
-            Self::Intermediate => "a certificate between the sender's and its root",
+            Self::Intermediate => "an intermediate certificate",
         })
     }
 }
 
-/// How many, not which.
+/// Shows only the numbers of certificates.
 impl fmt::Debug for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Trust({} roots, {} intermediates)", self.roots.len(), self.intermediates.len())
     }
 }
 
-/// Seconds since 1970 as a date.
+/// Displays Unix seconds as a date.
 struct Date(u64);
 
 impl fmt::Display for Date {
