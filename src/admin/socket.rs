@@ -201,10 +201,10 @@ pub(crate) trait Answers {
     /// Handles a request and writes its whole response.
     async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
-    /// Answers a [`PinRequest`].
+    /// Handles a [`PinRequest`].
     async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
-    /// Answers a [`TapRequest`].
+    /// Handles a [`TapRequest`].
     async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Returns the response to a [`NamesRequest`].

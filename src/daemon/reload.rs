@@ -87,7 +87,7 @@ struct Next {
 }
 
 impl Reload {
-    /// Reloads on each SIGHUP or control socket request. Requests that are pending when a reload starts share it. Later
+    /// Reloads on each SIGHUP or control socket request. All those pending when a reload starts share it. Later
     /// ones get another reload, because the files may have changed again.
     pub(super) async fn run(mut self, mut hangup: Signal, mut requests: Requests) {
         loop {

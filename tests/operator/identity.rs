@@ -271,8 +271,8 @@ fn with_require_state_nothing_is_made_in_place_of_a_state_that_is_not_there() {
     let state = dir.path().join("state");
     let missing = |what: &str| {
         let error = daemon::require_state(&config).unwrap_err().to_string();
-        let expected = format!("{} holds no {what}, and with --require-state none is made: ", state.display());
-        assert!(error.starts_with(&expected) && error.ends_with("make it with: mqbridge init"), "{error}");
+        let expected = format!("{} holds no {what}, and --require-state forbids creating one: ", state.display());
+        assert!(error.starts_with(&expected) && error.ends_with("create it with: mqbridge init"), "{error}");
     };
 
     let run_it = || {
@@ -281,7 +281,7 @@ fn with_require_state_nothing_is_made_in_place_of_a_state_that_is_not_there() {
     let output = run_it().unwrap();
     let log = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{log}");
-    assert!(log.contains(" holds no identity, and with --require-state none is made: "), "{log}");
+    assert!(log.contains(" holds no identity, and --require-state forbids creating one: "), "{log}");
     assert_eq!(names(&state), Vec::<String>::new());
 
     missing("identity");

@@ -281,8 +281,8 @@ fn repeats_are_counted_by_event_and_route() {
     assert_eq!(
         lines,
         [
-            "2026-11-30T06:22:33.123Z  WARN message_refused route=orders suppressed=16  more lines like this were left out",
-            "2026-11-30T06:22:33.123Z  WARN message_refused route=prices suppressed=15  more lines like this were left out",
+            "2026-11-30T06:22:33.123Z  WARN message_refused route=orders suppressed=16  similar lines were suppressed",
+            "2026-11-30T06:22:33.123Z  WARN message_refused route=prices suppressed=15  similar lines were suppressed",
             "2026-11-30T06:22:33.123Z  WARN message_refused route=orders  refused a message",
         ]
     );
@@ -356,7 +356,7 @@ fn counts_are_shown_on_request_and_at_the_end() {
         object,
         json!({
             "ts": "2026-11-30T06:22:33.123Z", "level": "warn", "event": "message_refused", "route": "orders", "suppressed": 3,
-            "message": "more lines like this were left out",
+            "message": "similar lines were suppressed",
         })
     );
     log.handle.settle();
@@ -413,7 +413,7 @@ fn the_worst_level_counts_and_a_clock_that_goes_back_ends_the_window() {
     assert_eq!(
         log.lines(|| refuse("orders")),
         [
-            "2026-11-30T05:22:23.123Z ERROR message_refused route=orders suppressed=2  more lines like this were left out",
+            "2026-11-30T05:22:23.123Z ERROR message_refused route=orders suppressed=2  similar lines were suppressed",
             "2026-11-30T05:22:23.123Z  WARN message_refused route=orders  refused a message",
         ]
     );
@@ -430,7 +430,7 @@ fn lines_that_find_no_room_are_counted() {
         log.lines(|| tracing::info!(event = "y")),
         [
             "2026-11-30T06:22:23.123Z  INFO y",
-            "2026-11-30T06:22:23.123Z  WARN log_lines_lost lost=3  the log was not read for too long",
+            "2026-11-30T06:22:23.123Z  WARN log_lines_lost lost=3  log lines were dropped because the log output was blocked",
         ]
     );
 }

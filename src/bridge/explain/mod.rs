@@ -500,7 +500,7 @@ impl Explainer {
             if body.policy == BodyPolicy::SetAside
                 && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
             {
-                return Outcome::SetAside { why: format!("the body cannot be converted: {why}") };
+                return Outcome::SetAside { why: format!("its body can't be converted: {why}") };
             }
             message.properties.set_body(sample.into(), body_type);
         }

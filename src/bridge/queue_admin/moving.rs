@@ -33,7 +33,7 @@ pub struct Move {
     to: Named,
     order: MoveOrder,
     messages: Messages,
-    /// Messages that were read but not yet filtered. One that has since left its queue is not moved.
+    /// The messages that were read but not yet filtered. One that has since left its queue is not moved.
     read: VecDeque<StoredMessage>,
     /// Bytes that the target may hold.
     quota: u64,
