@@ -1,17 +1,17 @@
-//! Who is who: users, machines and queues, as a directory has them.
+//! Directory lookups of users, machines and queues.
 //!
-//! What an answer means is decided elsewhere: here a message is neither authentic nor allowed. A [`Directory`] that
-//! does not know somebody says so with `None`; one that can't be asked says [`Unavailable`]. The two must never be
-//! mixed up: an unknown sender is refused for good, while a directory that is down is no fault of the message's.
+//! This module only supplies data; authentication and authorization happen elsewhere. A [`Directory`] returns `None`
+//! for an unknown object and [`Unavailable`] if it cannot be queried. The two must never be confused: a message from an
+//! unknown sender is refused permanently, but a directory outage only delays it.
 //!
-//! * [`User`], [`Machine`], [`Queue`] — what is known of each.
-//! * [`Condition`] — whether it can be asked.
-//! * [`Standing`] — whether what is ours is there as we go by it.
-//! * [`mod@file`] — a directory in one file, `directory.toml`.
-//! * [`ldap`] — Active Directory.
-//! * [`cached`] — the answers of a directory that takes a while to answer.
-//! * [`published`] — the values in which MSMQ keeps keys, certificates and access lists in Active Directory.
-//! * [`registration`] — what a queue manager has there, and what has to change.
+//! * [`User`], [`Machine`], [`Queue`]: the directory entries.
+//! * [`Condition`]: reachability and cache counters.
+//! * [`Standing`]: whether the bridge's own objects are registered with the expected GUIDs.
+//! * [`mod@file`]: a directory in one file, `directory.toml`.
+//! * [`ldap`]: Active Directory.
+//! * [`cached`]: a cache for slow directories.
+//! * [`published`]: MSMQ's encodings of keys, certificates and access lists in Active Directory.
+//! * [`registration`]: the objects that a queue manager needs there, and the changes that create them.
 
 pub mod cached;
 mod condition;
@@ -37,73 +37,73 @@ pub use entries::{
 };
 pub use standing::Standing;
 
-/// Something that knows users, machines and queues.
+/// A source of users, machines and queues.
 ///
-/// Names are compared without regard to case. Answers are shared and don't change: what changes in the directory is in
-/// the next answer.
+/// Names are case-insensitive. Results are shared and immutable; a change in the directory appears in later lookups.
 pub trait Directory: Send + Sync + fmt::Debug {
-    /// Whether others change it while it is used: what it says has to be asked for when it matters, and not once.
+    /// Returns whether the directory is external and can change at any time, so that entries must be looked up on use
+    /// rather than once.
     fn is_kept_elsewhere(&self) -> bool {
         false
     }
 
-    /// What tells it from others: what one has shown says nothing of what another one has.
+    /// Returns a name that identifies this directory, so that results remembered from one are not applied to another.
     fn name(&self) -> String {
         self.condition().kind.to_owned()
     }
 
-    /// How it goes with it. What is in memory can always be asked.
+    /// Returns the directory's status. The default suits an in-memory directory, which is always reachable.
     fn condition(&self) -> Condition {
         Condition { kind: "file", reach: Reach::Reachable { server: None }, cache: None }
     }
 
-    /// The user of a security identifier.
+    /// Looks up a user by security identifier.
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>>;
 
-    /// The user for whom a certificate is registered.
+    /// Looks up the user for whom a certificate is registered.
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>>;
 
-    /// The machine of a queue manager's identifier.
+    /// Looks up a machine by its queue manager's GUID.
     fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>>;
 
-    /// The machine of a computer name: the name itself, not one of its addresses.
+    /// Looks up a machine by computer name; its addresses do not match.
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>>;
 
-    /// The queue of `PUBLIC=guid`.
+    /// Looks up the queue of a `PUBLIC=guid` format name.
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>>;
 
-    /// The queue of a path name.
+    /// Looks up a queue by path name.
     fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>>;
 
-    /// The same as [`user_by_sid`](Self::user_by_sid) for whoever is about to refuse something by the answer: it is not an old
-    /// one. However often it is asked, the directory is not asked more than now and then.
+    /// Like [`user_by_sid`](Self::user_by_sid), but refreshes a cached result. Call it before refusing a message
+    /// because of the result. Refreshes are rate-limited.
     fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
         self.user_by_sid(sid)
     }
 
-    /// The same of a machine.
+    /// Like `machine_by_guid`, but refreshes a cached result.
     fn machine_by_guid_anew(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
         self.machine_by_guid(guid)
     }
 
-    /// The same of a queue.
+    /// Like `queue_by_path`, but refreshes a cached result.
     fn queue_by_path_anew<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
         self.queue_by_path(path)
     }
 
-    /// All names by which lists may call the groups of a user, with and without their domain.
+    /// Returns all names by which access lists may refer to a user's groups, with and without the domain.
     fn names_of_groups<'a>(&self, user: &'a User) -> Cow<'a, [String]> {
         Cow::Borrowed(&user.groups)
     }
 }
 
-/// What a directory says: an entry, `None` when it has none such, or that it can't be asked.
+/// Result of a directory lookup: the entry, `None` if it does not exist, or an error if the directory is unavailable.
 pub type Answer<T> = Result<Option<Arc<T>>, Unavailable>;
 
-/// The directory can't be asked now. That says nothing of whom it was asked about.
+/// Error: the directory cannot be queried at the moment, so it is unknown whether the object exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the directory can't be asked: {reason}")]
+#[error("the directory is unavailable: {reason}")]
 pub struct Unavailable {
-    /// Why.
+    /// Description of the failure.
     pub reason: String,
 }

@@ -123,7 +123,7 @@ fn read_users(root: &Section<'_>) -> Vec<User> {
             );
         }
         sids.check(&section, "sid", sid.as_ref(), "another user");
-        let name = read_name(&section, r"write the user's name for people, such as name = 'CORP\alice'");
+        let name = read_name(&section, r"write the user's display name, such as name = 'CORP\alice'");
         let (groups, group_sids) = read_groups(&section);
         let certificates = read_certificates(&section);
         for certificate in &certificates {

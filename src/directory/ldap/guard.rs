@@ -1,8 +1,8 @@
-//! What stands between a server, whose TLS ends here, and the library that reads LDAP.
+//! Validates an LDAP server's messages between the TLS stream and the ldap3 library.
 //!
-//! The library reads elements within elements by recursion, so that a message of a few hundred kilobytes uses up the stack,
-//! which ends the process; and it collects whatever a length announces. A server that was broken into must not be able to
-//! do either. So nothing reaches the library but whole messages that were looked at, over a pair of sockets.
+//! ldap3 parses nested elements recursively, so a message of a few hundred kilobytes can overflow the stack and abort
+//! the process. It also buffers as much as a length field announces. To protect against a compromised server, only
+//! complete, validated messages reach ldap3, through a socket pair.
 
 use std::io;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -13,43 +13,44 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 
-/// Bytes of a message. What is asked for of an object is some certificates, keys, the SIDs of groups and a descriptor;
-/// Active Directory takes no request above 10 MiB (`MaxReceiveBuffer`), by which an object gets its values.
+/// Size limit for one message. An entry holds only a few certificates, keys, group SIDs and a security descriptor, and
+/// Active Directory accepts no write request above 10 MiB (`MaxReceiveBuffer`).
 pub(super) const MAX_MESSAGE: usize = 16 << 20;
 
-/// Elements within one another. An entry has five levels: message, operation, attributes, attribute, values.
+/// Nesting limit. An entry has five levels: message, operation, attributes, attribute, values.
 const MAX_DEPTH: usize = 32;
 
-/// Elements of a message: read, each takes many times its two bytes. A user in thousands of groups has as many values.
+/// Maximum elements per message; a parsed element needs far more memory than its two bytes. High enough for a user in
+/// thousands of groups.
 const MAX_ELEMENTS: usize = 100_000;
 
-/// What is read at once: a record of TLS.
+/// Read size: one TLS record.
 const PORTION: usize = 16 << 10;
 
-/// Why a connection is ended.
+/// Why a message from the LDAP server was rejected and the connection closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refused {
-    /// No BER in the form that LDAP demands (RFC 4511, 5.1), or no `LDAPMessage`.
-    #[error("it sent something that is no LDAP")]
+    /// The data is not an `LDAPMessage` in the BER subset that LDAP requires (RFC 4511, 5.1).
+    #[error("the server sent data that is not LDAP")]
     NoLdap,
-    #[error("it sent a message of {0} bytes; more than {MAX_MESSAGE} are not read")]
+    #[error("the server sent a message of {0} bytes; the limit is {MAX_MESSAGE}")]
     TooLarge(u64),
-    #[error("it sent a message with more than {MAX_DEPTH} elements within one another")]
+    #[error("the server sent a message nested more than {MAX_DEPTH} levels deep")]
     TooDeep,
-    #[error("it sent a message of more than {MAX_ELEMENTS} elements")]
+    #[error("the server sent a message of more than {MAX_ELEMENTS} elements")]
     TooMany,
 }
 
-/// A server's connection, as long as it is wanted.
+/// Owns the task that validates and relays a server connection. Dropping it closes the connection.
 #[derive(Debug)]
 pub(super) struct Guard {
-    /// What the server did, when it did not just close the connection.
+    /// The error that ended the connection, unless the server simply closed it.
     reason: Arc<OnceLock<String>>,
     carrying: JoinHandle<()>,
 }
 
 impl Guard {
-    /// Carries bytes between this server and the stream that is given, for the library, until either of them ends.
+    /// Starts relaying between `server` and the returned stream, which is for ldap3, until either side closes.
     pub(super) fn new(server: impl AsyncRead + AsyncWrite + Send + 'static) -> io::Result<(Self, StdUnixStream)> {
         let (ours, library) = UnixStream::pair()?;
         let library = library.into_std()?;
@@ -58,14 +59,14 @@ impl Guard {
         Ok((Self { reason, carrying }, library))
     }
 
-    /// Why the connection was ended. `None` when it was not, or was closed in the ordinary way.
+    /// Returns the error that ended the connection; `None` if it is open or was closed normally.
     pub(super) fn reason(&self) -> Option<&str> {
         self.reason.get().map(String::as_str)
     }
 }
 
 impl Drop for Guard {
-    /// Also when the server does not take what is still to be said to it.
+    /// Aborts the relay, even if it is blocked writing to the server.
     fn drop(&mut self) {
         self.carrying.abort();
     }
@@ -76,10 +77,11 @@ async fn carry(server: impl AsyncRead + AsyncWrite, library: UnixStream, reason:
     let (mut from_library, mut to_library) = library.into_split();
     let ended = tokio::select! {
         ended = let_through(&mut from_server, &mut to_library) => ended,
-        // The library is gone, or nothing can be said to the server any more, which is no reason of its own.
+        // ldap3 closed its end, or writing to the server failed; neither is recorded as a reason.
         _ = tokio::io::copy(&mut from_library, &mut to_server) => Ok(()),
     };
-    // Whoever notices the end, which comes when this returns, finds the reason. Many servers end without a word of TLS.
+    // Set the reason before returning, which is when ldap3 sees the end. Many servers close without a TLS
+    // `close_notify`, so an unexpected EOF is not an error.
     if let Err(error) = ended
         && error.kind() != io::ErrorKind::UnexpectedEof
     {
@@ -87,10 +89,10 @@ async fn carry(server: impl AsyncRead + AsyncWrite, library: UnixStream, reason:
     }
 }
 
-/// Lets messages through that the library can read, until either of them ends.
+/// Forwards validated messages from the server to ldap3 until either side closes.
 ///
 /// # Errors
-/// The connection failed, or the server sent something else.
+/// Fails if the connection breaks or the server sends an invalid message.
 async fn let_through(server: &mut (impl AsyncRead + Unpin), library: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     let mut received = BytesMut::new();
     loop {
@@ -102,7 +104,7 @@ async fn let_through(server: &mut (impl AsyncRead + Unpin), library: &mut (impl 
             }
         }
         if received.is_empty() {
-            // What a large message has taken is given back.
+            // Release the memory of a large message.
             received = BytesMut::new();
         }
         received.reserve(PORTION);
@@ -112,7 +114,7 @@ async fn let_through(server: &mut (impl AsyncRead + Unpin), library: &mut (impl 
     }
 }
 
-/// How many bytes the message has that begins here. `None` while its length has not come.
+/// Returns the total size of the message at the start of the buffer, or `None` if its length field is incomplete.
 fn announced(received: &[u8]) -> Result<Option<usize>, Refused> {
     if received.first().is_some_and(|tag| *tag != SEQUENCE) {
         return Err(Refused::NoLdap);
@@ -125,11 +127,11 @@ fn announced(received: &[u8]) -> Result<Option<usize>, Refused> {
     }
 }
 
-/// Whether these bytes are one `LDAPMessage` (RFC 4511, 4.1.1) that can be read without harm. What its operation consists
-/// of is left to who reads it. Takes time in proportion to the length.
+/// Checks in linear time that the bytes are one `LDAPMessage` (RFC 4511, 4.1.1) that is safe to parse. Does not
+/// interpret the operation.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns the rule or limit that the message violates.
 fn check(message: &[u8]) -> Result<(), Refused> {
     let (envelope, content) = first(message)?;
     let (id, rest) = first(content)?;
@@ -142,16 +144,16 @@ fn check(message: &[u8]) -> Result<(), Refused> {
     check_elements(message)
 }
 
-/// Whether these bytes are elements of BER that can be read without harm.
+/// Checks that the bytes are well-formed BER elements within the depth and count limits.
 ///
 /// # Errors
-/// What is wrong with them.
+/// Returns the rule or limit that they violate.
 pub(super) fn check_elements(bytes: &[u8]) -> Result<(), Refused> {
-    // Where the elements end that the place is in.
+    // End offsets of the enclosing elements.
     let mut ends = Vec::with_capacity(MAX_DEPTH + 1);
     ends.push(bytes.len());
     let (mut place, mut elements) = (0, 0);
-    // Each round leaves an element or goes on by two bytes.
+    // Terminates: each iteration closes an element or advances at least two bytes.
     while let Some(&end) = ends.last() {
         if place == end {
             ends.pop();
@@ -177,28 +179,28 @@ pub(super) fn check_elements(bytes: &[u8]) -> Result<(), Refused> {
 
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
-/// The bits of a tag that say of which class it is, and those of class APPLICATION.
+/// Mask for a tag's class bits, and their value for the class APPLICATION.
 const CLASS: u8 = 0xC0;
 const APPLICATION: u8 = 0x40;
-/// The bit of a tag that says that the content is elements.
+/// Tag bit for an element that contains other elements.
 const CONSTRUCTED: u8 = 0x20;
-/// The bits of a tag that are its number. All of them set: the number follows, which no element of LDAP needs.
+/// Mask for the tag number. All bits set means a multi-byte tag, which LDAP does not use.
 const NUMBER: u8 = 0x1F;
 
-/// Tag and length of an element.
+/// Tag and length of a BER element.
 #[derive(Clone, Copy, Debug)]
 struct Head {
     tag: u8,
-    /// How many bytes these are.
+    /// Size of the tag and length fields in bytes.
     size: usize,
-    /// How many bytes of content there should be.
+    /// Declared content length in bytes.
     content: u64,
 }
 
 impl Head {
-    /// `None` when it is not all there.
+    /// Parses a tag and length. Returns `None` if they are incomplete.
     fn read(bytes: &[u8]) -> Result<Option<Self>, Refused> {
-        /// Bytes that the long form of a length may have. Active Directory writes four.
+        /// Maximum bytes in a long-form length. Active Directory uses four.
         const MAX_DIGITS: usize = 8;
         let &[tag, length, ref rest @ ..] = bytes else { return Ok(None) };
         if tag & NUMBER == NUMBER {
@@ -207,7 +209,7 @@ impl Head {
         if length < 0x80 {
             return Ok(Some(Self { tag, size: 2, content: u64::from(length) }));
         }
-        // 0x80 would be a content whose end is marked, which LDAP forbids.
+        // 0x80 is the indefinite length form, which LDAP forbids.
         let digits = usize::from(length - 0x80);
         if digits == 0 || digits > MAX_DIGITS {
             return Err(Refused::NoLdap);
@@ -218,7 +220,7 @@ impl Head {
     }
 }
 
-/// The head of the first element, and all that is behind the head.
+/// Returns the first element's header and all bytes after it.
 fn first(bytes: &[u8]) -> Result<(Head, &[u8]), Refused> {
     let head = Head::read(bytes)?.ok_or(Refused::NoLdap)?;
     Ok((head, bytes.get(head.size..).ok_or(Refused::NoLdap)?))
@@ -247,9 +249,9 @@ mod tests {
         element(SEQUENCE, &[&[0x02, 1, 7], operation].concat())
     }
 
-    /// An operation with so many levels in all, once it is in its message.
+    /// Builds a message with a total nesting depth of `depth`.
     fn nested(depth: usize) -> Vec<u8> {
-        // From the innermost outwards, and back to front.
+        // Build it in reverse, starting with the innermost element.
         let mut reversed = Vec::new();
         for level in 1..depth {
             let tag = if level + 1 == depth { 0x64 } else { SEQUENCE };
@@ -277,7 +279,7 @@ mod tests {
         assert_eq!(check(&nested(MAX_DEPTH)), Ok(()));
         assert_eq!(check(&nested(MAX_DEPTH + 1)), Err(Refused::TooDeep));
         assert_eq!(check(&nested(1_000_000)), Err(Refused::TooDeep));
-        // Message, number and operation are three.
+        // The envelope, message id and operation count as three elements.
         let nulls = |count: usize| message(&element(0x64, &[0x05, 0].repeat(count)));
         assert_eq!(check(&nulls(MAX_ELEMENTS - 3)), Ok(()));
         assert_eq!(check(&nulls(MAX_ELEMENTS - 2)), Err(Refused::TooMany));
@@ -324,15 +326,15 @@ mod tests {
     #[tokio::test]
     async fn the_reason_is_there_when_the_end_is() {
         for (sent, reason) in [
-            (nested(100_000), Some("it sent a message with more than 32 elements within one another")),
-            (vec![SEQUENCE, 0x84, 0x7F, 0xFF, 0xFF, 0xFF], Some("it sent a message of 2147483653 bytes")),
-            (b"HTTP/1.1 400".to_vec(), Some("it sent something that is no LDAP")),
+            (nested(100_000), Some("the server sent a message nested more than 32 levels deep")),
+            (vec![SEQUENCE, 0x84, 0x7F, 0xFF, 0xFF, 0xFF], Some("the server sent a message of 2147483653 bytes")),
+            (b"HTTP/1.1 400".to_vec(), Some("the server sent data that is not LDAP")),
             (message(&[0x61, 0]), None),
         ] {
             let (mut server, ours) = tokio::io::duplex(7);
             let (guard, library) = Guard::new(ours).unwrap();
             let mut library = UnixStream::from_std(library).unwrap();
-            // A guard that refuses does not take the rest.
+            // The write may fail: the guard stops reading after it rejects a message.
             let _ = server.write_all(&sent).await;
             if reason.is_none() {
                 server.shutdown().await.unwrap();
@@ -358,7 +360,7 @@ mod tests {
         drop(library);
         assert_eq!(server.read(&mut question).await.unwrap(), 0);
 
-        // A server that does not listen, and a library that has more to say than there is room for.
+        // The server does not read, and the library writes more than the buffers hold.
         let (mut server, ours) = tokio::io::duplex(64);
         let (guard, library) = Guard::new(ours).unwrap();
         let mut library = UnixStream::from_std(library).unwrap();
@@ -368,7 +370,7 @@ mod tests {
         speaking.await.unwrap().unwrap_err();
     }
 
-    /// Elements as they may be, in every form of length.
+    /// Generates valid BER elements with every length encoding.
     fn elements() -> impl Strategy<Value = Vec<u8>> {
         let encoded = |tag: u8, form: usize, content: &[u8]| {
             let length = content.len() as u64;
@@ -395,7 +397,7 @@ mod tests {
             let _ = (announced(&bytes), check(&bytes), check_elements(&bytes));
         }
 
-        /// What is let through the library reads, all of it.
+        /// ldap3 can parse everything that the check accepts.
         #[test]
         fn whoever_reads_agrees(elements in elements(), damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>()))) {
             let mut bytes = elements;

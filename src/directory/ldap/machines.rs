@@ -9,13 +9,13 @@ use crate::config::problem::Visible;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
 use crate::mqqb::wire::Guid;
 
-/// The object of a queue manager, which is in the object of its computer (MS-MQDSSM 2.2.1).
+/// Object class of a queue manager, which is a child of its computer object (MS-MQDSSM 2.2.1).
 const QUEUE_MANAGER: &str = "mSMQConfiguration";
-/// What is read of it.
+/// Attributes to read from a queue manager object.
 const OF_QUEUE_MANAGER: [&str; 2] = ["objectGUID", "mSMQEncryptKey"];
 
 impl LdapDirectory {
-    /// The queue manager with an identifier.
+    /// Looks up a queue manager by GUID.
     pub(super) async fn find_machine(&self, guid: Guid) -> Answer<Machine> {
         let filter = filter::and(&[filter::class(QUEUE_MANAGER), filter::bytes("objectGUID", &guid.to_wire())]);
         let found = self.below_base(&filter, &OF_QUEUE_MANAGER).await?;
@@ -25,7 +25,7 @@ impl LdapDirectory {
         }
     }
 
-    /// The queue manager of a computer.
+    /// Looks up a queue manager by computer name.
     pub(super) async fn find_machine_named(&self, name: &str) -> Answer<Machine> {
         match self.queue_manager_named(name).await? {
             Some(entry) => self.machine(&entry).await.map(Some),
@@ -33,7 +33,7 @@ impl LdapDirectory {
         }
     }
 
-    /// The object of the queue manager of a computer, which is called by the name of its account or by its name in DNS.
+    /// Finds the queue manager object of a computer, given its account name or DNS name.
     pub(super) async fn queue_manager_named(&self, name: &str) -> Result<Option<Entry>, Unavailable> {
         let name = name.strip_suffix('.').unwrap_or(name);
         if !is_host_name(name) {
@@ -50,16 +50,16 @@ impl LdapDirectory {
         only(found, &format!("the queue manager of {}", Visible(name)))
     }
 
-    /// The queue manager of an object, with what is in the object of its computer (MS-MQDSSM 3.1.6.11.1).
+    /// Builds a `Machine` from a queue manager object and its parent computer object (MS-MQDSSM 3.1.6.11.1).
     async fn machine(&self, entry: &Entry) -> Result<Arc<Machine>, Unavailable> {
         let guid = guid_of(entry)?;
         let computer = dn::parent(&entry.dn);
         let named = computer.and_then(|computer| Some((computer, dn::own_name(computer)?)));
         let Some((computer, name)) = named else {
-            return Err(Unavailable { reason: format!("{} is in no computer", Visible(&entry.dn)) });
+            return Err(Unavailable { reason: format!("{} is not inside a computer object", Visible(&entry.dn)) });
         };
         let computer = self.object(computer, &["objectClass", "dNSHostName", "mSMQSignCertificates"]).await?;
-        // Without a name in DNS its computer name is what is called.
+        // Without a DNS name, connections use the computer name.
         let host = computer.text("dNSHostName")?.filter(|host| is_host_name(host));
         let addresses = host.map(|host| MachineAddress { host: Host::Name(host.to_owned()), port: None });
         let addresses = addresses.into_iter().collect();
@@ -69,11 +69,11 @@ impl LdapDirectory {
     }
 }
 
-/// The computer with this name, as a filter.
+/// Builds the filter that finds a computer by name.
 ///
-/// What decides is the name of its account, which a domain has once, and which nobody but an administrator changes. The
-/// name of an object can be there once in each container, so that whoever may make one may take any, and its name in DNS a
-/// computer writes itself: that one counts for a computer whose account is called so, too.
+/// The account name decides, because it is unique in a domain and only administrators can change it. An object name is
+/// unique only within its container, so any user who may create objects can claim it, and a computer sets its own DNS
+/// name. A DNS name therefore matches only if the account name matches too.
 fn called(name: &str) -> String {
     let account = |name: &str| filter::text("sAMAccountName", &format!("{name}$"));
     let own = computer_name(name);
@@ -86,21 +86,21 @@ fn called(name: &str) -> String {
     if is_whole {
         return account(name);
     }
-    // Of what is cut the rest has to be somewhere.
+    // For a truncated account name, the full name must match the DNS name or the `cn`.
     let rest = filter::or(&[filter::prefix("dNSHostName", &format!("{name}.")), filter::text("cn", name)]);
     filter::or(&[account(name), filter::and(&[account(&cut), rest])])
 }
 
-/// The identifier that the directory gave to an object.
+/// Returns an object's `objectGUID`.
 pub(super) fn guid_of(entry: &Entry) -> Result<Guid, Unavailable> {
     const ATTRIBUTE: &str = "objectGUID";
     let bytes = entry.value(ATTRIBUTE)?.and_then(|value| <[u8; 16]>::try_from(&value[..]).ok());
-    let bytes = bytes.ok_or_else(|| entry.damaged(ATTRIBUTE, "is no GUID, or may not be read"))?;
+    let bytes = bytes.ok_or_else(|| entry.damaged(ATTRIBUTE, "is not a GUID, or may not be read"))?;
     Ok(Guid::from_wire(bytes))
 }
 
-/// The keys that others encrypt for, and whether what is published can't be read at all. A computer writes it itself:
-/// that does not make it unknown as a sender.
+/// Returns a machine's published encryption keys, and whether the attribute is entirely unreadable. A computer writes
+/// it itself, so damage is only logged and does not make it unknown as a sender.
 fn keys(entry: &Entry) -> (PublicKeys, bool) {
     const ATTRIBUTE: &str = "mSMQEncryptKey";
     let read = match entry.value(ATTRIBUTE) {
@@ -113,14 +113,14 @@ fn keys(entry: &Entry) -> (PublicKeys, bool) {
     let (keys, why, has_none) = match read {
         Ok(read) if read.damaged == 0 => return (read.keys, false),
         Ok(read) => {
-            let why = format_args!("is damaged: keys that can't be read, {}", read.damaged);
+            let why = format_args!("is damaged: {} unreadable key(s)", read.damaged);
             (read.keys, entry.damaged(ATTRIBUTE, why), false)
         }
         Err(damaged) => (PublicKeys::default(), damaged, true),
     };
     tracing::warn!(
         event = "directory_damaged", object = %Visible(&entry.dn), attribute = ATTRIBUTE, reason = %why,
-        "what can't be read of a machine's public keys does not count"
+        "ignoring damaged public keys of a machine"
     );
     (keys, has_none)
 }
@@ -136,7 +136,7 @@ mod tests {
             called("bridge01.corp.example"),
             r"(&(dNSHostName=bridge01.corp.example)(sAMAccountName=bridge01\24))"
         );
-        // 15 letters are the account's.
+        // The account name is truncated to 15 characters.
         assert_eq!(
             called("bridge-of-stones1"),
             r"(|(sAMAccountName=bridge-of-stones1\24)(&(sAMAccountName=bridge-of-stone\24)(|(dNSHostName=bridge-of-stones1.*)(cn=bridge-of-stones1))))"

@@ -1,15 +1,15 @@
-//! `kind = "ldap"`: Active Directory as the directory (MS-MQDSSM).
+//! The directory of `kind = "ldap"`: Active Directory (MS-MQDSSM).
 //!
-//! What is absent and what is not known are kept apart: only a search that a server has completed, and that found nothing,
-//! says that there is nobody. Every failure, every result code but success, everything that may not be read and every
-//! object that is damaged or there twice is [`Unavailable`], with a reason that names server or object. Only
-//! certificates and public keys, which users and computers write themselves, make nobody unavailable: damaged ones are none.
+//! "Not found" is kept distinct from "unknown": only a completed search with no results means that an object does not
+//! exist. Any failure, non-success result code, denied read, damaged object or duplicate object yields [`Unavailable`],
+//! with a reason that names the server or object. The exception is certificates and public keys, which users and
+//! computers write themselves: damaged ones are ignored.
 //!
-//! * `servers`, `connection`, `tls`, `guard` — whom we ask, and how.
-//! * `filter`, `entry`, `dn` — the questions and the answers.
-//! * `users`, `machines`, `queues`, `names` — what MSMQ keeps where.
-//! * [`Registrar`] — `directory register` and `verify`: the only one that writes, and only when asked to.
-//! * [`Survey`], [`Account`] — what `check --online` and `directory check` find.
+//! * `servers`, `connection`, `tls`, `guard`: failover, connections and response validation.
+//! * `filter`, `entry`, `dn`: search filters and results.
+//! * `users`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
+//! * [`Registrar`]: `directory register` and `verify`; the only code that writes to the directory.
+//! * [`Survey`], [`Account`]: results for `check --online` and `directory check`.
 
 mod accounts;
 mod connection;
@@ -46,7 +46,7 @@ pub(crate) use dn::parent as parent_dn;
 pub use registering::Registrar;
 pub use survey::Survey;
 
-/// Active Directory. Cheap to clone. Nothing is asked before the first question.
+/// A directory backed by Active Directory. Cheap to clone. Connects on the first lookup.
 #[derive(Clone, Debug)]
 pub struct LdapDirectory {
     servers: Arc<Servers>,
@@ -54,31 +54,31 @@ pub struct LdapDirectory {
 }
 
 impl LdapDirectory {
-    /// The directory of these servers.
+    /// Creates a client for the configured servers, without connecting.
     pub fn new(config: LdapConfig, clock: Clock) -> Self {
         let names = Names::new(config.cache_lifetime);
         Self { servers: Arc::new(Servers::new(config, clock)), names: Arc::new(names) }
     }
 
-    /// Forgets what was found and how servers failed: the next question is asked at once.
+    /// Clears the cached names and all back-offs, so that the next lookup goes to a server immediately.
     pub async fn forget(&self) {
         self.names.forget();
         self.servers.wake().await;
     }
 
-    /// Logs in at each server, and says how that went; after a refused login no other one is tried. A question after that
-    /// goes to the first that let us in.
+    /// Logs in to each server and returns the results. Stops after a refused login. Later lookups use the first server
+    /// that accepted the login.
     pub async fn try_servers(&self) -> Vec<(LdapUri, Result<(), String>)> {
         self.servers.try_all().await
     }
 
-    /// Searches below the base.
+    /// Searches the subtree of the configured base DN.
     async fn below_base(&self, filter: &str, attributes: &[&'static str]) -> Result<Vec<Entry>, Unavailable> {
         let base = &self.servers.config().base_dn;
         self.servers.search(&Search { base, scope: Scope::Subtree, filter, attributes, with_descriptor: false }).await
     }
 
-    /// Reads one object by its name, which was found a moment ago.
+    /// Reads one object that is expected to exist, by DN.
     async fn object(&self, dn: &str, attributes: &[&'static str]) -> Result<Entry, Unavailable> {
         let filter = &filter::class("*");
         let search = Search { base: dn, scope: Scope::Base, filter, attributes, with_descriptor: false };
@@ -128,21 +128,22 @@ impl Directory for LdapDirectory {
     }
 }
 
-/// What keeps a configuration from being of use, as far as files say it: key and sentence. Blocks.
+/// Checks the password and CA files, and returns the configuration key and message for each problem. Blocks on file
+/// I/O.
 pub fn inspect(config: &LdapConfig) -> Vec<(&'static str, String)> {
     let password = config.password.read().err().map(|why| ("bind_password_file", why));
     let authorities = tls::client(config.ca_file.as_deref()).err().map(|why| ("tls.ca_file", why));
     password.into_iter().chain(authorities).collect()
 }
 
-/// The only entry, or none. Of two with one identity nobody knows which is meant.
+/// Returns the single entry, if any. More than one is an ambiguity and an error.
 fn only(mut found: Vec<Entry>, what: &dyn fmt::Display) -> Result<Option<Entry>, Unavailable> {
     let Some(first) = found.pop() else { return Ok(None) };
     let Some(second) = found.pop() else { return Ok(Some(first)) };
-    let reason = format!("{what} is there more than once: {} and {}", Visible(&second.dn), Visible(&first.dn));
+    let reason = format!("{what} exists more than once: {} and {}", Visible(&second.dn), Visible(&first.dn));
     tracing::warn!(
         event = "directory_ambiguous", reason = %reason,
-        "the directory has two objects where there can be one; whoever needs it waits"
+        "ambiguous directory entry; messages that need it are held"
     );
     Err(Unavailable { reason })
 }

@@ -11,7 +11,7 @@ use super::{Damaged, Entry, LdapDirectory, dn, filter};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Sid;
 
-/// The names that were looked up: of domains, and of groups. They are kept as long as other answers.
+/// Cache of domain and group names, with the same lifetime as other lookup results.
 #[derive(Debug)]
 pub(super) struct Names {
     lifetime: Duration,
@@ -20,15 +20,15 @@ pub(super) struct Names {
 
 #[derive(Debug)]
 struct Known {
-    /// The short names of the domains, by their distinguished names.
+    /// Expiry time and short domain names by DN.
     domains: Option<(Moment, Arc<BTreeMap<String, String>>)>,
-    /// The names of groups; none of those that are not found.
+    /// Expiry time and names by group SID; `None` if the group was not found.
     groups: LruCache<Sid, (Moment, Option<Arc<GroupName>>)>,
-    /// Counts how often everything was forgotten: what was asked before that is not kept.
+    /// Incremented when the cache is cleared, so that results of earlier lookups are not cached.
     generation: u64,
 }
 
-/// The two names of a group.
+/// The short and the domain-qualified name of a group.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GroupName {
     /// `name`, as in `sAMAccountName`.
@@ -37,9 +37,9 @@ pub(super) struct GroupName {
     full: Option<String>,
 }
 
-/// Groups whose names are kept.
+/// Capacity of the group name cache.
 const GROUPS: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
-/// Groups that are asked for at once.
+/// Maximum number of SIDs per LDAP search.
 const GROUPS_OF_A_QUESTION: usize = 100;
 
 impl Names {
@@ -62,7 +62,7 @@ impl Names {
 }
 
 impl LdapDirectory {
-    /// `DOMAIN\name` of a user or group, or `name` when nobody knows the domain's short name.
+    /// Returns `DOMAIN\name` for a user or group, or only `name` if the domain's short name is unknown.
     pub(super) async fn account_name(&self, entry: &Entry) -> Result<String, Unavailable> {
         let name = entry.text("sAMAccountName")?;
         let name = name.ok_or_else(|| entry.damaged("sAMAccountName", "is missing, or may not be read"))?;
@@ -70,7 +70,7 @@ impl LdapDirectory {
         Ok(full_name(entry, name, None, &domains).unwrap_or_else(|| name.to_owned()))
     }
 
-    /// What groups are called, by both of their names.
+    /// Returns the short and the domain-qualified name of each group.
     pub(super) async fn group_names(&self, sids: &[Sid]) -> Result<Vec<String>, Unavailable> {
         let now = self.servers.clock().now();
         let (mut found, mut missing) = (BTreeMap::new(), Vec::new());
@@ -98,11 +98,11 @@ impl LdapDirectory {
         Ok(names.flat_map(|name| std::iter::once(&name.short).chain(&name.full)).cloned().collect())
     }
 
-    /// What users, groups and computers are called, as `DOMAIN\name` where the domain's short name is known; those that the
-    /// directory has, and those that every domain knows.
+    /// Resolves the SIDs of users, groups, computers and well-known principals to names, as `DOMAIN\name` if the
+    /// domain's short name is known.
     ///
     /// # Errors
-    /// The directory can't say.
+    /// Fails if the directory is unavailable.
     pub async fn names_of(&self, sids: &[Sid]) -> Result<BTreeMap<Sid, String>, Unavailable> {
         const WELL_KNOWN: [(&str, &str); 4] = [
             ("S-1-1-0", "Everyone"),
@@ -140,18 +140,18 @@ impl LdapDirectory {
         Ok(named)
     }
 
-    /// The short names of the domains of the forest (`crossRef`, MS-ADTS 6.1.1.2.1.1).
+    /// Returns the short names of the forest's domains (`crossRef`, MS-ADTS 6.1.1.2.1.1).
     pub(super) async fn domains(&self) -> Result<Arc<BTreeMap<String, String>>, Unavailable> {
         let now = self.servers.clock().now();
         let (known, generation) = self.names.with(|known| (known.domains.clone(), known.generation));
         if let Some((_, domains)) = known.filter(|(until, _)| *until > now) {
             return Ok(domains);
         }
-        // The root of a server's tree has no name.
+        // The root DSE has the empty DN.
         let root = self.object("", &["configurationNamingContext"]).await?;
         let context = root.text("configurationNamingContext")?;
         let context = context.ok_or_else(|| Unavailable {
-            reason: "the server does not say what its configurationNamingContext is: is it Active Directory?"
+            reason: "the server reports no configurationNamingContext; check that it is an Active Directory server"
                 .to_owned(),
         })?;
         let base = &format!("CN=Partitions,{context}");
@@ -174,14 +174,14 @@ impl LdapDirectory {
     }
 }
 
-/// `DOMAIN\name`, when the domain's short name is known.
+/// Returns `DOMAIN\name`, or `None` if the domain's short name is unknown.
 pub(super) fn full_name(
     entry: &Entry,
     name: &str,
     sid: Option<&Sid>,
     domains: &BTreeMap<String, String>,
 ) -> Option<String> {
-    /// S-1-5-32: what every Windows machine has of its own.
+    /// Prefix of S-1-5-32, the BUILTIN domain of every Windows machine.
     const BUILTIN: [u8; 8] = [0, 0, 0, 0, 0, 5, 32, 0];
     let is_builtin = sid.is_some_and(|sid| sid.as_wire().get(2..10) == Some(&BUILTIN[..]));
     if is_builtin {
@@ -191,7 +191,7 @@ pub(super) fn full_name(
     Some(format!("{domain}\\{name}"))
 }
 
-/// A SID of an attribute.
+/// Parses an attribute value as a SID.
 pub(super) fn sid_of(entry: &Entry, attribute: &str, value: &bytes::Bytes) -> Result<Sid, Damaged> {
     Sid::from_wire(value.clone()).ok_or_else(|| entry.damaged(attribute, "is not a SID"))
 }

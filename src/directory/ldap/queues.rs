@@ -20,16 +20,16 @@ const ATTRIBUTES: [&str; 8] = [
     "nTSecurityDescriptor",
 ];
 
-/// UTF-16 units of a queue's name that its object is called by when the name is longer than fits; behind them are a dash
-/// and eight letters made of the whole name, and what is left of it is in an attribute (MS-MQDSSM 3.1.6.1.2.5).
+/// UTF-16 units of a long queue name that stay in its `cn`. They are followed by a dash and an eight-digit hash of the
+/// full name; the rest is in `mSMQQueueNameExt` (MS-MQDSSM 3.1.6.1.2.5).
 const FRONT: usize = 55;
-/// A dash and eight letters.
+/// Length of the hash suffix: a dash and eight digits.
 const HASH: usize = 1 + 8;
-/// What an object can be called by.
+/// Maximum length of a `cn`, in UTF-16 units.
 const WHOLE: usize = FRONT + HASH;
 
 impl LdapDirectory {
-    /// The queue of `PUBLIC=guid`.
+    /// Looks up the queue of a `PUBLIC=guid` format name.
     pub(super) async fn find_queue(&self, guid: Guid) -> Answer<Queue> {
         let filter = filter::and(&[filter::class("mSMQQueue"), filter::bytes("objectGUID", &guid.to_wire())]);
         let base = &self.servers.config().base_dn;
@@ -40,7 +40,7 @@ impl LdapDirectory {
         }
     }
 
-    /// The queue of a path name. Private queues are in no directory.
+    /// Looks up a queue by path name. Private queues are never in Active Directory.
     pub(super) async fn find_queue_at(&self, path: &PathName) -> Answer<Queue> {
         let QueuePath::Public { name, suffix: None } = &path.queue else { return Ok(None) };
         let Some(manager) = self.queue_manager_named(&path.machine).await? else { return Ok(None) };
@@ -67,10 +67,11 @@ impl LdapDirectory {
     }
 }
 
-/// The queue of an object (MS-MQDSSM 3.1.6.11.2).
+/// Builds a `Queue` from its directory object (MS-MQDSSM 3.1.6.11.2).
 fn queue(entry: &Entry) -> Result<Queue, Unavailable> {
     let machine = dn::parent(&entry.dn).and_then(dn::parent).and_then(dn::own_name);
-    let machine = machine.ok_or_else(|| Unavailable { reason: format!("{} is in no computer", Visible(&entry.dn)) })?;
+    let machine = machine
+        .ok_or_else(|| Unavailable { reason: format!("{} is not inside a computer object", Visible(&entry.dn)) })?;
     let path = PathName { machine, queue: QueuePath::Public { name: queue_name(entry)?, suffix: None } };
     let flag = |name| flag(entry, name);
     let privacy = match entry.number("mSMQPrivacyLevel")? {
@@ -89,12 +90,13 @@ fn queue(entry: &Entry) -> Result<Queue, Unavailable> {
         is_transactional: Some(flag("mSMQTransactional")?),
         authenticate: Some(flag("mSMQAuthenticate")?),
         privacy,
-        // 0xFFFFFFFF is no limit, in the directory's signed numbers -1.
+        // 0xFFFFFFFF means unlimited; the directory stores it as -1.
         quota_kib: quota.and_then(|quota| u32::try_from(quota).ok()).filter(|quota| *quota != u32::MAX),
     })
 }
 
-/// Who may send. A descriptor that may not be read says nothing; one that is damaged lets nobody in, and says why.
+/// Returns the queue's access list for sending. Fails if the descriptor may not be read; a damaged one yields a list
+/// that denies all senders and gives the reason.
 fn access(entry: &Entry) -> Result<AccessList, Unavailable> {
     const ATTRIBUTE: &str = "nTSecurityDescriptor";
     let value = entry.value(ATTRIBUTE)?.ok_or_else(|| entry.damaged(ATTRIBUTE, "may not be read"))?;
@@ -103,23 +105,24 @@ fn access(entry: &Entry) -> Result<AccessList, Unavailable> {
     }))
 }
 
-/// `mSMQAuthenticate` and `mSMQTransactional` are numbers in MS-MQDSSM and truth values in the schema (MS-ADA2).
+/// Reads a flag attribute. `mSMQAuthenticate` and `mSMQTransactional` are numbers in MS-MQDSSM but booleans in the
+/// schema (MS-ADA2), so both forms are accepted.
 fn flag(entry: &Entry, name: &str) -> Result<bool, Damaged> {
     match entry.text(name)? {
         None | Some("FALSE" | "0") => Ok(false),
         Some("TRUE" | "1") => Ok(true),
-        Some(_) => Err(entry.damaged(name, "is no truth value")),
+        Some(_) => Err(entry.damaged(name, "is not a boolean")),
     }
 }
 
-/// The queue's name, put together from the two places where it is (MS-MQDSSM 3.1.6.11.2.1).
+/// Reassembles a queue's name from `cn` and `mSMQQueueNameExt` (MS-MQDSSM 3.1.6.11.2.1).
 fn queue_name(entry: &Entry) -> Result<String, Damaged> {
     let name = entry.text("cn")?.map(str::to_owned).or_else(|| dn::own_name(&entry.dn));
     let name = name.ok_or_else(|| entry.damaged("cn", "is missing"))?;
     let extension = entry.text("mSMQQueueNameExt")?.unwrap_or_default();
     let units = name.encode_utf16().count();
     let mut name = name;
-    // What was escaped on the way in counted when it was cut: then the object's name has fewer than its 64 units.
+    // Escape characters counted when the name was truncated, so a truncated `cn` may be shorter than 64 units.
     if units == WHOLE || !extension.is_empty() {
         name = front_of(&name, units.saturating_sub(HASH));
     }
@@ -128,7 +131,7 @@ fn queue_name(entry: &Entry) -> Result<String, Damaged> {
     Ok(name)
 }
 
-/// How the object of a queue begins whose name does not fit. `None` when it does.
+/// Returns the `cn` prefix for a queue name that is too long for a `cn`, or `None` if it fits.
 fn front(name: &str) -> Option<String> {
     const ESCAPED: [char; 6] = ['\n', '/', '#', '>', '<', '='];
     let mut escaped = String::with_capacity(name.len());
@@ -146,7 +149,7 @@ fn front(name: &str) -> Option<String> {
     Some(front)
 }
 
-/// The first so many UTF-16 units, without half a character at the end.
+/// Returns the first `units` UTF-16 units, without splitting a character.
 fn front_of(text: &str, units: usize) -> String {
     let mut left = units;
     let fits = |letter: &char| {
@@ -174,7 +177,7 @@ mod tests {
         let entry =
             Entry::of(DN, &[("cn", &[cn.as_bytes()]), ("mSMQQueueNameExt", &[long.get(55..).unwrap().as_bytes()])]);
         assert_eq!(queue_name(&entry).unwrap(), long);
-        // What has to be escaped takes a place more.
+        // Each escaped character takes one more unit.
         let escaped = format!("{}{}", "a/".repeat(15), "b".repeat(40));
         let cut = super::front(&escaped).unwrap();
         assert_eq!(cut, escaped.get(..40).unwrap());
@@ -194,7 +197,7 @@ mod tests {
             &[
                 ("objectGUID", &[&guid.to_wire()]),
                 ("cn", &[b"Orders"]),
-                // No DACL: everyone may.
+                // Without a DACL, everyone may send.
                 ("nTSecurityDescriptor", &[&[1, 0, 0, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]]),
             ],
         );

@@ -1,4 +1,4 @@
-//! Reading and writing what this queue manager has in the directory, for `directory register` and `verify`.
+//! Reads and writes this queue manager's directory objects, for `directory register` and `verify`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::config::{LdapConfig, LdapUri};
 use crate::directory::registration::{Attribute, Change, Found, Object, child, computer_account};
 use crate::mqqb::wire::Guid;
 
-/// A connection of somebody who may look, and maybe change. Nothing of it is cached, and nothing is tried twice.
+/// An LDAP connection for reading and changing registrations. It has no cache and does not retry.
 #[derive(Debug)]
 pub struct Registrar {
     connection: Connection,
@@ -19,10 +19,10 @@ pub struct Registrar {
 }
 
 impl Registrar {
-    /// Logs in at the first server that lets us.
+    /// Logs in to the first server that accepts the login.
     ///
     /// # Errors
-    /// What each of them said.
+    /// Returns the errors of all servers that were tried.
     pub async fn open(config: LdapConfig) -> Result<Self, String> {
         let config = Arc::new(config);
         let mut reasons = Vec::new();
@@ -32,7 +32,7 @@ impl Registrar {
                 Err(failure) => {
                     let is_login = failure.kind == FailureKind::Login;
                     reasons.push(failure.reason);
-                    // The account is the same at all of them, and may be locked after a few tries.
+                    // All servers share the account, and repeated failures may lock it.
                     if is_login {
                         break;
                     }
@@ -42,33 +42,33 @@ impl Registrar {
         Err(reasons.join("; "))
     }
 
-    /// Who answers.
+    /// Returns the URI of the connected server.
     pub const fn server(&self) -> &LdapUri {
         self.connection.server()
     }
 
-    /// What to say when no user and no machine is found.
+    /// Returns the warning to show if no users or machines are found below the base DN.
     pub fn nothing_below_base(&self) -> String {
         nothing_below(&self.base)
     }
 
-    /// The distinguished name of the computer with this name.
+    /// Returns the distinguished name of the computer with this name.
     pub async fn computer_named(&self, name: &str) -> Result<Option<String>, String> {
         let filter = filter::and(&[filter::class("computer"), filter::text("sAMAccountName", &computer_account(name))]);
         let found = self.search(&self.base, Scope::Subtree, &filter, &["sAMAccountName"], false).await?;
         match &found[..] {
             [] => Ok(None),
             [entry] => Ok(Some(entry.dn.clone())),
-            _ => Err(format!("there are several computers {}: say which with --computer-dn", computer_account(name))),
+            _ => Err(format!("there are several computers {}: select one with --computer-dn", computer_account(name))),
         }
     }
 
-    /// The sites of the forest by name.
+    /// Returns the name and GUID of each site in the forest.
     pub async fn sites(&self) -> Result<Vec<(String, Guid)>, String> {
         let root = self.search("", Scope::Base, &filter::class("*"), &["configurationNamingContext"], false).await?;
         let context = root.first().and_then(|root| root.values("configurationNamingContext").first());
         let context = context.and_then(|value| std::str::from_utf8(value).ok());
-        let context = context.ok_or("the server does not say where the sites are (configurationNamingContext)")?;
+        let context = context.ok_or("cannot find the sites: the server reports no configurationNamingContext")?;
         let base = format!("CN=Sites,{context}");
         let found = self.search(&base, Scope::OneLevel, &filter::class("site"), &["cn", "objectGUID"], false).await?;
         let site = |entry: &Entry| {
@@ -79,14 +79,14 @@ impl Registrar {
         Ok(found.iter().filter_map(site).collect())
     }
 
-    /// How many users and computers have a registered certificate.
+    /// Counts the users and computers that have a registered certificate.
     pub async fn signers(&self) -> Result<usize, String> {
         let filter = filter::and(&[filter::class("user"), "(mSMQDigests=*)".to_owned()]);
         // "No attributes" (RFC 4511, 4.5.1.8).
         self.search(&self.base, Scope::Subtree, &filter, &["1.1"], false).await.map(|found| found.len())
     }
 
-    /// What there is of a computer.
+    /// Reads a computer object, its queue manager and its queues.
     pub async fn find(&self, computer_dn: &str) -> Result<Found, String> {
         let computer = self.object(computer_dn).await?;
         let manager = self.object(&child("msmq", computer_dn)).await?;
@@ -100,7 +100,7 @@ impl Registrar {
         Ok(Found { computer, manager, queues: queues.iter().map(object).collect() })
     }
 
-    /// Makes a change.
+    /// Applies one change to the directory.
     pub async fn apply(&self, change: &Change) -> Result<(), String> {
         let outcome = match change {
             Change::Add { object, .. } => {
@@ -117,7 +117,8 @@ impl Registrar {
         outcome.map_err(|failure| failure.reason)
     }
 
-    /// One object, by its name: by a search below the base, whose answer is empty when there is none.
+    /// Reads one object by DN. Searches below the base, so that a missing object gives an empty result instead of an
+    /// error.
     async fn object(&self, dn: &str) -> Result<Option<Object>, String> {
         let filter = filter::text("distinguishedName", dn);
         let found = self.search(&self.base, Scope::Subtree, &filter, &Found::ATTRIBUTES, false).await?;

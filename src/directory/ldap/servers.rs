@@ -12,24 +12,24 @@ use crate::config::{LdapConfig, LdapUri, Password, PasswordSource};
 use crate::mqqb::Moment;
 use crate::net::Clock;
 
-/// The servers of a directory: one connection to the first of them that answers, made when it is needed.
+/// Failover among a directory's servers: keeps one connection, opened on demand to the first server that responds.
 ///
-/// A server that fails is passed over for a while, and then taken again in the order of the configuration. While none
-/// answers nobody waits for one: the last failure is the answer until the next attempt is due.
+/// A failed server is skipped for a while and then retried in configuration order. While all are down, lookups fail
+/// immediately with the last error until the next attempt is due.
 #[derive(Debug)]
 pub(super) struct Servers {
     config: Arc<LdapConfig>,
     clock: Clock,
     state: Mutex<State>,
-    /// What came of the last question. Whoever wants to know it must not wait for one that is being asked.
+    /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
     reach: std::sync::Mutex<Reach>,
-    /// The login that was refused last. Held during each attempt: the accounts are those of all servers, and what one of
-    /// them refuses no other one is asked. Whoever needs `state` as well takes that first.
+    /// The last refused login. Locked during each attempt, because all servers share the account and a refused login
+    /// must not be retried on another. Lock order: `state` first.
     logins: Mutex<Option<RefusedLogin>>,
     last_read: std::sync::Mutex<LastRead>,
 }
 
-/// Covers the time in which the password file is missing or invalid, as during a rotation.
+/// The last valid password, used while the password file is missing or invalid, as during a rotation.
 #[derive(Debug)]
 struct LastRead {
     password: Option<Password>,
@@ -39,49 +39,49 @@ struct LastRead {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The connection that is used, with the place of its server.
+    /// The active connection and the index of its server.
     current: Option<(usize, Arc<Connection>)>,
-    /// Until when a server is passed over, by its place.
+    /// For each server, the time until which it is skipped.
     passed_over: Vec<Moment>,
-    /// Why there is no connection.
+    /// The current back-off, if no server could be reached.
     rest: Option<Rest>,
-    /// Attempts in a row in which no server answered.
+    /// Consecutive attempts in which no server responded.
     failures: u32,
 }
 
-/// No attempt is made for a while.
+/// A back-off during which no connection is attempted, with the error to report.
 #[derive(Debug)]
 struct Rest {
     until: Moment,
     reason: String,
 }
 
-/// No login is tried for a while, at no server, but with another password.
+/// A refused login. It is not retried on any server before `until`, unless the password changes.
 #[derive(Debug)]
 struct RefusedLogin {
     until: Moment,
     reason: String,
-    /// What was refused: the file may have another one by now.
+    /// The refused password, for detecting a change of the password file.
     password: Password,
 }
 
-/// Why there is no connection to a server.
+/// Why connecting to an LDAP server failed.
 #[derive(Debug)]
 enum NotOpened {
-    /// This server does not answer; another one may.
+    /// This server failed; another one may work.
     Failed(Failure),
-    /// The login was refused, now.
+    /// The server refused the login.
     Refused(String),
-    /// It was refused before, and is not tried again yet.
+    /// The login was refused earlier, and its back-off has not expired.
     Resting(String),
 }
 
-/// A server that failed is passed over for so long when there are others.
+/// How long a failed server is skipped in favor of the others.
 const PASSED_OVER: Duration = Duration::from_secs(60);
-/// After the first attempt that failed; each further one doubles it.
+/// Initial back-off after a failed attempt; doubles with each further failure.
 const FIRST_REST: Duration = Duration::from_secs(2);
 const LONGEST_REST: Duration = Duration::from_secs(30);
-/// After a refused login. Domains lock an account after some of them, which would keep everybody out who uses it.
+/// Back-off after a refused login. Domains lock an account after several failures, which would affect all of its users.
 const REST_AFTER_LOGIN: Duration = Duration::from_mins(5);
 
 impl Servers {
@@ -107,7 +107,7 @@ impl Servers {
         self.clock
     }
 
-    /// Forgets what failed: the next attempt is due at once.
+    /// Clears all back-offs, so that the next attempt is made immediately.
     pub(super) async fn wake(&self) {
         let mut state = self.state.lock().await;
         state.rest = None;
@@ -116,7 +116,7 @@ impl Servers {
         *self.logins.lock().await = None;
     }
 
-    /// Asks. A connection that proves to be of no use is replaced once.
+    /// Runs a search. If the connection fails, retries once on a new one.
     pub(super) async fn search(self: &Arc<Self>, search: &Search<'_>) -> Result<Vec<Entry>, Unavailable> {
         let mut is_second = false;
         loop {
@@ -142,7 +142,7 @@ impl Servers {
         }
     }
 
-    /// Whether it can be asked.
+    /// Returns the directory's reachability as of the last request.
     pub(super) fn reach(&self) -> Reach {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -152,7 +152,7 @@ impl Servers {
         *self.reach.lock().unwrap_or_else(PoisonError::into_inner) = Reach::Reachable { server };
     }
 
-    /// It could not be asked: since now, or still.
+    /// Records that the directory is unreachable, keeping the start time of an ongoing outage.
     fn missed(&self, reason: &str) {
         let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
         let since = match *reach {
@@ -162,12 +162,12 @@ impl Servers {
         *reach = Reach::Unreachable { since, reason: reason.to_owned() };
     }
 
-    /// The server that answers now.
+    /// Returns the URI of the active server, connecting if necessary.
     pub(super) async fn current(self: &Arc<Self>) -> Result<LdapUri, Unavailable> {
         self.connection().await.map(|(_, connection)| connection.server().clone())
     }
 
-    /// Tries each server, and keeps the first connection that comes about. After a refused login no other one is tried.
+    /// Tries each server and keeps the first successful connection. Stops after a refused login.
     pub(super) async fn try_all(&self) -> Vec<(LdapUri, Result<(), String>)> {
         let mut state = self.state.lock().await;
         let (mut outcomes, mut reasons) = (Vec::new(), Vec::new());
@@ -195,7 +195,7 @@ impl Servers {
         outcomes
     }
 
-    /// The connection that there is, or a new one. Whoever comes meanwhile waits for the same attempt.
+    /// Returns the active connection or opens a new one. Concurrent callers wait for the same attempt.
     async fn connection(self: &Arc<Self>) -> Result<(usize, Arc<Connection>), Unavailable> {
         let mut state = self.state.lock().await;
         if let Some((place, connection)) = state.current.as_ref().filter(|(_, connection)| !connection.is_closed()) {
@@ -245,13 +245,13 @@ impl Servers {
         };
         tracing::warn!(
             event = "directory_unreachable", reason = %reasons, wait_s = wait.as_secs(),
-            "no server of the directory can be asked; messages whose senders have to be looked up wait"
+            "no directory server is reachable; messages that need a sender lookup are held"
         );
         self.missed(&reasons);
         Err(Unavailable { reason: reasons })
     }
 
-    /// Connects and logs in, unless this very login was refused a while ago, wherever that was. One at a time.
+    /// Connects and logs in, unless any server recently refused this password. Attempts are serialized.
     async fn open(&self, server: &LdapUri) -> Result<Connection, NotOpened> {
         let mut refused = self.logins.lock().await;
         let password = self.password().await.map_err(|why| {
@@ -261,12 +261,12 @@ impl Servers {
         if let Some(refused) = refused.as_ref().filter(|refused| refused.until > now && refused.password == password) {
             return Err(NotOpened::Resting(refused.reason.clone()));
         }
-        // It logs in with what was read here, and not with what the file has a moment later.
+        // Pass the password that was just read, in case the file changes before the bind.
         let config =
             LdapConfig { password: PasswordSource::Given(password.clone()), ..LdapConfig::clone(&self.config) };
         match Connection::open(server, &Arc::new(config)).await {
             Ok(connection) => {
-                tracing::info!(event = "directory_connected", server = %server, "the directory is connected");
+                tracing::info!(event = "directory_connected", server = %server, "connected to the directory");
                 *refused = None;
                 Ok(connection)
             }
@@ -279,7 +279,7 @@ impl Servers {
         }
     }
 
-    /// The password in the file, or the previous one while the file is unusable.
+    /// Returns the password from the file, or the previous one while the file is unusable.
     async fn password(&self) -> Result<Password, String> {
         let read = self.read_password().await;
         let mut last = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
@@ -302,7 +302,7 @@ impl Servers {
         Ok(password)
     }
 
-    /// What is in the file now, within the time that a connection may take.
+    /// Reads the password file within the connect timeout.
     async fn read_password(&self) -> Result<Password, String> {
         let config = Arc::clone(&self.config);
         let read = tokio::task::spawn_blocking(move || config.password.read());
@@ -313,11 +313,11 @@ impl Servers {
         }
     }
 
-    /// Lets a connection go that is of no use. A server that never answered a question, or not in time, is passed over.
+    /// Drops a failed connection. Skips its server for a while if it timed out or never answered a search.
     async fn give_up(&self, place: usize, connection: &Arc<Connection>, failure: &Failure) {
         let mut state = self.state.lock().await;
         if state.current.as_ref().is_some_and(|(_, current)| Arc::ptr_eq(current, connection)) {
-            tracing::warn!(event = "directory_lost", reason = %failure.reason, "the connection to the directory is given up");
+            tracing::warn!(event = "directory_lost", reason = %failure.reason, "the connection to the directory failed");
             state.current = None;
         }
         if failure.kind == FailureKind::Slow || !connection.has_answered.load(Ordering::Relaxed) {
@@ -325,7 +325,7 @@ impl Servers {
         }
     }
 
-    /// Tries the servers before the one that is used, when they were passed over long enough. Nobody waits for that.
+    /// Retries the preferred servers in the background once their skip time has expired.
     fn go_back_when_due(self: &Arc<Self>, state: &mut State, current: usize) {
         let now = self.clock.now();
         let due = |(place, until): (usize, &Moment)| (place < current && *until <= now).then_some(place);
@@ -346,12 +346,13 @@ impl Servers {
                         return;
                     }
                     Err(NotOpened::Failed(Failure { reason, .. })) => tracing::debug!(
-                        event = "directory_unreachable", reason = %reason, "a server is still passed over"
+                        event = "directory_unreachable", reason = %reason, "a preferred directory server is still unreachable"
                     ),
                     Err(NotOpened::Refused(reason)) => {
                         tracing::warn!(
                             event = "directory_unreachable", reason = %reason, wait_s = REST_AFTER_LOGIN.as_secs(),
-                            "a server that is back refuses the login; until another password is there no login is tried for a while"
+                            "a preferred directory server refused the login; logins are paused for a while or \
+                             until the password changes"
                         );
                         return;
                     }
@@ -369,7 +370,7 @@ impl State {
         }
     }
 
-    /// All servers as they are configured, those that are passed over last.
+    /// Returns the server indexes in configuration order, with skipped servers last.
     fn order(&self, now: Moment) -> Vec<usize> {
         let mut order: Vec<usize> = (0..self.passed_over.len()).collect();
         order.sort_by_key(|&place| (self.passed_over.get(place).is_some_and(|until| *until > now), place));

@@ -4,42 +4,43 @@ use super::{LdapDirectory, filter};
 use crate::config::LdapUri;
 use crate::config::problem::Visible;
 
-/// What there is in the directory, as far as it can be read.
+/// Counts of the MSMQ objects that the configured account can read in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survey {
-    /// The server that was asked.
+    /// The server that was queried.
     pub server: LdapUri,
-    /// Users and computers with certificates.
+    /// Number of users and computers with registered certificates.
     pub users: usize,
-    /// Queue managers.
+    /// Number of queue managers.
     pub machines: usize,
-    /// Public queues.
+    /// Number of public queues.
     pub queues: usize,
-    /// Whether there is a queue manager for a computer of our name.
+    /// Whether a queue manager is registered under this bridge's computer name.
     pub is_registered: bool,
 }
 
 impl Survey {
-    /// What to say when nobody is there that a bridge could look up; `None` when there is somebody.
+    /// Returns a warning if neither users nor machines were found.
     pub fn warning(&self, base_dn: &str) -> Option<String> {
         (self.users == 0 && self.machines == 0).then(|| nothing_below(base_dn))
     }
 }
 
-/// A new domain has none either, and a wrong base never will.
+/// Formats the warning for an empty result, which is normal in a new domain but may also mean a wrong base DN.
 pub(super) fn nothing_below(base_dn: &str) -> String {
     format!(
-        "this login finds neither users with certificates nor machines with MSMQ below base_dn {}: if the domain has them, base_dn is \
-         the wrong one, or this account may not read them",
+        "this login finds neither users with certificates nor machines with MSMQ below base_dn {}: if the \
+         domain has them, check base_dn and the account's read permissions",
         Visible(base_dn)
     )
 }
 
 impl LdapDirectory {
-    /// Logs in, looks whether the base can be read, and counts. `own_name` is our computer name.
+    /// Logs in, checks that the base DN is readable, and counts the MSMQ objects. `own_name` is this bridge's computer
+    /// name.
     ///
     /// # Errors
-    /// What keeps the directory from being of use.
+    /// Fails if the directory is unavailable or the base DN cannot be read.
     pub async fn survey(&self, own_name: &str) -> Result<Survey, Unavailable> {
         let server = self.servers.current().await?;
         self.object(&self.servers.config().base_dn, &["objectClass"]).await?;

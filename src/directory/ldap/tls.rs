@@ -1,5 +1,5 @@
-//! What TLS trusts: the authorities of a file, or those of the system. There is no way around the check of the
-//! server's certificate and name.
+//! TLS for LDAP. Trusts the certificate authorities of a file or of the system. Verification of the server's
+//! certificate and name cannot be disabled.
 
 use std::io;
 use std::path::Path;
@@ -14,10 +14,11 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::files;
 
-/// Reads the authorities, which may be renewed while the bridge runs. Blocks.
+/// Builds the TLS configuration. Reads the CA certificates on each call, so that they can be renewed at run time.
+/// Blocks on file I/O.
 ///
 /// # Errors
-/// A sentence about them.
+/// Fails if no usable CA certificate can be loaded.
 pub(super) fn client(ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, String> {
     let roots = match ca_file {
         Some(file) => of_file(file).map_err(|why| format!("{} {why}", file.display()))?,
@@ -29,10 +30,10 @@ pub(super) fn client(ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, String
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// Begins TLS with the server that has this name, or address.
+/// Performs the TLS handshake with `host`, a DNS name or IP address.
 ///
 /// # Errors
-/// What is wrong with its certificate, or with the connection.
+/// Fails if the server's certificate is invalid or the connection breaks.
 pub(super) async fn begin<S>(stream: S, host: &str, config: Arc<ClientConfig>) -> io::Result<TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -46,8 +47,8 @@ fn of_file(file: &Path) -> Result<RootCertStore, String> {
     let pem = files::read_bytes(file, MAX_FILE_SIZE)?;
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(&pem) {
-        let certificate = certificate.map_err(|error| format!("holds a faulty certificate: {error}"))?;
-        roots.add(certificate).map_err(|error| format!("holds a certificate that is of no use: {error}"))?;
+        let certificate = certificate.map_err(|error| format!("holds an invalid certificate: {error}"))?;
+        roots.add(certificate).map_err(|error| format!("holds an unusable certificate: {error}"))?;
     }
     if roots.is_empty() {
         return Err("holds no certificate in PEM".to_owned());
@@ -60,7 +61,7 @@ fn of_system() -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     let (added, _) = roots.add_parsable_certificates(found.certs);
     if added == 0 {
-        return Err("the system has no certificates of authorities; write tls.ca_file".to_owned());
+        return Err("the system has no CA certificates; set tls.ca_file".to_owned());
     }
     Ok(roots)
 }

@@ -10,8 +10,8 @@ use crate::config::problem::Visible;
 use crate::mqqb::wire::Sid;
 
 impl LdapDirectory {
-    /// The user whom a filter finds (MS-MQDSSM 3.1.6.4.6). Computers are users, too: services without an account of their
-    /// own send as their computer.
+    /// Looks up the user that matches `filter` (MS-MQDSSM 3.1.6.4.6). Computers count as users, because services
+    /// without their own account send as the computer.
     pub(super) async fn find_user(&self, filter: String) -> Answer<User> {
         const ATTRIBUTES: [&str; 3] = ["objectSid", "sAMAccountName", "mSMQSignCertificates"];
         let found = self.below_base(&filter::and(&[filter::class("user"), filter.clone()]), &ATTRIBUTES).await?;
@@ -26,13 +26,13 @@ impl LdapDirectory {
         Ok(Some(Arc::new(User { sid, name, groups, group_sids, certificates, has_damaged_certificates })))
     }
 
-    /// The groups that a user is in, directly or by other groups (`tokenGroups`, MS-ADTS 3.1.1.4.5.19): only the object
-    /// itself gives them.
+    /// Returns a user's direct and nested groups (`tokenGroups`, MS-ADTS 3.1.1.4.5.19), which only a base search on the
+    /// object returns.
     async fn group_sids(&self, dn: &str) -> Result<Vec<Sid>, Unavailable> {
         const ATTRIBUTE: &str = "tokenGroups";
         let entry = self.object(dn, &[ATTRIBUTE]).await?;
         let sids = entry.values(ATTRIBUTE);
-        // Everybody is in a primary group.
+        // Every user has a primary group, so an empty list means that access was denied.
         if sids.is_empty() {
             let reason = format!("the groups of {} ({ATTRIBUTE}) may not be read", Visible(dn));
             return Err(Unavailable { reason });
@@ -41,11 +41,11 @@ impl LdapDirectory {
     }
 }
 
-/// The certificates that are registered for a user or a computer, and whether some of that is damaged. What is damaged does
-/// not count, and keeps nothing else from counting.
+/// Returns the registered certificates of a user or computer, and whether any part was damaged. Damaged entries are
+/// skipped.
 ///
-/// It makes nobody unknown either: users and computers write this themselves, and messages of somebody who can't be looked
-/// up stay with the machine that sends them, with all those of others behind them.
+/// Damage does not fail the lookup: users and computers write this attribute themselves, and a failed lookup would hold
+/// their messages on the sending machine, along with all messages queued behind them.
 pub(super) fn certificates(entry: &Entry) -> (Vec<Bytes>, bool) {
     const ATTRIBUTE: &str = "mSMQSignCertificates";
     let read = match entry.value(ATTRIBUTE) {
@@ -58,14 +58,14 @@ pub(super) fn certificates(entry: &Entry) -> (Vec<Bytes>, bool) {
     let (certificates, why) = match read {
         Ok(SignCertificates { certificates, damaged: 0 }) => return (certificates, false),
         Ok(SignCertificates { certificates, damaged }) => {
-            let why = format_args!("is damaged: certificates that can't be read, {damaged}");
+            let why = format_args!("is damaged: {damaged} unreadable certificate(s)");
             (certificates, entry.damaged(ATTRIBUTE, why))
         }
         Err(damaged) => (Vec::new(), damaged),
     };
     tracing::warn!(
         event = "directory_damaged", object = %Visible(&entry.dn), attribute = ATTRIBUTE, reason = %why,
-        "what can't be read of somebody's registered certificates does not count"
+        "ignoring damaged certificates of a user or computer"
     );
     (certificates, true)
 }

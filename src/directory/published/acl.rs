@@ -1,4 +1,4 @@
-//! The entries of an access list, as bytes say them (MS-DTYP 2.4.4, 2.4.5).
+//! Parses the binary form of an access control list (MS-DTYP 2.4.4, 2.4.5).
 
 use bytes::Bytes;
 
@@ -6,14 +6,14 @@ use super::security_descriptor::BadDescriptor;
 use super::{take, take_u32};
 use crate::mqqb::wire::{Guid, Sid};
 
-/// Octets of an ACL before its first entry.
+/// Size of the ACL header in bytes.
 const HEADER_SIZE: usize = 1 /* AclRevision */ + 1 /* Sbz1 */ + 2 /* AclSize */ + 2 /* AceCount */ + 2 /* Sbz2 */;
 /// `ACL_REVISION` and `ACL_REVISION_DS`.
 const REVISIONS: [u8; 2] = [0x02, 0x04];
-/// Octets of an entry before what its type says.
+/// Size of the header that all entry types share, in bytes.
 const ACE_HEADER_SIZE: usize = 1 /* AceType */ + 1 /* AceFlags */ + 2 /* AceSize */;
 
-/// One entry.
+/// An access control entry.
 #[derive(Debug)]
 pub(super) struct Ace {
     pub(super) flags: u8,
@@ -21,39 +21,39 @@ pub(super) struct Ace {
 }
 
 impl Ace {
-    /// `INHERIT_ONLY_ACE`: not for the object itself.
+    /// Returns whether `INHERIT_ONLY_ACE` is set: the entry does not apply to the object itself.
     pub(super) const fn is_inherit_only(&self) -> bool {
         self.flags & 0x08 != 0
     }
 
-    /// `INHERITED_ACE`: from an object above it.
+    /// Returns whether `INHERITED_ACE` is set: the entry comes from a parent object.
     pub(super) const fn is_inherited(&self) -> bool {
         self.flags & 0x10 != 0
     }
 }
 
-/// What an entry says.
+/// The type-specific content of an access control entry.
 #[derive(Debug)]
 pub(super) enum AceKind {
     /// Allows or denies rights.
     Access(Rights),
-    /// Something else, by its type.
+    /// Any other entry type, with its type code.
     Other(u8),
 }
 
-/// Rights that are allowed or denied.
+/// The rights that an entry allows or denies to a SID.
 #[derive(Debug)]
 pub(super) struct Rights {
     pub(super) is_denied: bool,
     pub(super) mask: u32,
-    /// The one part of the object, or the one right, that it is about.
+    /// The property or control access right to which the entry is limited.
     pub(super) object_type: Option<Guid>,
-    /// Its type, when it holds only under a condition (a "callback" entry).
+    /// The entry's type code if it is conditional (a "callback" entry).
     pub(super) conditional: Option<u8>,
     pub(super) sid: Sid,
 }
 
-/// Reads the entries of the ACL with which `bytes` begin.
+/// Parses the entries of the ACL at the start of `bytes`.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<Ace>, BadDescriptor> {
     let Some(([revision, _, s0, s1, c0, c1, _, _], _)) = bytes.split_first_chunk::<HEADER_SIZE>() else {
         return Err(BadDescriptor::ListCut);
@@ -67,7 +67,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Ace>, BadDescriptor> {
     (1..=count).map(|number| read_ace(&mut rest).ok_or(BadDescriptor::Entry { number })).collect()
 }
 
-/// The next entry. `None` when it is not what its size or its type says.
+/// Parses the next entry. Returns `None` if it does not match its declared size or type.
 fn read_ace(rest: &mut &[u8]) -> Option<Ace> {
     let ([code, flags, s0, s1], _) = rest.split_first_chunk::<ACE_HEADER_SIZE>()?;
     let size = usize::from(u16::from_le_bytes([*s0, *s1]));
@@ -92,13 +92,13 @@ fn read_kind(code: u8, mut content: &[u8]) -> Option<AceKind> {
     };
     let mask = take_u32(&mut content)?;
     let (object_type, content) = if has_object { split_object_type(content)? } else { (None, content) };
-    // What is behind the SID is a condition, or nothing.
+    // Any bytes after the SID are a condition or padding.
     let sid = read_sid(content)?;
     Some(AceKind::Access(Rights { is_denied, mask, object_type, conditional: is_conditional.then_some(code), sid }))
 }
 
-/// `Flags`, `ObjectType`, `InheritedObjectType`, and what is behind them; the last says who inherits, and is nothing to
-/// the object itself.
+/// Parses `Flags`, `ObjectType` and `InheritedObjectType`, and returns the object type and the remaining bytes.
+/// `InheritedObjectType` affects only child objects and is ignored.
 fn split_object_type(mut content: &[u8]) -> Option<(Option<Guid>, &[u8])> {
     let flags = take_u32(&mut content)?;
     let mut guid = |bit| if flags & bit == 0 { Some(&[][..]) } else { take(&mut content, 16) };
@@ -107,7 +107,7 @@ fn split_object_type(mut content: &[u8]) -> Option<(Option<Guid>, &[u8])> {
     Some((object_type.try_into().ok().map(Guid::from_wire), content))
 }
 
-/// The SID with which these bytes begin (MS-DTYP 2.4.2.2).
+/// Parses the SID at the start of `bytes` (MS-DTYP 2.4.2.2).
 pub(super) fn read_sid(bytes: &[u8]) -> Option<Sid> {
     let [0x01 /* Revision */, count, ..] = bytes else { return None };
     let size = 1 /* Revision */ + 1 /* SubAuthorityCount */ + 6 /* IdentifierAuthority */ + 4 * usize::from(*count);

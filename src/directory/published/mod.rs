@@ -1,11 +1,11 @@
-//! What MSMQ keeps in Active Directory, from the values of the attributes and back: pure functions, no I/O.
+//! Encodes and decodes the attribute values that MSMQ stores in Active Directory. No I/O.
 //!
-//! * [`read_sign_certificates`] — `mSMQSignCertificates` of a user or a computer: MQUSERSIGNCERTS (MS-MQMQ 2.2.21).
-//! * [`read_public_keys`] — `mSMQEncryptKey` of a queue manager: MQDSPUBLICKEYS (MS-MQMQ 2.2.2).
-//! * [`access_list`] — who may send to a queue, from its `nTSecurityDescriptor` (MS-DTYP 2.4.6).
+//! * [`read_sign_certificates`]: `mSMQSignCertificates` of a user or computer, MQUSERSIGNCERTS (MS-MQMQ 2.2.21).
+//! * [`read_public_keys`]: `mSMQEncryptKey` of a queue manager, MQDSPUBLICKEYS (MS-MQMQ 2.2.2).
+//! * [`access_list`]: a queue's send permissions, from its `nTSecurityDescriptor` (MS-DTYP 2.4.6).
 //!
-//! A bad entry among good ones loses only itself, as far as the lengths still make sense; of access lists, where a lost
-//! entry would let somebody in, the whole is refused.
+//! A damaged entry is skipped as long as the length fields are consistent. An access list is rejected as a whole
+//! instead, because a skipped entry could authorize a sender.
 
 mod acl;
 mod public_keys;
@@ -19,45 +19,45 @@ pub use sign_certificates::{
     write_sign_certificates,
 };
 
-/// A value that holds nothing that can be read.
+/// Error: an attribute value cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// It ends before it says how many entries it has.
-    #[error("{value} has {size} bytes, and {least} is the least")]
+    /// The value is shorter than its header.
+    #[error("{value} has {size} bytes; the minimum is {least}")]
     TooShort {
-        /// What it is, in the specification's words.
+        /// Name of the structure in the specification.
         value: &'static str,
-        /// Bytes that there are.
+        /// Actual size in bytes.
         size: usize,
-        /// Bytes that there have to be.
+        /// Minimum size in bytes.
         least: usize,
     },
-    /// It says of itself that it ends before its first entry.
-    #[error("{value} says that it has {said} bytes, and {least} is the least")]
+    /// The declared length is smaller than the header.
+    #[error("{value} declares a length of {said} bytes; the minimum is {least}")]
     Length {
-        /// What it is.
+        /// Name of the structure in the specification.
         value: &'static str,
-        /// Bytes that it says it has.
+        /// Declared size in bytes.
         said: u32,
-        /// Bytes that there have to be.
+        /// Minimum size in bytes.
         least: usize,
     },
-    /// It says that it has entries behind its end, so that nothing can be added.
-    #[error("{value} is damaged, and what is added to it could not be read")]
+    /// The declared entries extend past the end of the value, so no entry can be appended.
+    #[error("{value} is damaged, so an appended entry would be unreadable")]
     Damaged {
-        /// What it is.
+        /// Name of the structure in the specification.
         value: &'static str,
     },
 }
 
-/// The next number, little-endian.
+/// Consumes a little-endian `u32`.
 fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
     let (number, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(u32::from_le_bytes(*number))
 }
 
-/// The next bytes.
+/// Consumes `size` bytes.
 fn take<'a>(bytes: &mut &'a [u8], size: usize) -> Option<&'a [u8]> {
     let (taken, rest) = bytes.split_at_checked(size)?;
     *bytes = rest;
