@@ -1,8 +1,9 @@
-//! Who this queue manager is: a GUID that is made once, and the key that senders encrypt for.
+//! The queue manager's identity: a GUID that is generated once, and the key that senders encrypt for.
 //!
-//! Senders recognise a queue manager by its GUID, number their messages for it, and put it into the names of its
-//! private queues. A new GUID is a new machine, so that one is made only when there is none: a damaged file is an
-//! error. Files are written beside their place, synced, and linked into it; whoever comes second finds the first one's.
+//! Senders recognize a queue manager by its GUID, number their messages for it, and use it in the format names of its
+//! private queues. A new GUID means a new machine, so one is generated only if none exists; a damaged file is an error.
+//! Files are written under a temporary name, synced and then hard-linked, so the first of two concurrent processes
+//! wins.
 
 mod adoption;
 mod card;
@@ -34,125 +35,125 @@ pub use rotation::{Alone, Former, Retired, Rotated, RotationError, new_key_file}
 use certificate::CERTIFICATE_FILE;
 use files::{create_once, remove_leftovers, sync_directory};
 
-/// The file of the GUID in the state directory.
+/// Name of the file in the state directory that holds the GUID.
 pub const IDENTITY_FILE: &str = "identity";
-/// The file of the key in the state directory, when the configuration names none.
+/// Name of the key file in the state directory, used if the configuration names none.
 const KEY_FILE: &str = "qm.pem";
-/// The version of the identity file that is written, and the latest that is understood.
+/// The identity file format that this program writes, and the latest that it reads.
 const FORMAT: u32 = 1;
 
-/// Who this queue manager is.
+/// The GUID and private key of this queue manager.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The queue manager's identifier (`QueueManager.Identifier`, MS-MQDMPR 3.1.1.1).
     pub guid: Guid,
-    /// When it was made.
+    /// When the identity was created.
     pub created: Timestamp,
-    /// What opens bodies that were encrypted for it.
+    /// The private key that decrypts message bodies.
     pub key: PrivateKey,
-    /// Where that is kept.
+    /// Path of the private key file.
     pub key_file: PathBuf,
 }
 
-/// What [`Identity::open_or_create`] had to make.
+/// Which parts [`Identity::open_or_create`] created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Made {
-    /// The GUID.
+    /// Whether a new GUID was created.
     pub identity: bool,
-    /// The key.
+    /// Whether a new key was created.
     pub key: bool,
 }
 
-/// Why there is no identity. Each is a sentence with its remedy.
+/// Errors from loading or creating the identity and keys. The messages include a remedy where there is one.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// Nothing was made yet.
-    #[error("{} holds no identity yet; make it with: mqbridge init", .0.display())]
+    /// The state directory has no identity yet.
+    #[error("{} holds no identity yet; create it with: mqbridge init", .0.display())]
     Absent(PathBuf),
-    /// The state directory.
-    #[error("the state directory {} can't be made: {why}; make it and give it to the user that runs mqbridge", path.display())]
+    /// The state directory cannot be created.
+    #[error("the state directory {} can't be created: {why}; create it and make the user that runs mqbridge its owner", path.display())]
     StateDirectory {
-        /// The directory.
+        /// Path of the state directory.
         path: PathBuf,
-        /// What the operating system says.
+        /// The I/O error.
         why: io::Error,
     },
     /// A file can't be read.
     #[error("{} can't be read: {why}", path.display())]
     Read {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The I/O error.
         why: io::Error,
     },
     /// A file can't be written.
     #[error("{} can't be written: {why}", path.display())]
     Write {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The I/O error.
         why: io::Error,
     },
-    /// The identity file is there, but not what was written.
+    /// The identity file exists but is invalid.
     #[error(
-        "{} is damaged: {why}. Restore it from a backup: with a new identity every sender would take this for \
-         another machine",
+        "{} is damaged: {why}. Restore it from a backup: with a new identity, senders would treat the bridge as \
+         a different machine",
         path.display()
     )]
     Damaged {
-        /// The file.
+        /// Path of the identity file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the damage.
         why: String,
     },
-    /// A file with a private key is not there, not a key, too short or too long, or others can read it.
+    /// A private key file is missing, invalid or readable by other users, or the key has an unsupported length.
     #[error("{0}")]
     PrivateKey(String),
-    /// A key can't be made.
+    /// A key cannot be generated.
     #[error("{}: {why}", path.display())]
     Key {
-        /// The file.
+        /// Path of the intended key file.
         path: PathBuf,
-        /// What is wrong.
+        /// The error from generating or encoding the key.
         why: KeyError,
     },
-    /// A file that was to be made.
-    #[error("{} exists already and was not touched; name another file", .0.display())]
+    /// A file that should be created already exists.
+    #[error("{} exists already and was not changed; choose another file name", .0.display())]
     Exists(PathBuf),
-    /// A key that is published and named as one that is not.
+    /// The published key is also listed as a former key.
     #[error(
-        "{} is the key that is published, and no former one: remove it from keys.former_key_files, or name the new key in \
+        "{} is the published key, not a former one: remove it from keys.former_key_files, or set the new key in \
          [keys] first",
         .0.display()
     )]
     PublishedFormer(PathBuf),
-    /// More former keys than are tried.
+    /// There are more former keys than the limit allows.
     #[error(
-        "there are {count} former keys, those in {} and those of keys.former_key_files together, and at most {most} are \
-         tried; retire the oldest with: mqbridge key retire --former N",
+        "there are {count} former keys in {} and keys.former_key_files together, but at most {most} are \
+         allowed; retire the oldest with: mqbridge key retire --former N",
         state_dir.display(),
         most = Keyring::MAX_FORMER
     )]
     TooManyFormer {
-        /// Where some of them are.
+        /// The state directory, which holds some of the keys.
         state_dir: PathBuf,
-        /// How many.
+        /// Total number of former keys.
         count: usize,
     },
-    /// Somebody else is at it.
-    #[error("another mqbridge changes or reads the keys of {} just now; try again", .0.display())]
+    /// Another process holds the key lock.
+    #[error("another mqbridge process is using the keys in {}; try again", .0.display())]
     Busy(PathBuf),
-    /// The certificate that messages are signed with.
-    #[error("the certificate {} is of no use: {why}; make another with: mqbridge key new-cert", path.display())]
+    /// The signing certificate is unusable.
+    #[error("the certificate {} cannot be used: {why}; create a new one with: mqbridge key new-cert", path.display())]
     Certificate {
-        /// The file.
+        /// Path of the certificate file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         why: String,
     },
 }
 
-/// What the identity file holds.
+/// The TOML contents of the identity file.
 #[derive(Serialize, Deserialize)]
 struct IdentityFile {
     format: u32,
@@ -161,9 +162,9 @@ struct IdentityFile {
 }
 
 impl Identity {
-    /// Opens the identity in the state directory, making what is absent: the directory (0700), the GUID, and the key
-    /// unless `private_key_file` is given, which has to be there. `now` is written down as the time of making.
-    /// Repairs the modes of the bridge's files there, and logs that.
+    /// Opens the identity in the state directory and creates any missing part: the directory (0700), the GUID and the
+    /// key. A given `private_key_file` must already exist. `now` is recorded as the creation time. Also repairs and
+    /// logs the modes of the bridge's files.
     pub fn open_or_create<R: CryptoRng + ?Sized>(
         state_dir: &Path,
         private_key_file: Option<&Path>,
@@ -188,13 +189,13 @@ impl Identity {
             made.identity = create_once(state_dir, IDENTITY_FILE, text.as_bytes(), random)
                 .map_err(|why| IdentityError::Write { path: identity_file, why })?;
         }
-        // What counts is on the disk, whoever has put it there.
+        // Read it back: another process may have created the files first.
         let identity = Self::open(state_dir, private_key_file)?;
         remove_leftovers(state_dir, &[IDENTITY_FILE, KEY_FILE, CERTIFICATE_FILE]);
         Ok((identity, made))
     }
 
-    /// Opens the identity in the state directory and changes nothing.
+    /// Opens the identity in the state directory without modifying anything.
     pub fn open(state_dir: &Path, private_key_file: Option<&Path>) -> Result<Self, IdentityError> {
         let path = state_dir.join(IDENTITY_FILE);
         let text = match fs::read_to_string(&path) {
@@ -203,7 +204,7 @@ impl Identity {
                 return Err(IdentityError::Absent(state_dir.to_owned()));
             }
             Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-                return Err(IdentityError::Damaged { path, why: "it is not a text".to_owned() });
+                return Err(IdentityError::Damaged { path, why: "it is not valid UTF-8".to_owned() });
             }
             Err(why) => return Err(IdentityError::Read { path, why }),
         };
@@ -214,7 +215,7 @@ impl Identity {
     }
 }
 
-/// Whether a file of the state directory is the identity, a key or the certificate.
+/// Returns whether a file in the state directory is the identity, a key or the certificate.
 pub(crate) fn is_own_file(name: &str) -> bool {
     [IDENTITY_FILE, KEY_FILE, CERTIFICATE_FILE].contains(&name) || private_keys::former_number(name).is_some()
 }
@@ -250,12 +251,12 @@ fn parse_file(text: &str) -> Result<(Guid, Timestamp), String> {
     }
     let file: IdentityFile = toml::from_str(text).map_err(|error| error.message().to_owned())?;
     if file.format > FORMAT {
-        return Err(format!("it has format {} of a later version of mqbridge", file.format));
+        return Err(format!("it has format {}, from a later version of mqbridge", file.format));
     }
     let guid: Guid = file.guid.parse().map_err(|error| format!("{error}"))?;
     if guid.is_null() {
         return Err("its GUID is null".to_owned());
     }
-    let created = file.created.parse().map_err(|_| "created is not a time".to_owned())?;
+    let created = file.created.parse().map_err(|_| "created is not a valid timestamp".to_owned())?;
     Ok((guid, created))
 }

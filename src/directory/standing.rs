@@ -1,19 +1,19 @@
 use super::{Machine, PathName, Queue};
 use crate::mqqb::wire::Guid;
 
-/// How an object of ours stands in a directory that is kept elsewhere, against what we go by.
+/// Whether one of the bridge's own objects is registered in an external directory with the expected GUID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is there under our identifier.
+    /// The object is registered with the bridge's GUID for it.
     Agrees,
-    /// It is there under this one.
+    /// The object is registered with this other GUID.
     Differs(Guid),
-    /// It is not there, or hidden from the login: Active Directory makes no difference between these.
+    /// The object is absent or hidden from the login; Active Directory does not distinguish the two.
     Missing,
 }
 
 impl Standing {
-    /// Of a public queue that goes by `ours` here.
+    /// Compares a public queue's directory entry with its local GUID, `ours`.
     pub fn of_queue(found: Option<&Queue>, ours: Guid) -> Self {
         match found {
             None => Self::Missing,
@@ -21,7 +21,7 @@ impl Standing {
         }
     }
 
-    /// Of the queue manager that goes by `ours` here.
+    /// Compares the queue manager's directory entry with its local GUID, `ours`.
     pub fn of_manager(found: Option<&Machine>, ours: Guid) -> Self {
         found.map_or(Self::Missing, |machine| Self::of(machine.guid, ours))
     }
@@ -30,30 +30,33 @@ impl Standing {
         if guid == ours { Self::Agrees } else { Self::Differs(guid) }
     }
 
-    /// What is wrong with the queue `path`, and the remedy.
+    /// Describes the problem with the queue `path` and its remedy, if there is one.
     pub fn complaint_of_queue(self, path: &PathName, ours: Guid) -> Option<String> {
         match self {
             Self::Agrees => None,
             Self::Differs(guid) => Some(format!(
-                "the directory has queue {path} as PUBLIC={guid}, and here it is PUBLIC={ours}: what senders who look it up \
-                 send is refused; write guid = \"{guid}\" into [from] of the route"
+                "the directory has queue {path} as PUBLIC={guid}, but the bridge has it as PUBLIC={ours}, so \
+                 messages from senders that look it up are refused; write guid = \"{guid}\" into [from] of the \
+                 route"
             )),
             Self::Missing => Some(format!(
-                "the directory has no queue {path}, or hides it from this login: no access list of the directory counts, and \
-                 whoever senders of the route lets in may send; or messages wait, when the bridge has seen it there before. \
-                 Register it with mqbridge directory register, let the login read it, or write in_directory = false into \
-                 [from] of the route if it is to have no object"
+                "the directory has no queue {path}, or hides it from this login: no directory access list \
+                 applies, so only the route's senders setting restricts who may send; if the bridge has seen the \
+                 queue there before, messages are held instead. Register it with mqbridge directory register, \
+                 let the login read it, or write in_directory = false into [from] of the route if it should have \
+                 no directory object"
             )),
         }
     }
 
-    /// What is wrong with the queue manager `name`, and the remedy. That it is not there is no fault: senders can do without.
+    /// Describes the problem with the queue manager `name` and its remedy, if there is one. A missing entry is not a
+    /// problem, because senders do not need it.
     pub fn complaint_of_manager(self, name: &str, ours: Guid) -> Option<String> {
         match self {
             Self::Agrees | Self::Missing => None,
             Self::Differs(guid) => Some(format!(
-                "the directory has queue manager {name} as {guid}, and this one is {ours}: senders address what they look up \
-                 to another queue manager, and it is refused; stop the bridge and run mqbridge init --id {guid}"
+                "the directory has queue manager {name} as {guid}, but this bridge is {ours}, so messages from \
+                 senders that look it up are refused; stop the bridge and run mqbridge init --id {guid}"
             )),
         }
     }

@@ -1,4 +1,4 @@
-//! Another identifier in place of the one that was made: the one that a directory has chosen.
+//! Replaces the generated GUID with one that a directory has assigned.
 
 use std::path::Path;
 
@@ -10,8 +10,8 @@ use super::{IDENTITY_FILE, Identity, IdentityError, render_file};
 use crate::mqqb::wire::Guid;
 
 impl Identity {
-    /// Takes `guid` for the queue manager's. To senders it is another machine from then on: whoever calls this holds
-    /// [`Alone`](super::Alone) and knows that no message waits.
+    /// Sets the queue manager's GUID. Senders then see a different machine, so the caller must hold
+    /// [`Alone`](super::Alone) and ensure that all queues are empty.
     pub fn adopt<R: Rng + ?Sized>(
         state_dir: &Path,
         guid: Guid,

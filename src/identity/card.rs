@@ -1,4 +1,4 @@
-//! What others may know of a queue manager: `mqbridge id`.
+//! The public identity of a queue manager, as printed by `mqbridge id`.
 
 use std::fmt::{self, Write};
 
@@ -8,53 +8,53 @@ use super::{FormerKey, Identity, PrivateKeys, PublishedKey};
 use crate::config::QueueManagerConfig;
 use crate::security::{KeyError, Provider, PublicKey};
 
-/// What others may know of a queue manager.
+/// The public identity of a queue manager: names, GUID and public keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct IdentityCard {
     /// The computer name.
     pub name: String,
-    /// The identifier, lower case.
+    /// The queue manager's GUID, in lower case.
     pub guid: String,
-    /// When it was made, RFC 3339.
+    /// Creation time of the identity, in RFC 3339 format.
     pub created: String,
-    /// All names and addresses that it answers to, the computer name first.
+    /// All names and addresses that the bridge accepts as its own, starting with the computer name.
     pub names: Vec<String>,
-    /// The keys that senders encrypt for, each once.
+    /// The distinct public keys that senders encrypt for.
     pub public_keys: Vec<PublicKeyCard>,
-    /// Those that they have encrypted for, and that still open bodies.
+    /// Previously published keys that can still decrypt messages.
     pub former_keys: Vec<FormerKeyCard>,
 }
 
-/// A public key in both of its forms.
+/// A public key in PEM and PUBLICKEYBLOB form, for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PublicKeyCard {
-    /// The providers of Windows that it is for: `base`, `enhanced`, `aes`.
+    /// The Windows cryptographic providers that use this key: `base`, `enhanced`, `aes`.
     pub providers: Vec<String>,
-    /// Bits of the modulus.
+    /// Key length in bits.
     pub bits: usize,
-    /// By which `status --keys` shows it; see [`PublicKey::fingerprint`].
+    /// The fingerprint that `status --keys` shows; see [`PublicKey::fingerprint`].
     pub fingerprint: String,
-    /// `SubjectPublicKeyInfo`.
+    /// The key as a PEM-encoded `SubjectPublicKeyInfo`.
     pub pem: String,
     /// PUBLICKEYBLOB (MS-MQQB 2.4.1), hexadecimal.
     pub publickeyblob: String,
 }
 
-/// A key that is not published any more.
+/// Description of a key that is no longer published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FormerKeyCard {
-    /// Where the private half is kept.
+    /// Path of the private key file.
     pub file: String,
-    /// What `key retire --former` calls it; absent when the configuration names the file.
+    /// The number to pass to `key retire --former`; absent if the configuration names the file.
     pub number: Option<u32>,
-    /// Bits of the modulus.
+    /// Key length in bits.
     pub bits: usize,
-    /// Of the public half; see [`PublicKey::fingerprint`].
+    /// Fingerprint of the public key; see [`PublicKey::fingerprint`].
     pub fingerprint: String,
 }
 
 impl Identity {
-    /// What others may know of it and its keys.
+    /// Returns the public description of this identity and its keys.
     pub fn card(&self, config: &QueueManagerConfig, keys: &PrivateKeys) -> Result<IdentityCard, KeyError> {
         let published = keys.published.iter().map(PublicKeyCard::of_published);
         Ok(IdentityCard {
@@ -69,7 +69,7 @@ impl Identity {
 }
 
 impl PublicKeyCard {
-    /// Of this key.
+    /// Describes a public key that is used for `providers`.
     pub fn of(key: &PublicKey, providers: &[Provider]) -> Result<Self, KeyError> {
         Ok(Self {
             providers: providers.iter().map(ToString::to_string).collect(),
@@ -80,12 +80,12 @@ impl PublicKeyCard {
         })
     }
 
-    /// Of this key, with its providers.
+    /// Describes a published key and its providers.
     pub fn of_published(key: &PublishedKey) -> Result<Self, KeyError> {
         Self::of(key.key.public(), &key.providers)
     }
 
-    /// Nothing when it is for all, else which ones it is for.
+    /// Returns a suffix that names the key's providers, or an empty string if it is used for all.
     pub fn purpose(&self) -> String {
         if self.providers.len() == Provider::ALL.len() {
             String::new()
@@ -96,7 +96,7 @@ impl PublicKeyCard {
 }
 
 impl FormerKeyCard {
-    /// Of this key.
+    /// Describes a former key.
     pub fn of(key: &FormerKey) -> Self {
         let public = key.key.public();
         Self {
@@ -108,7 +108,7 @@ impl FormerKeyCard {
     }
 }
 
-/// For people.
+/// Formats the key as one line of text.
 impl fmt::Display for FormerKeyCard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, number, bits, fingerprint } = self;
@@ -127,7 +127,7 @@ fn hexadecimal(bytes: &[u8]) -> String {
     })
 }
 
-/// For people.
+/// Formats the identity as `mqbridge id` prints it.
 impl fmt::Display for IdentityCard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "name   {}", self.name)?;
@@ -137,10 +137,10 @@ impl fmt::Display for IdentityCard {
         for key in &self.public_keys {
             writeln!(f, "\npublic key{}, RSA with {} bits, fingerprint {}", key.purpose(), key.bits, key.fingerprint)?;
             writeln!(f, "{}", key.pem)?;
-            writeln!(f, "the same as PUBLICKEYBLOB, hexadecimal\n{}", key.publickeyblob)?;
+            writeln!(f, "the same key as PUBLICKEYBLOB, hexadecimal\n{}", key.publickeyblob)?;
         }
         if !self.former_keys.is_empty() {
-            writeln!(f, "\nstill opens what was encrypted for")?;
+            writeln!(f, "\nformer keys, still used for decryption")?;
         }
         for key in &self.former_keys {
             writeln!(f, "{key}")?;

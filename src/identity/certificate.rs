@@ -1,4 +1,4 @@
-//! The certificate that this queue manager signs with, made from its key.
+//! The queue manager's signing certificate, generated from its key.
 
 use std::fs;
 use std::io;
@@ -12,32 +12,32 @@ use super::private_keys::PrivateKeys;
 use super::{Identity, IdentityError, is_absent};
 use crate::security::Certificate;
 
-/// The file of the certificate in the state directory.
+/// Name of the certificate file in the state directory.
 pub(super) const CERTIFICATE_FILE: &str = "qm-cert.der";
-/// How long it says that it is valid, in days: ten years. Queue managers do not look at it.
+/// Validity period in days (ten years). Queue managers do not check it.
 const VALIDITY: u16 = 3653;
 
 impl Identity {
-    /// Where the certificate is kept.
+    /// Returns the path of the certificate file.
     pub fn certificate_file(state_dir: &Path) -> PathBuf {
         state_dir.join(CERTIFICATE_FILE)
     }
 
-    /// The certificate in the state directory; `None` when none was made yet.
+    /// Loads the certificate from the state directory, or returns `None` if there is none.
     ///
     /// # Errors
-    /// When it can't be read, or belongs to another key.
+    /// Fails if it cannot be read or belongs to another key.
     pub fn certificate(&self, state_dir: &Path) -> Result<Option<Certificate>, IdentityError> {
         let Some(certificate) = read(state_dir)? else { return Ok(None) };
         if certificate.key() != self.key.public() {
-            let why = "it is for another key than the one of this queue manager".to_owned();
+            let why = "it does not match this queue manager's key".to_owned();
             return Err(IdentityError::Certificate { path: Self::certificate_file(state_dir), why });
         }
         Ok(Some(certificate))
     }
 
-    /// The certificate in the state directory; another one in its place when it is of a former key, so that it follows
-    /// the key. Says whether it was made.
+    /// Returns the certificate for the current key, creating a new one if the stored one is absent or belongs to a
+    /// former key. The flag is true if it was created.
     pub fn certificate_of_now<R: CryptoRng>(
         &self,
         keys: &PrivateKeys,
@@ -52,7 +52,7 @@ impl Identity {
         self.certificate_or_create(state_dir, name, random, now)
     }
 
-    /// Looks whether [`Identity::certificate_of_now`] would succeed, as far as that can be seen.
+    /// Checks, without writing anything, whether [`Identity::certificate_of_now`] is expected to succeed.
     pub(super) fn usable_certificate(&self, keys: &PrivateKeys, state_dir: &Path) -> Result<(), IdentityError> {
         if self.has_certificate_of_former(keys, state_dir)? { Ok(()) } else { self.certificate(state_dir).map(drop) }
     }
@@ -63,7 +63,7 @@ impl Identity {
         }))
     }
 
-    /// The certificate in the state directory, made when there is none. Says whether it was.
+    /// Loads the certificate, creating it if absent. The flag is true if it was created.
     pub fn certificate_or_create<R: CryptoRng>(
         &self,
         state_dir: &Path,
@@ -78,14 +78,14 @@ impl Identity {
         let made = self.make_certificate(&path, name, random, now)?;
         let made = create_once(state_dir, CERTIFICATE_FILE, made.der(), random)
             .map_err(|why| IdentityError::Write { path: path.clone(), why })?;
-        // What counts is on the disk, whoever has put it there.
+        // Read it back: another process may have created the file first.
         match self.certificate(state_dir)? {
             Some(certificate) => Ok((certificate, made)),
             None => Err(IdentityError::Read { path, why: io::Error::from(io::ErrorKind::NotFound) }),
         }
     }
 
-    /// Makes a certificate and puts it in the place of the one that was there.
+    /// Creates a new certificate and replaces the existing one.
     pub fn renew_certificate<R: CryptoRng>(
         &self,
         state_dir: &Path,

@@ -5,26 +5,25 @@ use super::{Malformed, take, take_u32};
 use crate::mqqb::wire::WideText;
 use crate::security::{Provider, PublicKey};
 
-/// What the structure is called.
+/// Name of the structure, for error messages.
 const NAME: &str = "MQDSPUBLICKEYS";
-/// Octets before the first key.
+/// Size of the header before the first key, in bytes.
 const HEADER_SIZE: usize = 4 /* ulLen */ + 4 /* cNumofKeys */;
-/// Octets of an MQDSPUBLICKEY before the name of its provider (MS-MQMQ 2.2.1).
+/// Size of the MQDSPUBLICKEY header before the provider name, in bytes (MS-MQMQ 2.2.1).
 const ENTRY_HEADER_SIZE: usize = 4 /* ulKeyLen */ + 4 /* ulProviderLen */ + 4 /* ulProviderType */;
 
-/// The keys of a queue manager as it publishes them (`mSMQEncryptKey`).
+/// The public keys that a queue manager publishes in `mSMQEncryptKey`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishedKeys {
-    /// Those of the providers that there are for messages.
+    /// Keys of the providers that MSMQ uses for messages.
     pub keys: PublicKeys,
-    /// Keys of other providers.
+    /// Number of keys of other providers.
     pub unknown: usize,
-    /// Entries passed over: those that hold no key, the second of a provider, and one more when the value ends before
-    /// its last entry.
+    /// Number of skipped entries: invalid keys, duplicates for a provider, and one more if the value is truncated.
     pub damaged: usize,
 }
 
-/// Reads the keys of MQDSPUBLICKEYS (MS-MQMQ 2.2.2), by the names of their providers.
+/// Parses MQDSPUBLICKEYS (MS-MQMQ 2.2.2), assigning the keys by provider name.
 pub fn read_public_keys(value: &[u8]) -> Result<PublishedKeys, Malformed> {
     let mut rest = value;
     let (Some(said), Some(count)) = (take_u32(&mut rest), take_u32(&mut rest)) else {
@@ -32,12 +31,12 @@ pub fn read_public_keys(value: &[u8]) -> Result<PublishedKeys, Malformed> {
     };
     let entries = usize::try_from(said).ok().and_then(|said| said.checked_sub(HEADER_SIZE));
     let entries = entries.ok_or(Malformed::Length { value: NAME, said, least: HEADER_SIZE })?;
-    // What is behind the structure is none of it; when it says more than there is, what there is gets read.
+    // Ignore bytes after the declared length. If that length is too large, read what is there.
     let mut rest = rest.get(..entries).unwrap_or(rest);
     let mut read = PublishedKeys::default();
     for _ in 0..count {
         let Some((provider, blob)) = take_key(&mut rest) else {
-            // Nobody knows where those behind it begin.
+            // The start of any later entry is unknown.
             read.damaged += 1;
             break;
         };
@@ -54,7 +53,7 @@ pub fn read_public_keys(value: &[u8]) -> Result<PublishedKeys, Malformed> {
     Ok(read)
 }
 
-/// A value with these keys, those that there are.
+/// Encodes the keys that are present as MQDSPUBLICKEYS.
 pub fn write_public_keys(keys: &PublicKeys) -> Vec<u8> {
     let PublicKeys { base, enhanced, aes } = keys;
     let all = [(Provider::Base, base), (Provider::Enhanced, enhanced), (Provider::Aes, aes)];
@@ -78,7 +77,7 @@ pub fn write_public_keys(keys: &PublicKeys) -> Vec<u8> {
     value
 }
 
-/// The name and the key of the next entry. `None` when the value ends before.
+/// Consumes the next entry and returns its provider name and key. Returns `None` if the value is truncated.
 fn take_key<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     let (key, name) = (take_u32(rest)?, take_u32(rest)?);
     take_u32(rest /* ulProviderType, which the name says too */)?;
@@ -86,7 +85,7 @@ fn take_key<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     Some((name, take(rest, usize::try_from(key).ok()?)?))
 }
 
-/// The provider of this name, which ends at its NUL. Windows makes no difference between letters of either case.
+/// Returns the provider with this NUL-terminated UTF-16 name, ignoring case as Windows does.
 fn provider_named(wide: &[u8]) -> Option<Provider> {
     let (units, _) = wide.as_chunks::<2>();
     let end = units.iter().position(|unit| *unit == [0, 0]).unwrap_or(units.len());

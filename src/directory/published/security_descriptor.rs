@@ -2,82 +2,81 @@ use super::acl::{self, AceKind, Rights};
 use crate::mqqb::wire::Guid;
 use crate::security::{Access, AccessEntry, AccessList, Trustee};
 
-/// Octets of a self-relative descriptor before what its offsets lead to.
+/// Size of a self-relative descriptor's header, in bytes.
 const HEADER_SIZE: usize = 1 /* Revision */ + 1 /* Sbz1 */ + 2 /* Control */
     + 4 /* OffsetOwner */ + 4 /* OffsetGroup */ + 4 /* OffsetSacl */ + 4 /* OffsetDacl */;
-/// `Control`: there is a DACL.
+/// `Control` flag: the descriptor has a DACL.
 const DACL_PRESENT: u16 = 0x0004;
-/// `Control`: offsets instead of pointers.
+/// `Control` flag: the descriptor uses offsets instead of pointers.
 const SELF_RELATIVE: u16 = 0x8000;
 
 /// `MQSEC_WRITE_MESSAGE` (MS-MQMQ 2.2.24).
 const WRITE_MESSAGE: u32 = 0x0000_0004;
-/// `GENERIC_WRITE`, which is `MQSEC_QUEUE_GENERIC_WRITE` for a queue, and so sending among others.
+/// `GENERIC_WRITE`, which maps to `MQSEC_QUEUE_GENERIC_WRITE` and includes the right to send.
 const GENERIC_WRITE: u32 = 0x4000_0000;
-/// `GENERIC_ALL`, which is `MQSEC_QUEUE_GENERIC_ALL`, and so sending among others.
+/// `GENERIC_ALL`, which maps to `MQSEC_QUEUE_GENERIC_ALL` and includes the right to send.
 const GENERIC_ALL: u32 = 0x1000_0000;
-/// The rights of the directory to an object of its own that no queue has: whoever writes them means the directory's.
+/// Bits that exist only in Active Directory's access masks, not in MSMQ's. A mask with any of them is a directory mask.
 const DIRECTORY_RIGHTS: u32 = 0x0000_FFC0;
 /// `ADS_RIGHT_DS_READ_PROP`, which is `MQSEC_SET_QUEUE_PROPERTIES`.
 const READ_PROPERTIES: u32 = 0x0000_0010;
 /// `ADS_RIGHT_DS_WRITE_PROP`, which is `MQSEC_GET_QUEUE_PROPERTIES`.
 const WRITE_PROPERTIES: u32 = 0x0000_0020;
-/// The right of the directory to all that has a control access right of its own.
+/// `ADS_RIGHT_DS_CONTROL_ACCESS`, which covers control access rights such as `msmq-Send`.
 const CONTROL_ACCESS: u32 = 0x0000_0100;
 /// `msmq-Send`, the control access right of the directory to send to a queue: 06bd3202-df3e-11d1-9c86-006008764d0e.
 const MSMQ_SEND: Guid =
     Guid::from_wire([0x02, 0x32, 0xBD, 0x06, 0x3E, 0xDF, 0xD1, 0x11, 0x9C, 0x86, 0x00, 0x60, 0x08, 0x76, 0x4D, 0x0E]);
-/// S-1-3-4, whoever owns the object.
+/// S-1-3-4 (Owner Rights), which stands for the object's owner.
 const OWNER_RIGHTS: [u8; 12] = [1, 1, 0, 0, 0, 0, 0, 3, 4, 0, 0, 0];
 
-/// Bytes that are no security descriptor, or one that can't be read to its end.
+/// Error: a security descriptor is invalid or truncated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadDescriptor {
-    /// Fewer bytes than every descriptor has.
-    #[error("the security descriptor has {0} bytes, and 20 is the least")]
+    /// The descriptor is shorter than its header.
+    #[error("the security descriptor has {0} bytes; the minimum is 20")]
     TooShort(usize),
-    /// Another revision than 1.
-    #[error("the security descriptor has revision {0}, and 1 is the only one")]
+    /// The descriptor's revision is not 1.
+    #[error("the security descriptor has revision {0}; expected 1")]
     Revision(u8),
-    /// It holds pointers, which mean nothing outside the machine that made it.
+    /// The descriptor holds pointers, which are meaningless outside the machine that created it.
     #[error("the security descriptor is not self-relative")]
     Absolute,
-    /// An offset that leads outside.
-    #[error("the access list of the security descriptor begins at {offset}, and that has {size} bytes")]
+    /// The DACL offset is out of range.
+    #[error("the access list offset {offset} is invalid for a security descriptor of {size} bytes")]
     Offset {
-        /// Where it is said to begin.
+        /// The declared offset of the DACL.
         offset: u32,
-        /// Bytes of the descriptor.
+        /// Size of the descriptor in bytes.
         size: usize,
     },
-    /// The SID of the owner, where it is asked for.
-    #[error("the owner of the security descriptor is no SID")]
+    /// An entry refers to the owner, whose SID is invalid.
+    #[error("the owner of the security descriptor is not a valid SID")]
     Owner,
-    /// The access list ends before its size says.
-    #[error("the access list of the security descriptor is cut off")]
+    /// The access list is shorter than its declared size.
+    #[error("the access list of the security descriptor is truncated")]
     ListCut,
-    /// Another revision than 2 and 4.
-    #[error("the access list of the security descriptor has revision {0}, and 2 and 4 are the only ones")]
+    /// The access list's revision is neither 2 nor 4.
+    #[error("the access list of the security descriptor has revision {0}; expected 2 or 4")]
     ListRevision(u8),
-    /// An entry that is cut off, or that holds no SID where its type has one.
-    #[error("entry {number} of the access list is cut off, or names nobody")]
+    /// An entry is truncated or lacks the SID that its type requires.
+    #[error("entry {number} of the access list is truncated or has no valid SID")]
     Entry {
-        /// Which, from 1.
+        /// Index of the entry, starting at 1.
         number: u16,
     },
 }
 
-/// The access list of a queue, for sending, from its `nTSecurityDescriptor`: the access check of MS-DTYP 2.5.3.2 for
-/// `MQSEC_WRITE_MESSAGE`, without object tree and without self (MS-MQQB 3.1.5.8.3).
+/// Derives a queue's access list for sending from its `nTSecurityDescriptor`. This is the access check of MS-DTYP
+/// 2.5.3.2 for `MQSEC_WRITE_MESSAGE`, without an object tree or a principal-self SID (MS-MQQB 3.1.5.8.3).
 ///
-/// No DACL lets everyone in, and an empty one nobody. Whoever asks the directory must therefore ask for owner and DACL
-/// (`OWNER_SECURITY_INFORMATION`, `DACL_SECURITY_INFORMATION`). An entry that can't be judged makes the list
-/// [unreadable](AccessList::unreadable), unless it is none of sending.
+/// A missing DACL allows all senders and an empty one denies all. The LDAP search must therefore request the owner and
+/// the DACL (`OWNER_SECURITY_INFORMATION`, `DACL_SECURITY_INFORMATION`). An entry that cannot be evaluated makes the
+/// list [unreadable](AccessList::unreadable), unless it does not concern sending.
 ///
-/// Two kinds of masks are in the entries: MSMQ's (MS-MQMQ 2.2.24), which it writes itself, and the directory's, which
-/// comes from the objects above, from the schema's default, and from the directory's own tools. They give the same bits
-/// other meanings, such as "list contents" to that of `MQSEC_WRITE_MESSAGE`; see docs/spec-notes.md for how they are
-/// told apart.
+/// Entries use two kinds of access mask: MSMQ's (MS-MQMQ 2.2.24), and Active Directory's, which comes from parent
+/// objects, the schema's default and directory tools. They give the same bits different meanings; for example,
+/// `MQSEC_WRITE_MESSAGE` is "list contents" in the directory. docs/spec-notes.md explains how they are distinguished.
 pub fn access_list(descriptor: &[u8]) -> Result<AccessList, BadDescriptor> {
     let Some(([revision, _, c0, c1, offsets @ ..], _)) = descriptor.split_first_chunk::<HEADER_SIZE>() else {
         return Err(BadDescriptor::TooShort(descriptor.len()));
@@ -125,11 +124,11 @@ pub fn access_list(descriptor: &[u8]) -> Result<AccessList, BadDescriptor> {
 }
 
 fn unjudged(code: u8) -> AccessList {
-    AccessList::unreadable(format!("the security descriptor has an entry of type 0x{code:02X}, which can't be judged"))
+    AccessList::unreadable(format!("the security descriptor has an entry of type 0x{code:02X}, which is not supported"))
 }
 
 impl Rights {
-    /// Whether they are, or may be, the right to send. What is doubtful is denied, and not allowed.
+    /// Returns whether these rights cover sending. An ambiguous mask counts in a deny entry, but not in an allow entry.
     fn concern_sending(&self, is_inherited: bool) -> bool {
         let Self { mask, .. } = *self;
         if let Some(object_type) = self.object_type {
@@ -137,8 +136,8 @@ impl Rights {
         }
         let of_queue = mask & (WRITE_MESSAGE | GENERIC_WRITE | GENERIC_ALL) != 0;
         let of_directory = mask & (CONTROL_ACCESS | GENERIC_ALL) != 0;
-        // Who may read properties and not write them has the directory's "list contents" and no right to send: of a queue it
-        // would be the right to set its properties without that to see them.
+        // Read-properties without write-properties indicates a directory mask, in which the send bit means "list
+        // contents". As an MSMQ mask it would allow setting a queue's properties but not reading them.
         let reads_only = mask & (READ_PROPERTIES | WRITE_PROPERTIES) == READ_PROPERTIES;
         if self.is_denied {
             of_queue || of_directory

@@ -4,33 +4,33 @@ use super::super::digest;
 use super::{Malformed, take, take_u32};
 use crate::mqqb::wire::Guid;
 
-/// What the structure is called.
+/// Name of the structure, for error messages.
 const NAME: &str = "MQUSERSIGNCERTS";
-/// Octets of `CertificateCount`.
+/// Size of `CertificateCount` in bytes.
 const HEADER_SIZE: usize = 4;
-/// Octets of an MQUSERSIGNCERT before its certificate (MS-MQMQ 2.2.22).
+/// Size of the MQUSERSIGNCERT header before the certificate, in bytes (MS-MQMQ 2.2.22).
 const ENTRY_HEADER_SIZE: usize = 16 /* Digest */ + 16 /* Identifier */ + 4 /* CertificateLength */;
 
 /// The certificates registered for a user or a computer (`mSMQSignCertificates`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SignCertificates {
-    /// DER, in their order.
+    /// The DER-encoded certificates, in their stored order.
     pub certificates: Vec<Bytes>,
-    /// Entries passed over: those that hold no certificate, and one more when the value ends before its last entry.
+    /// Number of skipped entries: those without a certificate, and one more if the value is truncated.
     pub damaged: usize,
 }
 
-/// Reads the certificates of MQUSERSIGNCERTS (MS-MQMQ 2.2.21).
+/// Parses the certificates of MQUSERSIGNCERTS (MS-MQMQ 2.2.21).
 ///
-/// Only the frame of a certificate is looked at: whether it is of any use is decided by whom it is compared with. Its
-/// digest is not, which finds a certificate and proves nothing.
+/// Checks only each certificate's outer DER framing, since callers compare it with the one in a message. The stored
+/// digest is ignored: it serves only for lookups.
 pub fn read_sign_certificates(value: &[u8]) -> Result<SignCertificates, Malformed> {
     let mut rest = value;
     let count = take_u32(&mut rest).ok_or(too_short(value))?;
     let mut read = SignCertificates::default();
     for _ in 0..count {
         let Some(certificate) = take_certificate(&mut rest) else {
-            // Nobody knows where those behind it begin.
+            // The start of any later entry is unknown.
             read.damaged += 1;
             break;
         };
@@ -43,7 +43,8 @@ pub fn read_sign_certificates(value: &[u8]) -> Result<SignCertificates, Malforme
     Ok(read)
 }
 
-/// A value with these certificates and no others. Their identifiers, which nobody looks at, are made of their digests.
+/// Encodes exactly these certificates as MQUSERSIGNCERTS. Their identifiers are never checked, and are derived from
+/// their digests.
 pub fn write_sign_certificates(certificates: &[Bytes]) -> Vec<u8> {
     let size: usize = certificates.iter().map(|certificate| ENTRY_HEADER_SIZE + certificate.len()).sum();
     let mut value = Vec::with_capacity(HEADER_SIZE + size);
@@ -54,16 +55,16 @@ pub fn write_sign_certificates(certificates: &[Bytes]) -> Vec<u8> {
     value
 }
 
-/// The identifier that a certificate is registered under here.
+/// Returns the identifier under which the bridge registers a certificate.
 pub fn sign_certificate_identifier(certificate: &[u8]) -> Guid {
     Guid::derived(Guid::NULL, &digest(certificate).to_string())
 }
 
-/// The value with one certificate more, behind the others, of which not a byte changes, be they damaged or not.
-/// `identifier` is made up by whoever registers the certificate. An absent attribute holds no certificates.
+/// Appends a certificate to the attribute value, leaving existing entries unchanged even if they are damaged. The
+/// caller chooses `identifier`. A `value` of `None` is an empty list.
 ///
 /// # Errors
-/// When the lengths in the value lead beyond its end: a certificate behind that would not be found.
+/// Fails if the value's length fields extend past its end, because an appended certificate would not be found.
 pub fn add_sign_certificate(value: Option<&[u8]>, identifier: Guid, certificate: &[u8]) -> Result<Vec<u8>, Malformed> {
     let value = value.unwrap_or(&[0; HEADER_SIZE]);
     let mut rest = value;
@@ -73,7 +74,7 @@ pub fn add_sign_certificate(value: Option<&[u8]>, identifier: Guid, certificate:
         take_certificate(&mut rest).ok_or(damaged.clone())?;
     }
     let count = count.checked_add(1).ok_or(damaged)?;
-    // What is behind the last entry belongs to none.
+    // Drop any bytes after the last entry.
     let entries = value.get(HEADER_SIZE..value.len() - rest.len()).unwrap_or_default();
     let mut added = Vec::with_capacity(HEADER_SIZE + entries.len() + ENTRY_HEADER_SIZE + certificate.len());
     added.extend_from_slice(&count.to_le_bytes());
@@ -89,14 +90,14 @@ fn append(value: &mut Vec<u8>, identifier: Guid, certificate: &[u8]) {
     value.extend_from_slice(certificate);
 }
 
-/// The certificate of the next entry. `None` when the value ends before.
+/// Consumes the next entry and returns its certificate. Returns `None` if the value is truncated.
 fn take_certificate<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     take(rest, 16 /* Digest */ + 16 /* Identifier */)?;
     let size = take_u32(rest)?;
     take(rest, usize::try_from(size).ok()?)
 }
 
-/// Whether this is one SEQUENCE of DER and nothing else, as every certificate is (RFC 5280 4.1).
+/// Returns whether the bytes are exactly one DER SEQUENCE, as every certificate is (RFC 5280 4.1).
 fn is_framed(certificate: &[u8]) -> bool {
     match certificate {
         [0x30, size @ 0x00..=0x7F, content @ ..] | [0x30, 0x81, size, content @ ..] => {

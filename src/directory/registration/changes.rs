@@ -1,4 +1,4 @@
-//! From what there is to what there should be.
+//! Computes the changes that bring the existing directory objects to the desired state.
 
 use bytes::Bytes;
 
@@ -6,23 +6,24 @@ use super::{RegisteredQueue, Registration, digest_value};
 use crate::directory::published::{add_sign_certificate, read_sign_certificates, sign_certificate_identifier};
 use crate::mqqb::wire::Guid;
 
-/// An object of the directory.
+/// An Active Directory object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its distinguished name.
+    /// The object's distinguished name.
     pub dn: String,
-    /// Its attributes, or those that matter.
+    /// The attributes that are relevant to registration.
     pub attributes: Vec<Attribute>,
 }
 
 /// An attribute with its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attribute {
-    /// Its name in LDAP.
+    /// The attribute's LDAP name.
     pub name: &'static str,
-    /// Its values.
+    /// The attribute's raw values.
     pub values: Vec<Bytes>,
-    /// Whether it is to stay as it is said here. Others are written with a new object, and are its owner's from then on.
+    /// Whether registration keeps the attribute at these values. Other attributes are only set when the object is
+    /// created.
     pub is_kept: bool,
 }
 
@@ -35,14 +36,14 @@ impl Attribute {
         Self { name, values: vec![value.into()], is_kept: true }
     }
 
-    /// Whether these are the same values, in whatever order.
+    /// Returns whether `values` equals this attribute's values, in any order.
     fn is(&self, values: &[Bytes]) -> bool {
         self.values.len() == values.len() && self.values.iter().all(|value| values.contains(value))
     }
 }
 
 impl Object {
-    /// The values of an attribute; none when it has none.
+    /// Returns the values of an attribute; empty if it is absent.
     pub fn values(&self, name: &str) -> &[Bytes] {
         let attribute = self.attributes.iter().find(|attribute| attribute.name.eq_ignore_ascii_case(name));
         attribute.map_or(&[], |attribute| &attribute.values)
@@ -53,32 +54,32 @@ impl Object {
         self.values("mSMQForeign").iter().any(|flag| flag.eq_ignore_ascii_case(b"TRUE"))
     }
 
-    /// The identifier that the directory has given it.
+    /// Returns the object's `objectGUID`.
     pub fn guid(&self) -> Option<Guid> {
         let [value] = self.values("objectGUID") else { return None };
         value[..].try_into().ok().map(Guid::from_wire)
     }
 
-    /// The attributes that are to stay, and that `found` has in another way.
+    /// Returns the attributes with `is_kept` whose values differ in `found`.
     pub(super) fn differences(&self, found: &Self) -> Vec<Attribute> {
         let differs = |attribute: &&Attribute| attribute.is_kept && !attribute.is(found.values(attribute.name));
         self.attributes.iter().filter(differs).cloned().collect()
     }
 }
 
-/// What there is in the directory of what there should be.
+/// The objects of a registration that currently exist in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// The computer.
+    /// The computer object.
     pub computer: Option<Object>,
-    /// The queue manager.
+    /// The queue manager object.
     pub manager: Option<Object>,
-    /// All queues of it, whoever has made them.
+    /// All queue objects of that queue manager, including those that the bridge did not create.
     pub queues: Vec<Object>,
 }
 
 impl Found {
-    /// The attributes that are looked at.
+    /// The attributes to read from each object.
     pub const ATTRIBUTES: [&'static str; 23] = [
         "cn",
         "objectGUID",
@@ -105,43 +106,43 @@ impl Found {
         "nTSecurityDescriptor",
     ];
 
-    /// A directory with the computer alone, of which nothing is known.
+    /// Returns a state in which only the computer object exists, with no known attributes.
     pub fn computer_alone(dn: &str) -> Self {
         Self { computer: Some(Object { dn: dn.to_owned(), attributes: Vec::new() }), ..Self::default() }
     }
 
-    /// The object of a queue: by what it is called, for distinguished names can be written in several ways.
+    /// Finds a queue's object by its `cn`, because a distinguished name can be spelled in several ways.
     pub fn queue(&self, wanted: &RegisteredQueue) -> Option<&Object> {
         self.queues.iter().find(|queue| wanted.is(queue))
     }
 }
 
-/// A change of one object.
+/// A change to one directory object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is made.
+    /// Creates an object.
     Add {
-        /// A word for it, for people.
+        /// Description of the object, for display.
         what: String,
-        /// The object.
+        /// The object to create.
         object: Object,
     },
-    /// Attributes get values they don't have. Nothing of the object is removed but former values of these.
+    /// Updates attributes of an existing object. Only the previous values of these attributes are removed.
     Modify {
-        /// A word for it, for people.
+        /// Description of the object, for display.
         what: String,
-        /// Its distinguished name.
+        /// The object's distinguished name.
         dn: String,
-        /// Values that must still be there, and go: the change comes to nothing when somebody else was quicker.
+        /// Values to delete. They must still exist, so the change fails after a concurrent modification.
         removed: Vec<Attribute>,
-        /// What is replaced.
+        /// Attributes whose values are replaced.
         replaced: Vec<Attribute>,
-        /// What is added to what there is.
+        /// Values to add to the existing ones.
         added: Vec<Attribute>,
     },
 }
 
-/// The certificates that the computer has in the directory can't be read, so that none can be added.
+/// Error: an object's registered certificates are unreadable, so none can be added.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("mSMQSignCertificates of {dn} can't be read ({why}); nothing was changed")]
 pub struct UnreadableCertificates {
@@ -149,10 +150,10 @@ pub struct UnreadableCertificates {
     why: String,
 }
 
-/// What has to change, in the order in which it can.
+/// Returns the changes that are needed, in the order in which they must be applied.
 ///
 /// # Errors
-/// When the computer has certificates that can't be read: they would be lost.
+/// Fails if the computer's existing certificates are unreadable, because they would be lost.
 pub fn changes(wanted: &Registration, found: &Found) -> Result<Vec<Change>, UnreadableCertificates> {
     let mut changes = Vec::new();
     if let Some(computer) = &found.computer {
@@ -184,10 +185,11 @@ pub fn changes(wanted: &Registration, found: &Found) -> Result<Vec<Change>, Unre
     Ok(changes)
 }
 
-/// A user's first certificate. The list is one value, so that a server refuses this where there is one already.
+/// Returns the change that registers a user's first certificate. The list is a single-valued attribute, so the server
+/// refuses the change if the user already has one.
 ///
 /// # Errors
-/// When it does not go into a list.
+/// Fails if the certificate list cannot be built.
 pub fn first_certificate(user_dn: &str, certificate: &Bytes) -> Result<Change, UnreadableCertificates> {
     let user = Object { dn: user_dn.to_owned(), attributes: Vec::new() };
     let added = with_certificate(certificate, &user)?;
@@ -195,22 +197,22 @@ pub fn first_certificate(user_dn: &str, certificate: &Bytes) -> Result<Change, U
     Ok(Change::Modify { what, dn: user.dn, removed: Vec::new(), replaced: Vec::new(), added })
 }
 
-/// The certificate goes to the others of the computer (MS-MQDSSM 3.1.6.1.1.9).
+/// Returns the change that adds the bridge's certificate to the computer's list, if needed (MS-MQDSSM 3.1.6.1.1.9).
 fn of_certificate(wanted: &Registration, computer: &Object) -> Result<Option<Change>, UnreadableCertificates> {
     const LIST: &str = "mSMQSignCertificates";
     let added = certificate_attributes(wanted, computer)?;
     if added.is_empty() {
         return Ok(None);
     }
-    // The list is one value. The one that was read goes and the new one comes in one step, so that none which nobody knew of
-    // is lost.
+    // The list is a single value. Delete the value that was read and add the new one atomically, so that a certificate
+    // added concurrently is not lost.
     let former = computer.values(LIST).first().filter(|_| added.iter().any(|attribute| attribute.name == LIST));
     let removed = former.map(|former| Attribute::once(LIST, former.clone())).into_iter().collect();
     let what = format!("computer {}", wanted.name);
     Ok(Some(Change::Modify { what, dn: computer.dn.clone(), removed, replaced: Vec::new(), added }))
 }
 
-/// What of the certificate the computer does not have yet.
+/// Returns the certificate and digest attributes that the computer still lacks.
 fn certificate_attributes(wanted: &Registration, computer: &Object) -> Result<Vec<Attribute>, UnreadableCertificates> {
     wanted.certificate.as_ref().map_or(Ok(Vec::new()), |certificate| with_certificate(certificate, computer))
 }

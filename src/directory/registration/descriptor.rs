@@ -5,11 +5,11 @@ use crate::mqqb::wire::Guid;
 /// `msmq-Send`, the control access right to send to a queue: 06bd3202-df3e-11d1-9c86-006008764d0e.
 const MSMQ_SEND: Guid =
     Guid::from_wire([0x02, 0x32, 0xBD, 0x06, 0x3E, 0xDF, 0xD1, 0x11, 0x9C, 0x86, 0x00, 0x60, 0x08, 0x76, 0x4D, 0x0E]);
-/// `RIGHT_DS_CONTROL_ACCESS`: a control access right, the one that the entry names.
+/// `RIGHT_DS_CONTROL_ACCESS`: grants the control access right that the entry names.
 const CONTROL_ACCESS: u32 = 0x0000_0100;
 /// `READ_CONTROL`, `RIGHT_DS_LIST_OBJECT`, `RIGHT_DS_READ_PROPERTY`, `RIGHT_DS_LIST_CONTENTS`.
 const READ: u32 = 0x0002_0000 | 0x80 | 0x10 | 0x04;
-/// All rights of the directory to an object.
+/// Full control of a directory object.
 const ALL: u32 = 0x000F_01FF;
 
 /// S-1-1-0, everyone.
@@ -20,13 +20,14 @@ const AUTHENTICATED_USERS: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 5, 11, 0, 0, 0];
 const SYSTEM: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 5, 18, 0, 0, 0];
 /// S-1-5-32-544, the administrators.
 const ADMINISTRATORS: &[u8] = &[1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 0x20, 2, 0, 0];
-/// S-1-3-4, whoever owns the object.
+/// S-1-3-4, the object's owner.
 const OWNER: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 3, 4, 0, 0, 0];
 
-/// Lets everyone send, as a new queue of Windows does, and everyone who is logged in look. The schema's own default for
-/// queues lets administrators send alone. Who may send besides is the route's to say; an administrator narrows both.
+/// Builds a descriptor that lets everyone send, as for a new Windows queue, and lets authenticated users read. The
+/// schema's default would let only administrators send. The route or an administrator can restrict senders further.
 ///
-/// In the directory's own rights: MSMQ's mask for sending would let everyone change the queue's properties here.
+/// It uses Active Directory's access masks: there, MSMQ's mask for sending would let everyone change the queue's
+/// properties.
 pub(super) fn of_new_queue() -> Vec<u8> {
     /// `ACL_REVISION_DS`, for entries with an object type.
     const ACL_REVISION: u8 = 0x04;
@@ -38,7 +39,7 @@ pub(super) fn of_new_queue() -> Vec<u8> {
         entry(0x00, ALL, None, OWNER),
     ];
     let size = 8 /* the list's head */ + entries.iter().map(Vec::len).sum::<usize>();
-    // Revision, Sbz1, Control: SE_DACL_PRESENT and SE_SELF_RELATIVE; no owner, no group, no SACL, and the DACL behind this.
+    // Revision, Sbz1, Control (SE_DACL_PRESENT and SE_SELF_RELATIVE); no owner, group or SACL; the DACL follows.
     let mut bytes = vec![1, 0, 0x04, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0];
     bytes.extend_from_slice(&[ACL_REVISION, 0]);
     bytes.extend_from_slice(&(size as u16).to_le_bytes());

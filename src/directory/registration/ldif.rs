@@ -1,13 +1,13 @@
-//! Changes as text (RFC 2849), for `ldapmodify` and its like.
+//! Formats directory changes as LDIF (RFC 2849), for tools such as `ldapmodify`.
 
 use base64ct::{Base64, Encoding as _};
 
 use super::{Attribute, Change};
 
-/// Letters of a line; what is longer goes on in the next one, behind a space.
+/// Maximum line length; longer lines are folded.
 const WIDTH: usize = 76;
 
-/// The changes, each with a line that says what it is.
+/// Formats the changes as LDIF, each preceded by a comment that describes it.
 pub fn render(changes: &[Change]) -> String {
     let mut text = String::new();
     for change in changes {
@@ -36,7 +36,7 @@ pub fn render(changes: &[Change]) -> String {
     text
 }
 
-/// What a reader is told; a name with a line break in it must not end the comment.
+/// Formats an LDIF comment. Replaces control characters, so that a line break in a name cannot end the comment.
 fn comment(text: &str) -> String {
     let shown: String = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect();
     format!("# {shown}\n")
@@ -51,7 +51,7 @@ fn line(name: &str, value: &[u8]) -> String {
         Ok(text) if is_safe(text) => format!("{name}: {text}"),
         _ => format!("{name}:: {}", Base64::encode_string(value)),
     };
-    // Everything here is ASCII, so that a letter is a byte.
+    // The text is ASCII, so each character is one byte.
     let mut folded = String::with_capacity(text.len() + text.len() / WIDTH * 2 + 1);
     let mut width = 0;
     for letter in text.chars() {
@@ -66,7 +66,7 @@ fn line(name: &str, value: &[u8]) -> String {
     folded
 }
 
-/// `SAFE-STRING`, and no space at the end, which a reader would not see.
+/// Returns whether the text is a `SAFE-STRING` without a trailing space, which would be invisible.
 fn is_safe(text: &str) -> bool {
     text.bytes().all(|byte| (0x20..0x7F).contains(&byte)) && !text.starts_with([' ', ':', '<']) && !text.ends_with(' ')
 }

@@ -1,10 +1,10 @@
-//! What a queue manager has in Active Directory, so that Windows machines find it: which objects with which attributes
-//! (MS-MQDSSM 3.1.6.1.1, 3.1.6.1.2), and what has to change there. Pure functions, no I/O.
+//! Registration of a queue manager in Active Directory, so that Windows machines can find it: the required objects and
+//! attributes (MS-MQDSSM 3.1.6.1.1, 3.1.6.1.2), and the changes that create them. No I/O.
 //!
-//! * [`Registration`] — what there should be.
-//! * [`Found`] — what there is; [`changes`] — from the one to the other.
-//! * [`render`] — the changes as LDIF, for whoever may apply them.
-//! * [`report`] — what a Windows sender can do with what there is.
+//! * [`Registration`]: the desired state.
+//! * [`Found`]: the current state; [`changes`] computes the difference.
+//! * [`render`]: formats the changes as LDIF for an administrator.
+//! * [`report`]: what a Windows sender can do with the current state.
 
 mod changes;
 mod descriptor;
@@ -28,86 +28,87 @@ pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_t
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
 pub(crate) use report::{has_other_keys, report_of_foreign};
 
-/// What a queue manager should have in the directory.
+/// The directory objects that a queue manager should have.
 #[derive(Clone, Debug)]
 pub struct Registration {
     /// The computer name.
     pub name: String,
-    /// All names that the bridge takes for its own in messages.
+    /// All host names that the bridge accepts as its own in messages.
     pub accepted: Vec<String>,
-    /// The options that belong to each `directory register` of this object, in words; empty when none do.
+    /// Text that names the extra options which `directory register` needs for this object; empty if there are none.
     pub options: &'static str,
-    /// The computer that the queue manager is on. Its attributes are those of a new one.
+    /// The computer object, with the attributes to use if it is created.
     pub computer: Object,
-    /// Whether it is made when it is not there.
+    /// Whether to create the computer object if it does not exist.
     pub create_computer: bool,
     /// The certificate that the queue manager signs with; `None` when it signs nothing.
     pub certificate: Option<Bytes>,
-    /// The queue manager.
+    /// The queue manager object.
     pub manager: Object,
-    /// Its keys.
+    /// The public keys to publish.
     pub keys: PublicKeys,
-    /// Its public queues.
+    /// The public queues to register.
     pub queues: Vec<RegisteredQueue>,
 }
 
 /// A public queue that should be in the directory.
 #[derive(Clone, Debug)]
 pub struct RegisteredQueue {
-    /// Its name, without its machine.
+    /// The queue name, without the machine name.
     pub name: String,
-    /// The route that takes its messages.
+    /// Name of the route that receives the queue's messages.
     pub route: String,
-    /// What its object is called: the name, or what fits into that of an object.
+    /// The object's `cn`: the queue name, shortened if it is too long.
     pub common_name: String,
-    /// The identifier that the bridge knows it by, unless the directory gives it another one and the route does not fix it.
+    /// The queue's GUID on the bridge. A GUID assigned by the directory overrides it, unless the route sets one.
     pub guid: Guid,
-    /// Whether the route fixes it.
+    /// Whether the route sets the GUID explicitly.
     pub has_own_guid: bool,
-    /// The object.
+    /// The queue object.
     pub object: Object,
-    /// Whether it takes messages of both kinds, which the directory has no word for.
+    /// Whether the queue accepts both transactional and non-transactional messages, which the directory cannot express.
     pub takes_both: bool,
 }
 
-/// What of a registration is chosen on the command line.
+/// Registration options from the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choices {
     /// The distinguished name of the computer.
     pub computer_dn: String,
-    /// Whether the computer is made when it is not there.
+    /// Whether to create the computer object if it does not exist.
     pub create_computer: bool,
-    /// Whether it is registered as a foreign computer.
+    /// Whether to register as a foreign computer.
     pub foreign: bool,
-    /// Whether the keys are not the bridge's but somebody else's.
+    /// Whether the published keys belong to a party other than the bridge.
     pub has_others_keys: bool,
-    /// The sites that it is in (`QueueManager.SiteIdentifierList`).
+    /// The queue manager's sites (`QueueManager.SiteIdentifierList`).
     pub sites: Vec<Guid>,
 }
 
-/// A published key that is on disk, and that the running bridge has not read: it refuses what is encrypted for it.
+/// A published key that is on disk but not yet loaded by the running bridge, which therefore refuses messages encrypted
+/// for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadKey {
-    /// Whose provider's it is.
+    /// The cryptographic provider that the key is for.
     pub provider: Provider,
-    /// Where it is kept.
+    /// Path of the key file.
     pub file: PathBuf,
-    /// The bridge, where that is known.
+    /// Process id of the running bridge, if known.
     pub process: Option<i32>,
 }
 
-/// `OperatingSystemType` of a server, and of a system that is none of Windows' (MS-MQDSSM 3.1.6.1.1.4).
+/// `OperatingSystemType` values for a Windows server and for a non-Windows system (MS-MQDSSM 3.1.6.1.1.4).
 const OS_SERVER: u32 = 0x0000_0400;
 const OS_FOREIGN: u32 = 0x0000_0100;
-/// Neither a routing nor a directory server, as `mSMQServiceType` says it (MS-MQDSSM 3.1.6.1.1.5).
+/// `mSMQServiceType` value for neither a routing nor a directory server (MS-MQDSSM 3.1.6.1.1.5).
 const NO_SERVICE: u32 = 0x0000_0000;
-/// `WORKSTATION_TRUST_ACCOUNT` and `ACCOUNTDISABLE`: the object is there, and nobody logs in with it.
+/// `WORKSTATION_TRUST_ACCOUNT` and `ACCOUNTDISABLE`: a computer account that cannot log in.
 const DISABLED_COMPUTER: u32 = 0x1000 | 0x0002;
 /// `Queue.BasePriority`.
 const BASE_PRIORITY: u32 = 0;
 
 impl Registration {
-    /// What the queue manager of a configuration should have. `own` is its identifier.
+    /// Builds the desired registration for a configuration. `own` is the queue manager's GUID.
     pub fn new(config: &Config, own: Guid, keys: PublicKeys, certificate: Option<Bytes>, choices: &Choices) -> Self {
         let name = config.queue_manager.name.clone();
         let manager_dn = child("msmq", &choices.computer_dn);
@@ -166,7 +167,7 @@ fn manager(dn: String, config: &Config, keys: &PublicKeys, choices: &Choices) ->
 }
 
 impl RegisteredQueue {
-    /// The queue of a route; `None` for a private one, which no directory has, and for one that is to have no object.
+    /// Builds the queue object for a route. Returns `None` for a private queue, or if `in_directory` is false.
     fn of(route: &Route, own: Guid, manager_dn: &str) -> Option<Self> {
         let from = &route.from;
         let QueuePath::Public { name, .. } = &from.queue else { return None };
@@ -182,7 +183,7 @@ impl RegisteredQueue {
         let (common_name, rest) = names::queue_names(name);
         let mut attributes = vec![
             Attribute::once("objectClass", "mSMQQueue"),
-            // What an administrator writes in its place stays.
+            // Set only on creation, so that an administrator's label is preserved.
             Attribute::once("mSMQLabelEx", route.name.clone()),
             Attribute::kept("mSMQTransactional", flag(from.accepts == Accepts::Transactional)),
             Attribute::kept("mSMQAuthenticate", flag(from.authenticate == Authenticate::Required)),
@@ -190,7 +191,7 @@ impl RegisteredQueue {
             Attribute::kept("mSMQJournal", flag(from.journal.is_some())),
             Attribute::kept("mSMQQueueQuota", kibibytes(from.quota)),
             Attribute::once("mSMQBasePriority", BASE_PRIORITY.to_string()),
-            // Whose access list it is from then on, the bridge's last.
+            // Set only on creation; administrators manage the access list afterwards.
             Attribute::once("nTSecurityDescriptor", descriptor::of_new_queue()),
         ];
         attributes.extend(from.journal.map(|journal| Attribute::kept("mSMQQueueJournalQuota", kibibytes(journal))));
@@ -208,7 +209,7 @@ impl RegisteredQueue {
 }
 
 impl RegisteredQueue {
-    /// Whether this is its object.
+    /// Returns whether `object` is this queue's directory object.
     fn is(&self, object: &Object) -> bool {
         let name = object.values("cn").first().and_then(|name| std::str::from_utf8(name).ok());
         name.is_some_and(|name| name.to_lowercase() == self.common_name.to_lowercase())
@@ -219,12 +220,12 @@ const fn flag(is_set: bool) -> &'static str {
     if is_set { "TRUE" } else { "FALSE" }
 }
 
-/// A quota in the directory's unit, which has 31 bits of it.
+/// Formats a quota in KiB, clamped to the directory's 31-bit range.
 fn kibibytes(bytes: u64) -> String {
     (bytes / 1024).clamp(1, i32::MAX as u64).to_string()
 }
 
-/// The digest by which the directory finds a certificate, as a value.
+/// Returns a certificate's digest as a value for `mSMQDigests`.
 fn digest_value(certificate: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&digest(certificate).0)
 }

@@ -1,13 +1,13 @@
-//! Names of objects (MS-MQDSSM 2.2.1, RFC 4514).
+//! Builds the names of directory objects (MS-MQDSSM 2.2.1, RFC 4514).
 
 use std::fmt::Write as _;
 
-/// UTF-16 units of the longest queue name that is an object's name as it is.
+/// Longest queue name that is used as the `cn` unchanged, in UTF-16 units.
 const MAX_COMMON_NAME: usize = 63;
-/// Units of a longer one that are, in front of `-` and eight digits.
+/// UTF-16 units of a longer name that are kept before the `-` and the eight-digit hash.
 const KEPT: usize = 55;
 
-/// The name of an object in another one.
+/// Returns the DN of the child `name` of `parent`, with `name` escaped.
 pub fn child(name: &str, parent: &str) -> String {
     let mut dn = String::from("CN=");
     let last = name.chars().count().saturating_sub(1);
@@ -28,25 +28,25 @@ pub fn child(name: &str, parent: &str) -> String {
     dn + parent
 }
 
-/// Letters of the longest name of a computer, which its account has in front of the `$` (`sAMAccountName`; 15 is what `NetBIOS` has).
+/// Maximum length of a computer name: the `NetBIOS` limit, which applies to `sAMAccountName` without its `$`.
 pub const MAX_COMPUTER_NAME: usize = 15;
 
-/// The name of a computer that a name in DNS begins with: up to the first dot.
+/// Returns the computer name of a DNS name: the part before the first dot.
 pub fn computer_name(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// Whether no computer of a domain can be called this: its name up to the first dot is too long.
+/// Returns whether the part before the first dot is too long for a domain computer's name.
 pub fn has_too_long_a_name(name: &str) -> bool {
     computer_name(name).chars().count() > MAX_COMPUTER_NAME
 }
 
-/// The account of a computer: its name up to the first dot, in capitals, and `$`.
+/// Returns a computer's account name: the part before the first dot in upper case, followed by `$`.
 pub fn computer_account(name: &str) -> String {
     format!("{}$", computer_name(name).to_uppercase())
 }
 
-/// What the object of a queue is called, and what does not fit into that (MS-MQDSSM 3.1.6.1.2.5).
+/// Splits a queue name into the object's `cn` and the remainder that does not fit (MS-MQDSSM 3.1.6.1.2.5).
 pub(super) fn queue_names(queue: &str) -> (String, Option<String>) {
     if queue.encode_utf16().count() <= MAX_COMMON_NAME {
         return (queue.to_owned(), None);
@@ -60,8 +60,8 @@ pub(super) fn queue_names(queue: &str) -> (String, Option<String>) {
     (format!("{kept}-{:08x}", hash(queue)), Some(rest.to_owned()))
 }
 
-/// The hash string of a queue's name (MS-MQDSSM 2.2.5): over its units in lower case, the higher byte first. The table of
-/// the specification is that of the polynomial which its entry 128 is.
+/// Hashes a queue name (MS-MQDSSM 2.2.5): a CRC over its lower-case UTF-16 units, high byte first. The polynomial is
+/// entry 128 of the specification's table.
 fn hash(name: &str) -> u32 {
     const POLYNOMIAL: u32 = 0x9B61_9023;
     let lower = name.chars().flat_map(char::to_lowercase).collect::<String>();
@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn the_hash_is_that_of_the_table_of_the_specification() {
-        // A name of one unit below 256 goes through the table twice; the first time its entry 0, which is 0.
+        // For a single unit below 256, the high byte selects table entry 0, which is 0, so the hash is the low byte's
+        // entry.
         for (unit, value) in [(1_u8, 0x82E0_FE45_u32), (14, 0x990C_1663), (0x20, hash(" "))] {
             assert_eq!(hash(&char::from(unit).to_string()), value);
         }

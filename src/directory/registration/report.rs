@@ -1,4 +1,4 @@
-//! What a Windows sender can do with what is registered, and what it can't, and why.
+//! Reports what Windows senders can and cannot do with the current registration, and why.
 
 use std::net::Ipv4Addr;
 
@@ -13,33 +13,33 @@ use crate::directory::published::{access_list, read_public_keys, read_sign_certi
 use crate::mqqb::wire::{DirectName, Guid, Protocol, QueuePath};
 use crate::security::{Provider, PublicKey};
 
-/// One thing that a sender can do, or can't.
+/// The result of one registration check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Whether it can.
+    /// Whether the check passed.
     pub is_good: bool,
-    /// A sentence, with the remedy where it can't.
+    /// Description of the result, with the remedy if the check failed.
     pub text: String,
-    /// What is left to be done for it beside the directory, as a request; `None` when there is nothing, or the remedy is there.
+    /// A follow-up action outside the directory; `None` if there is none, or if the fix is in the directory.
     pub next: Option<String>,
 }
 
-/// Why what is looked for is not there: the directory says the same of both.
+/// Message fragment for a missing object. The directory does not distinguish absent objects from unreadable ones.
 const ABSENT: &str = "is not registered, or may not be read by this account";
 
-/// Everything that a sender comes across, in that order. `own` is the identifier of the bridge, `unread` those of its keys
-/// that the running bridge does not open bodies with.
+/// Checks the registration in the order in which a sender uses it. `own` is the bridge's GUID, and `unread` lists the
+/// keys that the running bridge has not loaded.
 pub fn report(wanted: &Registration, found: &Found, own: Guid, unread: &[UnreadKey]) -> Vec<Finding> {
     report_on(wanted, found, Subject::Bridge(own), unread)
 }
 
-/// [`report`] for a foreign computer that the bridge stands in for. `guid_conflict` says what is wrong with its GUID.
+/// [`report`] for a foreign computer that the bridge represents. `guid_conflict` describes any problem with its GUID.
 pub(crate) fn report_of_foreign(wanted: &Registration, found: &Found, guid_conflict: Option<String>) -> Vec<Finding> {
     let named = |finding: Finding| Finding { text: format!("{}: {}", wanted.name, finding.text), ..finding };
     report_on(wanted, found, Subject::Foreign { guid_conflict }, &[]).into_iter().map(named).collect()
 }
 
-/// Whether a queue manager has published keys, and none of them is among `keys`.
+/// Returns whether a queue manager has published keys, none of which is in `keys`.
 pub(crate) fn has_other_keys(manager: &Object, keys: &PublicKeys) -> bool {
     let Some(value) = manager.values("mSMQEncryptKey").first().filter(|value| !value.is_empty()) else { return false };
     let registered = read_public_keys(value).map(|published| published.keys).unwrap_or_default();
@@ -61,7 +61,7 @@ fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[U
     let Some(computer) = &found.computer else {
         let dn = &wanted.computer.dn;
         report.bad(format!(
-            "the computer {dn} {ABSENT}: Windows senders find nothing; make it, or {} --create-computer",
+            "the computer {dn} {ABSENT}: Windows senders cannot find it; create it, or {} --create-computer",
             report.register
         ));
         return report.findings;
@@ -70,14 +70,14 @@ fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[U
     let Some(manager) = &found.manager else {
         let dn = &wanted.manager.dn;
         report.unregistered(&format!(
-            "the queue manager {dn} {ABSENT}: only DIRECT= names reach the bridge, and nobody encrypts"
+            "the queue manager {dn} {ABSENT}: only DIRECT= names reach the bridge, and senders cannot encrypt"
         ));
         return report.findings;
     };
     match (subject, manager.guid()) {
         (Subject::Bridge(own), _) => report.identity(manager, own),
         (Subject::Foreign { guid_conflict: Some(conflict) }, _) => report.bad(conflict),
-        (Subject::Foreign { .. }, Some(guid)) => report.good(format!("know it by its GUID {guid}")),
+        (Subject::Foreign { .. }, Some(guid)) => report.good(format!("identify it by its GUID {guid}")),
         (Subject::Foreign { .. }, None) => report.identity(manager, Guid::NULL),
     }
     if manager.is_foreign() && !wanted.manager.is_foreign() {
@@ -97,14 +97,15 @@ fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[U
     }
     for stranger in found.queues.iter().filter(|found| !wanted.queues.iter().any(|known| known.is(found))) {
         report.bad(format!(
-            "{} is registered and no route has it: what is sent there is refused; delete the object, or add the route",
+            "{} is registered but has no route, so messages sent to it are refused; delete the object, or add \
+             the route",
             stranger.dn
         ));
     }
     report.findings
 }
 
-/// Whether senders can sign: `signers` of them have a registered certificate.
+/// Reports whether senders can sign messages. `signers` is the number of accounts with a registered certificate.
 pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding {
     let demanded = wanted.queues.iter().find(|queue| text(queue.object.values("mSMQAuthenticate")) == "TRUE");
     match (signers, demanded) {
@@ -112,44 +113,44 @@ pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding
             is_good: false,
             next: None,
             text: format!(
-                "sign: no, nobody has a registered certificate that this login can see, and {} takes signed messages only; register \
-                 the senders' certificates (step 5 of \"The bridge in Active Directory\" in the manual)",
+                "sign: no, this login sees no registered certificates, and {} accepts only signed messages; \
+                 register the senders' certificates (step 5 of \"The bridge in Active Directory\" in the manual)",
                 queue.name
             ),
         },
         (Ok(count), _) => Finding {
             is_good: true,
             next: None,
-            text: format!("sign: whoever has a registered certificate (users and computers that have one: {count})"),
+            text: format!("sign: yes, with a registered certificate (users and computers that have one: {count})"),
         },
         (Err(why), _) => Finding {
             is_good: false,
             next: None,
-            text: format!("sign: whose certificates are registered can't be read: {why}"),
+            text: format!("sign: cannot read the registered certificates: {why}"),
         },
     }
 }
 
-/// Why a queue manager of this name can't be registered.
+/// Returns the error message for a computer name that is too long to register.
 pub fn too_long_a_name(name: &str) -> String {
     format!(
-        "the name {name} has more than {MAX_COMPUTER_NAME} letters in front of its first dot, and no computer of a domain may have \
-         (sAMAccountName): shorten queue_manager.name, and keep the long one in accept_as"
+        "the name {name} has more than {MAX_COMPUTER_NAME} characters before its first dot, which is too long \
+         for a domain computer (sAMAccountName): shorten queue_manager.name, and keep the long name in accept_as"
     )
 }
 
-/// Why an object that is registered for others' keys is not compared with, or given, the bridge's own.
+/// Returns the error message for treating a foreign computer's object as the bridge's own.
 pub fn as_foreign(computer_dn: &str) -> String {
     format!(
-        "{computer_dn} is registered as a foreign computer, for senders that encrypt for somebody else than the bridge: give \
-         the options that it was registered with, --foreign and --key-file FILE. If it is to be the bridge's own, set mSMQForeign \
-         of its msmq object to FALSE first"
+        "{computer_dn} is registered as a foreign computer, whose keys are not the bridge's: give the options \
+         that it was registered with, --foreign and --key-file FILE. To make it the bridge's own, first set \
+         mSMQForeign of its msmq object to FALSE"
     )
 }
 
 struct Report<'a> {
     findings: Vec<Finding>,
-    /// How what is missing is registered.
+    /// The command to suggest for registering missing objects.
     register: String,
     unread: &'a [UnreadKey],
     /// The report is on a foreign computer, whose private key the bridge does not have.
@@ -165,12 +166,12 @@ impl Report<'_> {
         self.findings.push(Finding { is_good: false, text, next: None });
     }
 
-    /// What a registration cures.
+    /// Adds a failure that `directory register` fixes.
     fn unregistered(&mut self, what: &str) {
         self.bad(format!("{what}; {}", self.register));
     }
 
-    /// What somebody has to do here.
+    /// Adds a failure that needs an action on the bridge, described by `next`.
     fn left(&mut self, what: &str, next: String) {
         self.findings.push(Finding { is_good: false, text: format!("{what}: {next}"), next: Some(next) });
     }
@@ -180,20 +181,22 @@ impl Report<'_> {
         let found = text(computer.values("sAMAccountName"));
         if !found.eq_ignore_ascii_case(&account) {
             self.bad(format!(
-                "{} has the account {found}, and senders look for {account}: they find another computer, or none",
+                "{} has the account name {found}, but senders search for {account} and will find another \
+                 computer or none",
                 computer.dn
             ));
         }
         match computer.values("dNSHostName") {
             [] => self.good(format!(
-                "find the bridge's address: by the name {} alone, for {} has no dNSHostName",
+                "find the bridge's address: by the name {} only, because {} has no dNSHostName",
                 wanted.name, computer.dn
             )),
             [name] if !is_accepted(wanted, &String::from_utf8_lossy(name)) => {
                 let name = text(std::slice::from_ref(name));
                 self.bad(format!(
-                    "find the bridge's address: by the name {name} (dNSHostName of {}), and the bridge refuses what is addressed to \
-                     that; write {name} into queue_manager.accept_as and run mqbridge reload, or correct dNSHostName",
+                    "find the bridge's address: by the name {name} (dNSHostName of {}), but the bridge refuses \
+                     messages addressed to that name; write {name} into queue_manager.accept_as and run mqbridge \
+                     reload, or correct dNSHostName",
                     computer.dn
                 ));
             }
@@ -205,7 +208,7 @@ impl Report<'_> {
             }
             name => {
                 self.good(format!(
-                    "find the bridge's address: by the name {}, which their DNS has to know",
+                    "find the bridge's address: by the name {}, which their DNS must resolve",
                     text(name)
                 ));
             }
@@ -214,10 +217,10 @@ impl Report<'_> {
 
     fn identity(&mut self, manager: &Object, own: Guid) {
         match manager.guid() {
-            Some(guid) if guid == own => self.good(format!("know the bridge by its GUID {own}")),
+            Some(guid) if guid == own => self.good(format!("identify the bridge by its GUID {own}")),
             Some(guid) => self.bad(format!(
-                "{} has the GUID {guid} and the bridge {own}: what is addressed to the one is refused by the other. With no \
-                 message in any queue and the bridge stopped, run: mqbridge init --id {guid}",
+                "{} has the GUID {guid}, but the bridge has {own} and refuses messages addressed to another \
+                 GUID. With all queues empty and the bridge stopped, run: mqbridge init --id {guid}",
                 manager.dn
             )),
             None => self.bad(format!("the GUID of {} can't be read with this login", manager.dn)),
@@ -227,8 +230,8 @@ impl Report<'_> {
     fn manager(&mut self, wanted: &Registration, manager: &Object) {
         if manager.values("mSMQSites").is_empty() {
             self.bad(format!(
-                "{} is in no site (mSMQSites): senders know no way to it; {}, and with --site where there are several. For an \
-                 administrator, --ldif --missing prints the change instead of --apply",
+                "{} is in no site (mSMQSites), so senders cannot route to it; {}, with --site if there are \
+                 several. To print the change for an administrator, use --ldif --missing instead of --apply",
                 manager.dn, self.register
             ));
         }
@@ -237,7 +240,7 @@ impl Report<'_> {
             others.iter().filter(|it| !["mSMQEncryptKey", "mSMQSites"].contains(&it.name))
         {
             self.unregistered(&format!(
-                "{name} of {} is {}, and {} is right",
+                "{name} of {} is {}, but should be {}",
                 manager.dn,
                 text(manager.values(name)),
                 text(values)
@@ -283,7 +286,8 @@ impl Report<'_> {
                 self.good(format!("encrypt with {what}: yes, RSA key of {} bits", ours.bits()));
             }
             (Some(ours), Some(theirs)) if self.is_foreign => self.bad(format!(
-                "encrypt with {what}: with another key. The directory has {}, public_key_file {}; {} --take-over",
+                "encrypt with {what}: with a different key. The directory has {}, public_key_file has {}; {} \
+                 --take-over",
                 shown(theirs),
                 shown(ours),
                 self.register
@@ -291,8 +295,8 @@ impl Report<'_> {
             (Some(ours), Some(theirs)) => {
                 let first = unread.map(|unread| format!("; first, {}", sighup(unread))).unwrap_or_default();
                 self.unregistered(&format!(
-                    "encrypt with {what}: with another key than the bridge's. The directory has {}, the bridge {}; as long as it \
-                     has the former key it opens what comes{first}",
+                    "encrypt with {what}: with a key other than the bridge's. The directory has {}, the bridge \
+                     has {}; it can decrypt such messages only while it keeps the former key{first}",
                     shown(theirs),
                     shown(ours)
                 ));
@@ -307,8 +311,7 @@ impl Report<'_> {
 
     fn certificate(&mut self, wanted: &Registration, computer: &Object) {
         let Some(certificate) = &wanted.certificate else {
-            return self
-                .good("verify what the bridge sends: it signs nothing, so that there is nothing to verify".to_owned());
+            return self.good("verify what the bridge sends: not needed, because it signs nothing".to_owned());
         };
         let list = computer.values("mSMQSignCertificates").first();
         let known = list
@@ -335,11 +338,11 @@ impl Report<'_> {
             Some(guid) if guid == known => {}
             Some(guid) => self.left(
                 &format!(
-                    "send to {path}: no, the directory gives it PUBLIC={guid:X} and the bridge knows it as {}",
+                    "send to {path}: no, the directory has it as PUBLIC={guid:X}, but the bridge has it as {}",
                     queue.guid
                 ),
                 format!(
-                    "write guid = \"{guid}\" into [from] of route {}, or no guid, and reload the bridge",
+                    "write guid = \"{guid}\" into [from] of route {}, or remove guid, and reload the bridge",
                     queue.route
                 ),
             ),
@@ -348,14 +351,15 @@ impl Report<'_> {
         for Attribute { name, values, .. } in queue.object.differences(found) {
             let (theirs, ours) = (text(found.values(name)), text(&values));
             self.unregistered(&format!(
-                "send to {path}: {name} is {theirs} in the directory and {ours} by route {}",
+                "send to {path}: {name} is {theirs} in the directory, but {ours} in route {}",
                 queue.route
             ));
         }
         self.access(&path, found.values("nTSecurityDescriptor"));
         if self.findings.len() == before {
             let both = if queue.takes_both {
-                "; by this name outside of transactions only, for the directory has no word for both"
+                "; only non-transactional messages by this name, because the directory cannot mark a queue as \
+                 accepting both"
             } else {
                 ""
             };
@@ -365,40 +369,42 @@ impl Report<'_> {
 
     fn access(&mut self, path: &str, descriptor: &[Bytes]) {
         let [descriptor] = descriptor else {
-            return self.bad(format!("who may send to {path} can't be read with this login, so that nobody may"));
+            return self
+                .bad(format!("the access list of {path} can't be read with this login, so all senders are refused"));
         };
         let why = match access_list(descriptor) {
             Ok(list) => match list.why_unreadable() {
                 Some(why) => why.to_owned(),
-                None if list.entries().is_empty() => "it lets nobody in".to_owned(),
+                None if list.entries().is_empty() => "it has no entry that allows sending".to_owned(),
                 None => return,
             },
             Err(error) => error.to_string(),
         };
         self.bad(format!(
-            "send to {path}: nobody may by its access list: {why}; give msmq-Send there to whom it belongs"
+            "send to {path}: no, its access list refuses all senders: {why}; grant msmq-Send to the intended \
+             senders"
         ));
     }
 }
 
-/// Whether the bridge takes messages that are addressed to this host name.
+/// Returns whether the bridge accepts messages addressed to this host name.
 fn is_accepted(wanted: &Registration, host: &str) -> bool {
     let queue = QueuePath::Public { name: String::new(), suffix: None };
     let name = DirectName { protocol: Protocol::Os, address: host.to_owned(), queue };
     OwnNames::new(&wanted.name, wanted.accepted.iter().map(String::as_str)).mean(&name, Ipv4Addr::LOCALHOST.into())
 }
 
-/// What makes the running bridge read a key.
+/// Returns the advice for making the running bridge load a key.
 fn sighup(UnreadKey { file, process, .. }: &UnreadKey) -> String {
     let process = process.map_or_else(|| "PID".to_owned(), |process| process.to_string());
     format!(
-        "the running bridge has not read the key from {} and refuses what is encrypted for it: run mqbridge reload, or \
-         kill -HUP {process}",
+        "the running bridge has not read the key from {} and refuses messages encrypted for it: run mqbridge \
+         reload, or kill -HUP {process}",
         file.display()
     )
 }
 
-/// Values as people read them.
+/// Formats attribute values for display.
 fn text(values: &[Bytes]) -> String {
     let shown =
         |value: &Bytes| std::str::from_utf8(value).map_or_else(|_| format!("{} bytes", value.len()), str::to_owned);
