@@ -1,3 +1,5 @@
+//! The counters behind `/metrics`, `mqbridge status` and the log summaries.
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -1,3 +1,5 @@
+//! Measures the time from storing a message to its confirm by the broker.
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

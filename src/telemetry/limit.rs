@@ -1,3 +1,5 @@
+//! Rate limiting of repeated log lines.
+
 use std::collections::HashMap;
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! Collects the fields of a `tracing` event, and renders them as text or JSON.
+
 use std::fmt::{self, Write as _};
 
 use jiff::Timestamp;

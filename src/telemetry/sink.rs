@@ -1,3 +1,5 @@
+//! Writes log lines on a background thread.
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, Write};

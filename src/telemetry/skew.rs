@@ -1,3 +1,5 @@
+//! Estimates the clock skew between senders and this machine.
+
 use std::sync::{Mutex, PoisonError};
 
 /// Tracks the largest clock skew between senders and this machine over the last ten minutes, estimated from sent times.

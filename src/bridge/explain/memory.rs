@@ -1,3 +1,5 @@
+//! An in-memory store medium for `route explain`.
+
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,3 +1,5 @@
+//! Remembers which peer requested acknowledgments to which queue, for per-peer limits.
+
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroUsize;

@@ -1,3 +1,5 @@
+//! Deadlines of outgoing messages, and the schedule of scans for expired ones.
+
 use std::time::Duration;
 
 use crate::mqqb::Moment;

@@ -1,3 +1,5 @@
+//! Tracks and logs the connection state of an outgoing queue.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 

@@ -1,3 +1,5 @@
+//! Chooses the session on which an outgoing queue is sent.
+
 use std::net::IpAddr;
 
 use super::{OutgoingQueue, Shared, is_order_queue};

@@ -1,3 +1,5 @@
+//! Resolves format names to the network addresses of their machines.
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 

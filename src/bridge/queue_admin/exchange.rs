@@ -1,3 +1,5 @@
+//! Exports the messages of a queue, and imports them again.
+
 use std::collections::HashSet;
 
 use bytes::Bytes;

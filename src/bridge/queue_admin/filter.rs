@@ -1,3 +1,5 @@
+//! The `--where` conditions that select messages to move.
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;

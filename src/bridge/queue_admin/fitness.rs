@@ -1,3 +1,5 @@
+//! Checks which messages an operator may move or import into which queue.
+
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::naming::{Kind, Named, destination};

@@ -1,3 +1,5 @@
+//! Moves messages between queues for `queue move`.
+
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

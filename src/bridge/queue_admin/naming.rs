@@ -1,3 +1,5 @@
+//! Resolves the queue names that operators type, and classifies the queues in the store.
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 

@@ -1,3 +1,5 @@
+//! Removes all messages from a queue for `queue purge`.
+
 use super::naming::{Kind, Named};
 use super::{InternalQueues, Messages, QueueError, STEP, Tally, decode};
 use crate::bridge::deliveries::ledger::Outcome;

@@ -1,3 +1,5 @@
+//! The system journal and the dead-letter queues, as used for outgoing messages.
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 

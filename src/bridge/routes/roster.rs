@@ -1,3 +1,5 @@
+//! The set of routes and connectors that is currently active.
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

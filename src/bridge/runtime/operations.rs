@@ -1,3 +1,5 @@
+//! Starts, stops and supervises the task of each route.
+
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! Plans and applies a reload of routes and connectors.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! A shared value that a reload can replace atomically.
+
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// A shared value that is replaced atomically. A reader gets a consistent snapshot and may keep it. Cheap to clone; all

@@ -1,3 +1,5 @@
+//! Tracks and logs the operating state of each route.
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 

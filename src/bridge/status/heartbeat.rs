@@ -1,3 +1,5 @@
+//! The heartbeat behind `/livez` and the systemd watchdog.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! Counts how often connectors re-establish their connections.
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 

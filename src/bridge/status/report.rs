@@ -1,3 +1,5 @@
+//! The JSON types of `mqbridge status`, `queue list` and `queue peek`.
+
 use serde::{Deserialize, Serialize};
 
 use super::figures::{Figures, RouteFigures};

@@ -1,3 +1,5 @@
+//! Periodic statistics in the log.
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! The metric families of `/metrics`, with their help texts.
+
 use super::text::Text;
 use crate::bridge::{Figures, RouteFigures, Terms};
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};

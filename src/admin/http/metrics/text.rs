@@ -1,3 +1,5 @@
+//! Writes the Prometheus text exposition format.
+
 use std::fmt::{Display, Write};
 
 use crate::telemetry::Metric;

@@ -15,9 +15,9 @@ pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) enum Clearance {
     Send,
     Discarded,
-    /// Its commit has not been reported yet, or it is about to be discarded.
+    /// The row's commit has not been reported yet, or the row is about to be discarded.
     Pending,
-    /// It waits for its redelivery. Later rows wait too: a sequence can't go back to a skipped number.
+    /// The row waits for its redelivery. Later rows wait too: a sequence can't go back to a skipped number.
     Suspended,
 }
 
