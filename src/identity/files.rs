@@ -1,4 +1,4 @@
-//! Files that are there complete or not at all, whenever the power fails.
+//! Atomic, crash-safe creation and replacement of files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,10 +9,10 @@ use rand::Rng;
 
 use super::IDENTITY_FILE;
 
-/// How the names of files end that are not in their place yet.
+/// Suffix of temporary files.
 pub(super) const LEFTOVER: &str = ".new";
 
-/// Puts a file into its place. `false` when there is one already, which stays as it is.
+/// Creates a file atomically. Returns `false`, and changes nothing, if it already exists.
 pub(super) fn create_once<R: Rng + ?Sized>(
     dir: &Path,
     name: &str,
@@ -21,7 +21,7 @@ pub(super) fn create_once<R: Rng + ?Sized>(
 ) -> io::Result<bool> {
     let place = dir.join(name);
     let beside = write_beside(dir, name, contents, random)?;
-    // Unlike a rename, a link never replaces what is there.
+    // Unlike a rename, a hard link never replaces an existing file.
     let linked = fs::hard_link(&beside, &place);
     let _ = fs::remove_file(&beside);
     match linked {
@@ -31,7 +31,7 @@ pub(super) fn create_once<R: Rng + ?Sized>(
     }
 }
 
-/// Puts a file into the place of another one: whoever reads meanwhile finds the one or the other.
+/// Replaces a file atomically: a concurrent reader sees either the old or the new contents.
 pub(super) fn replace<R: Rng + ?Sized>(dir: &Path, name: &str, contents: &[u8], random: &mut R) -> io::Result<()> {
     let beside = write_beside(dir, name, contents, random)?;
     let renamed = fs::rename(&beside, dir.join(name));
@@ -41,8 +41,7 @@ pub(super) fn replace<R: Rng + ?Sized>(dir: &Path, name: &str, contents: &[u8], 
     renamed.and_then(|()| sync_directory(dir))
 }
 
-/// Writes a file that only its owner may read beside the place that it is for. What is written is on the disk; nothing
-/// is left when it fails.
+/// Writes and syncs a temporary file with mode 0600 in `dir`, and returns its path. Removes it on failure.
 pub(super) fn write_beside<R: Rng + ?Sized>(
     dir: &Path,
     name: &str,
@@ -61,7 +60,7 @@ pub(super) fn write_beside<R: Rng + ?Sized>(
     }
 }
 
-/// What root makes in a directory of the bridge's user is that user's: the bridge could not read it otherwise.
+/// If root created the file, gives it to the directory's owner so that the bridge's user can read it.
 fn follow_owner(dir: &Path, file: &File) -> io::Result<()> {
     if file.metadata()?.uid() != 0 {
         return Ok(());
@@ -82,8 +81,8 @@ fn follow_owner(dir: &Path, file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes what a crash has left of the files `names`. Called only once everything is in its place, so that another
-/// process whose file this takes away finds that it has come second.
+/// Removes temporary files of `names` that a crash left behind. Call it only once the final files exist, so that a
+/// concurrent process that loses its temporary file uses those instead.
 pub(super) fn remove_leftovers(dir: &Path, names: &[&str]) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name();

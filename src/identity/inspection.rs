@@ -1,4 +1,4 @@
-//! Whether the bridge can run with the keys that lie in its state directory: looked at, and nothing made or changed.
+//! Read-only check that the bridge can start with the keys in its state directory.
 
 use std::path::Path;
 
@@ -11,8 +11,8 @@ use crate::config::{Config, Problem, ReturnRoute, Severity};
 use crate::mqqb::wire::Guid;
 use crate::security::{Provider, PublicKey};
 
-/// All that is wrong with what is in the state directory, or looks wrong. What is not there yet will be made. The files
-/// that the configuration names have been looked at.
+/// Returns all errors and warnings for the state directory. Missing files are not reported, because they are created at
+/// startup. Files that the configuration names have already been checked.
 pub fn inspect_state(config: &Config) -> Vec<Problem> {
     let state_dir = &config.queue_manager.state_dir;
     let problem = |severity, key: &str, text: String| Problem {
@@ -46,7 +46,7 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
         fault(error);
         Vec::new()
     });
-    // Each of them, so that all that is wrong is said at once.
+    // Read every former key, so that all errors are reported at once.
     let formers =
         numbers.iter().map(|number| read(state_dir, &state_dir.join(former_file(*number)), PublicKey::MIN_BITS));
     let faults: Vec<_> = formers.filter_map(Result::err).collect();
@@ -70,16 +70,18 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
         found.push(problem(Severity::Warning, "keys.private_key_file", text));
     }
     let warnings = match keys_open_to_group(state_dir, &configured_keys(&config.keys)) {
-        Ok(keys) => {
-            keys.iter().map(|key| format!("a key is open to its group; the next start changes {key}")).collect()
-        }
+        Ok(keys) => keys
+            .iter()
+            .map(|key| format!("a key file is accessible to its group; the next start changes the mode of {key}"))
+            .collect(),
         Err(error) => vec![format!("can't check the modes in {}: {error}", state_dir.display())],
     };
     found.extend(warnings.into_iter().map(|text| problem(Severity::Warning, "queue_manager.state_dir", text)));
     found
 }
 
-/// Who it is or, as far as that was not made yet, would be with the key that is there. `None` when there is no key.
+/// Opens the identity or, if there is none yet, returns a placeholder with the existing key. Returns `None` if there is
+/// no key either.
 fn open(config: &Config) -> Result<Option<Identity>, IdentityError> {
     let state_dir = &config.queue_manager.state_dir;
     let named = config.keys.private_key_file.as_deref();
@@ -95,7 +97,7 @@ fn open(config: &Config) -> Result<Option<Identity>, IdentityError> {
     Ok(Some(Identity { guid: Guid::NULL, created: Timestamp::UNIX_EPOCH, key, key_file }))
 }
 
-/// What to do with a key in the state directory that another one has replaced.
+/// Returns a warning if the key in the state directory was replaced by a configured one and is no longer used.
 fn idle_key(keys: &PrivateKeys, state_dir: &Path) -> Option<String> {
     let file = state_dir.join(KEY_FILE);
     let key = read(state_dir, &file, PublicKey::MIN_BITS).ok()?;
@@ -103,8 +105,8 @@ fn idle_key(keys: &PrivateKeys, state_dir: &Path) -> Option<String> {
         || keys.former.iter().any(|held| held.key.public() == key.public());
     (!is_held).then(|| {
         format!(
-            "takes the place of {file}, which opens nothing any more: while senders may have encrypted for it write {file} \
-             into former_key_files, and else delete it",
+            "replaces {file}, which is no longer used for decryption: while senders may still use that key, \
+             write {file} into former_key_files; otherwise delete it",
             file = file.display()
         )
     })

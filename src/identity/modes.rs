@@ -1,4 +1,5 @@
-//! Restores the modes of the bridge's own files. Kubernetes' `fsGroup` opens them to the group when it mounts the volume.
+//! Restores the modes of the bridge's own files. Kubernetes' `fsGroup` grants the group access to them when it mounts
+//! the volume.
 
 use std::fmt;
 use std::fs::{self, Metadata, OpenOptions, Permissions};
@@ -24,7 +25,8 @@ enum Kind {
 }
 
 impl Kind {
-    /// `None` for files that the bridge does not create: the directory may hold the operator's files too.
+    /// Classifies a file by name. Returns `None` for files that the bridge does not create: the directory may hold the
+    /// operator's files too.
     fn of(name: &str) -> Option<Self> {
         match name {
             _ if name == KEY_FILE || former_number(name).is_some() => Some(Self::Key),
@@ -36,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// The present and the right mode, if they differ and the file belongs to this process's user.
+    /// Returns the current and the correct mode, if they differ and the file belongs to this process's user.
     fn change(self, metadata: &Metadata) -> Option<(u32, u32)> {
         let mode = metadata.mode() & 0o7777;
         let excess = match self {
@@ -51,7 +53,7 @@ impl Kind {
     }
 }
 
-/// A file whose mode grants too much.
+/// A correction for a file whose mode is too permissive.
 #[derive(Debug)]
 pub(crate) struct ModeChange {
     path: PathBuf,
@@ -108,13 +110,14 @@ impl Repairs {
     }
 }
 
-/// The key files that the configuration names.
+/// Returns the key files that the configuration names.
 pub(crate) fn configured_keys(config: &KeysConfig) -> Vec<&Path> {
     let files = config.private_key_file.iter().chain(config.of_providers.values()).chain(&config.former_key_files);
     files.map(PathBuf::as_path).collect()
 }
 
-/// Removes group and other access from the bridge's files in the state directory, and from those of `keys` that are there.
+/// Removes group and other access from the bridge's files in the state directory, including any of `keys` that are
+/// inside it.
 pub(crate) fn repair_modes(state_dir: &Path, keys: &[&Path]) -> Repairs {
     let mut repairs = Repairs::default();
     match needed_changes(state_dir, keys) {
@@ -131,7 +134,7 @@ pub(crate) fn repair_modes(state_dir: &Path, keys: &[&Path]) -> Repairs {
     repairs
 }
 
-/// The keys that are accepted for now although their group has access.
+/// Returns the key files that their group can access. They are accepted, and repaired at the next start.
 pub(super) fn keys_open_to_group(state_dir: &Path, keys: &[&Path]) -> io::Result<Vec<ModeChange>> {
     let mut changes = needed_changes(state_dir, keys)?;
     changes.retain(|change| change.kind == Kind::Key && !change.is_exposed_key());

@@ -1,4 +1,4 @@
-//! The private keys that a queue manager has: those that are published, and former ones.
+//! Loads the queue manager's private keys, both published and former.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,40 +8,40 @@ use crate::config::KeysConfig;
 use crate::config::files::private_key_with;
 use crate::security::{Keyring, PrivateKey, Provider, PublicKey};
 
-/// Everything that opens bodies which were encrypted for this queue manager.
+/// All private keys that decrypt messages for this queue manager.
 #[derive(Clone, Debug)]
 pub struct PrivateKeys {
-    /// Those that senders are to encrypt for; each once, with all of its providers.
+    /// The current keys, each listed once with all of its providers.
     pub published: Vec<PublishedKey>,
-    /// Those that senders may still encrypt for, the newest first.
+    /// Previous keys that senders may still use, newest first.
     pub former: Vec<FormerKey>,
 }
 
-/// A key that senders encrypt for.
+/// A current private key, whose public key senders encrypt for.
 #[derive(Clone, Debug)]
 pub struct PublishedKey {
-    /// The key.
+    /// The private key.
     pub key: PrivateKey,
-    /// Where it is kept.
+    /// Path of the key file.
     pub file: PathBuf,
-    /// The providers of Windows that it is for.
+    /// The Windows cryptographic providers that use this key.
     pub providers: Vec<Provider>,
 }
 
-/// A key that senders have encrypted for.
+/// A previously published private key, kept to decrypt messages from senders that still use it.
 #[derive(Clone, Debug)]
 pub struct FormerKey {
-    /// The key.
+    /// The private key.
     pub key: PrivateKey,
-    /// Where it is kept.
+    /// Path of the key file.
     pub file: PathBuf,
-    /// Which one of the state directory; `None` when the configuration names it.
+    /// The key's number in the state directory; `None` if the configuration names the file.
     pub number: Option<u32>,
 }
 
 impl PrivateKeys {
-    /// Reads all keys: those that the configuration names, and those in the state directory. `identity` was opened with
-    /// the same configuration.
+    /// Loads the configured keys and those in the state directory. `identity` must have been opened with the same
+    /// configuration.
     pub fn open(identity: &Identity, state_dir: &Path, config: &KeysConfig) -> Result<Self, IdentityError> {
         let keys = Self::open_without(None, identity, state_dir, config)?;
         match keys.former.len() {
@@ -50,7 +50,8 @@ impl PrivateKeys {
         }
     }
 
-    /// The same, however many there are, and without the former key in one file, whatever other path leads to it.
+    /// Like `open`, but without the limit on former keys, and omitting the former key in the file `left_out` under any
+    /// path.
     pub(super) fn open_without(
         left_out: Option<&Path>,
         identity: &Identity,
@@ -84,7 +85,7 @@ impl PrivateKeys {
         Ok(keys)
     }
 
-    /// Where there is a key that opens whatever was encrypted for `key`.
+    /// Returns the path of a loaded key that decrypts everything encrypted for `key`, with any provider.
     pub(super) fn place_of(&self, key: &PublicKey) -> Option<&Path> {
         let published = self.published.iter().filter(|held| held.providers.len() == Provider::ALL.len());
         let published = published.map(|held| (&held.key, &held.file));
@@ -94,7 +95,8 @@ impl PrivateKeys {
 
     fn add_former(&mut self, state_dir: &Path, file: PathBuf, number: Option<u32>) -> Result<(), IdentityError> {
         let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
-        // A rotation that was cut short leaves a key in both places.
+        // An interrupted rotation leaves the same key as both the published and a numbered former key, which is
+        // allowed.
         let is_published =
             |held: &PublishedKey| held.key.public() == key.public() && held.providers.len() == Provider::ALL.len();
         if number.is_none() && self.published.iter().any(is_published) {
@@ -106,7 +108,7 @@ impl PrivateKeys {
         Ok(())
     }
 
-    /// What bodies are opened with.
+    /// Builds the keyring that decrypts message bodies.
     pub fn keyring(&self) -> Keyring {
         let mut ring = Keyring::default();
         for former in self.former.iter().rev() {
@@ -123,7 +125,7 @@ impl PrivateKeys {
     }
 }
 
-/// The file of a former key in the state directory.
+/// Returns the file name of a former key in the state directory.
 pub(super) fn former_file(number: u32) -> String {
     format!("{FORMER_BEGIN}{number}{FORMER_END}")
 }
@@ -134,11 +136,11 @@ const FORMER_END: &str = ".pem";
 /// The inverse of [`former_file`].
 pub(super) fn former_number(name: &str) -> Option<u32> {
     let text = name.strip_prefix(FORMER_BEGIN)?.strip_suffix(FORMER_END)?;
-    // A number written differently, such as 01, names a file of the operator.
+    // A non-canonical number, such as 01, means that the operator created the file.
     text.parse().ok().filter(|number: &u32| number.to_string() == text)
 }
 
-/// The numbers of the former keys in the state directory, the newest first.
+/// Returns the numbers of the former keys in the state directory, newest first.
 pub(super) fn numbers_in(state_dir: &Path) -> Result<Vec<u32>, IdentityError> {
     let unreadable = |why| IdentityError::Read { path: state_dir.to_owned(), why };
     let mut numbers = Vec::new();
@@ -150,7 +152,7 @@ pub(super) fn numbers_in(state_dir: &Path) -> Result<Vec<u32>, IdentityError> {
     Ok(numbers)
 }
 
-/// Whether two paths lead to one file. `false` when one of them leads nowhere.
+/// Returns whether two paths resolve to the same file; `false` if either does not exist.
 pub(super) fn are_one(one: &Path, other: &Path) -> bool {
     fs::canonicalize(one).is_ok_and(|one| fs::canonicalize(other).is_ok_and(|other| one == other))
 }

@@ -1,4 +1,4 @@
-//! From one key to the next: the new one is published, the former one still opens bodies, until it is retired.
+//! Key rotation: a new key is published, and the former one keeps decrypting messages until it is retired.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,40 +15,39 @@ use super::{IDENTITY_FILE, Identity, IdentityError, KEY_FILE, is_absent};
 use crate::config::{KeysConfig, QueueManagerConfig};
 use crate::security::{Certificate, Keyring, PrivateKey, PublicKey};
 
-/// What a rotation has made.
+/// Result of a key rotation.
 #[derive(Debug)]
 pub struct Rotated {
-    /// Who published the former key and publishes the new one from now on.
+    /// The identity, with its new key.
     pub identity: Identity,
-    /// Where the former key is.
+    /// Path of the former key's file.
     pub former_file: PathBuf,
-    /// Its number.
+    /// Number of the former key.
     pub former: u32,
-    /// The certificate for the new key, when there was one for the former. An error leaves the old one, which the next
-    /// start replaces.
+    /// The renewed certificate, if there was one before. On error the old one remains, and the next start replaces it.
     pub certificate: Option<Result<Certificate, IdentityError>>,
 }
 
-/// Which former key.
+/// Selects a former key to retire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Former {
-    /// The one of this number in the state directory.
+    /// The key with this number in the state directory.
     Number(u32),
-    /// The one in this file.
+    /// The key in this file.
     File(PathBuf),
 }
 
-/// A former key that is gone.
+/// Result of retiring a former key.
 #[derive(Debug)]
 pub struct Retired {
-    /// Where it was.
+    /// Path of the deleted file.
     pub file: PathBuf,
-    /// Where the same key still is, as when a rotation was cut short. `None`: nothing opens any more what was encrypted
-    /// for it.
+    /// Another file that still holds the same key, for example after an interrupted rotation. If `None`, messages
+    /// encrypted for the key can no longer be decrypted.
     pub remains_in: Option<PathBuf>,
 }
 
-/// Why a key stays as it is. Each is a sentence with its remedy.
+/// Errors from rotating or retiring a key. The messages include a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum RotationError {
     /// The keys can't be read or written.
@@ -56,71 +55,72 @@ pub enum RotationError {
     Identity(#[from] IdentityError),
     /// The key is not in the state directory.
     #[error(
-        "the key is {file}, which keys.private_key_file names, and only keys in the state directory are rotated. Make a new \
-         one with: mqbridge key new NEW.pem; write the private_key_file that it prints and former_key_files = [\"{file}\"] into \
-         [keys]; where a route signs, run mqbridge key new-cert and register the certificate at the receivers; then run \
-         mqbridge reload",
+        "keys.private_key_file sets the key to {file}, and only keys in the state directory are rotated. Create \
+         a new one with: mqbridge key new NEW.pem; write the private_key_file that it prints and \
+         former_key_files = [\"{file}\"] into [keys]; if a route signs, run mqbridge key new-cert and register \
+         the certificate with the receivers; then run mqbridge reload",
         file = .0.display()
     )]
     Configured(PathBuf),
-    /// There are enough former keys.
+    /// The maximum number of former keys has been reached.
     #[error(
-        "there are {count} former keys already, and each costs an RSA operation for every new key of a sender; retire the \
-         oldest with: mqbridge key retire --former N, or remove one from keys.former_key_files"
+        "there are {count} former keys already, and each adds an RSA operation for every new session key; \
+         retire the oldest with: mqbridge key retire --former N, or remove one from keys.former_key_files"
     )]
     Full {
-        /// How many.
+        /// Number of former keys.
         count: usize,
     },
-    /// It is not there.
-    #[error("{what} is no former key of {}; {there}", state_dir.display())]
+    /// The selected key is not a former key in the state directory.
+    #[error("{what} is not a former key in {}; {there}", state_dir.display())]
     NotFormer {
-        /// What was named.
+        /// The number or path that was given.
         what: String,
-        /// Where it was looked for.
+        /// The directory that was searched.
         state_dir: PathBuf,
-        /// What is there.
+        /// Text that lists the existing former keys.
         there: String,
     },
-    /// It is published.
+    /// The selected key is currently published.
     #[error(
-        "{} is the key that is published; replace it first, with mqbridge key rotate, or in [keys] where that names it",
+        "{} is the published key; replace it first with mqbridge key rotate, or in [keys] if it is set there",
         .0.display()
     )]
     Published(PathBuf),
-    /// Removing it would remove a link.
+    /// The key file is a symbolic link, so deleting it would not delete the key.
     #[error(
-        "{} is a link, and the key is in {}: removing the link would leave the key where it is. Remove both by hand, and run \
-         mqbridge reload",
+        "{} is a link to {}, so removing it would not delete the key. Remove both by hand, and run mqbridge \
+         reload",
         file.display(),
         target.display()
     )]
     Link {
-        /// The link.
+        /// Path of the link.
         file: PathBuf,
-        /// Where it leads.
+        /// Target of the link.
         target: PathBuf,
     },
-    /// The configuration names it.
+    /// The key is listed in `keys.former_key_files`.
     #[error(
-        "{} stands in keys.former_key_files: remove it there, run mqbridge reload, and delete the file",
+        "{} is listed in keys.former_key_files: remove it there, run mqbridge reload, and delete the file",
         .0.display()
     )]
     ConfiguredFormer(PathBuf),
 }
 
-/// Held while keys and certificate are changed, or read as those of one moment: a rotation puts the new key into its place
-/// first and its certificate then.
+/// Exclusive lock on the keys and certificate. Hold it to change them or to read them consistently, because a rotation
+/// replaces the key before the certificate.
 #[derive(Debug)]
-pub struct Alone(#[expect(dead_code, reason = "the lock goes with the file")] File);
+pub struct Alone(#[expect(dead_code, reason = "the lock is held as long as the file is open")] File);
 
 impl Alone {
-    /// How long a command waits for another one, in tenths of a second.
+    /// Lock timeout for a command, in tenths of a second.
     pub const COMMAND: u32 = 10;
-    /// The same of a bridge, which nobody will tell again: longer than a key takes to be made.
+    /// Lock timeout for the running bridge, in tenths of a second. Longer than key generation takes, because a failed
+    /// reload is not retried.
     pub const BRIDGE: u32 = 100;
 
-    /// Waits for whoever else is at it, so many tenths of a second. Blocks.
+    /// Acquires the lock, blocking for at most `tenths` tenths of a second.
     pub fn wait(state_dir: &Path, tenths: u32) -> Result<Self, IdentityError> {
         let path = state_dir.join(IDENTITY_FILE);
         let file = File::open(&path).map_err(|why| match why.kind() {
@@ -139,10 +139,10 @@ impl Alone {
 }
 
 impl Identity {
-    /// Makes a new key in the state directory in place of the one that is published, which is kept beside it, and a
-    /// certificate for it when there is one to replace.
+    /// Replaces the published key in the state directory with a new one, and keeps the old one as a former key. Renews
+    /// the certificate if there is one.
     ///
-    /// At any moment the published file holds one of the two keys, and the former one is on the disk.
+    /// Crash safe: the published file always holds one of the two keys, and the old key is never lost.
     pub fn rotate<R: CryptoRng>(
         manager: &QueueManagerConfig,
         config: &KeysConfig,
@@ -150,7 +150,7 @@ impl Identity {
         now: Timestamp,
     ) -> Result<Rotated, RotationError> {
         if let Some(file) = &config.private_key_file {
-            // The configuration takes relative paths to be beside itself.
+            // Show an absolute path, because relative paths in the configuration start at its own directory.
             let file = std::path::absolute(file).unwrap_or_else(|_| file.clone());
             return Err(RotationError::Configured(file));
         }
@@ -178,7 +178,7 @@ impl Identity {
         Ok(Rotated { identity, former_file, former: number, certificate })
     }
 
-    /// Takes a former key out of the state directory. What was encrypted for it can't be opened any more.
+    /// Deletes a former key from the state directory. Messages encrypted for it can no longer be decrypted.
     pub fn retire(state_dir: &Path, config: &KeysConfig, former: &Former) -> Result<Retired, RotationError> {
         let _alone = Alone::wait(state_dir, Alone::COMMAND)?;
         let identity = Self::open(state_dir, config.private_key_file.as_deref())?;
@@ -193,12 +193,12 @@ impl Identity {
     }
 }
 
-/// Writes a new key into a file that is not there yet, for its owner alone.
+/// Generates a key and writes it to a new file that only its owner can read.
 pub fn new_key_file<R: CryptoRng>(path: &Path, random: &mut R) -> Result<PublicKey, IdentityError> {
     let failed = |why| IdentityError::Key { path: path.to_owned(), why };
     let unwritten = |why| IdentityError::Write { path: path.to_owned(), why };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-        return Err(unwritten(io::Error::new(io::ErrorKind::InvalidInput, "that is not the name of a file")));
+        return Err(unwritten(io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name")));
     };
     if path.symlink_metadata().is_ok() {
         return Err(IdentityError::Exists(path.to_owned()));
@@ -216,8 +216,8 @@ pub fn new_key_file<R: CryptoRng>(path: &Path, random: &mut R) -> Result<PublicK
     }
 }
 
-/// Gives the published key a second name, as a former one, and puts what `make` has written into its place. Gives its
-/// number.
+/// Hard-links the published key as a former key, then replaces it with the file that `make` writes. Returns the former
+/// key's number.
 fn keep_former(
     state_dir: &Path,
     key: &PrivateKey,
@@ -227,7 +227,7 @@ fn keep_former(
     let numbers = numbers_in(state_dir)?;
     let made = make()?;
     let moved = || {
-        // Where a rotation was cut short here, the key has its second name.
+        // An interrupted rotation may already have linked this key as a former one.
         let is_kept = |number: &&u32| {
             let kept = read(state_dir, &state_dir.join(former_file(**number)), PublicKey::MIN_BITS);
             kept.is_ok_and(|kept| kept.public() == key.public())
@@ -235,7 +235,7 @@ fn keep_former(
         let kept = numbers.iter().find(is_kept).copied();
         let number = kept.unwrap_or_else(|| numbers.first().map_or(1, |last| last.saturating_add(1)));
         if kept.is_none() {
-            // A link never replaces what is there, and both names are of one file: there is nothing to be cut short.
+            // A hard link is atomic and never replaces an existing file.
             fs::hard_link(&place, state_dir.join(former_file(number)))?;
         }
         sync_directory(state_dir)?;
@@ -249,7 +249,8 @@ fn keep_former(
     })
 }
 
-/// The file of a former key in the state directory, when it is one and nothing else.
+/// Resolves a former key's file in the state directory. Fails if the file is also published, configured or a symbolic
+/// link.
 fn find_former(
     identity: &Identity,
     state_dir: &Path,
@@ -264,12 +265,12 @@ fn find_former(
             (files.find(|file| *file == named), format!("number {number}"), named)
         }
         Former::File(named) => {
-            // A bare name is one in the state directory.
+            // A bare file name refers to the state directory.
             let named = if named.exists() { named.clone() } else { state_dir.join(named) };
             (files.find(|file| are_one(file, &named)), named.display().to_string(), named)
         }
     };
-    // After a rollback a former key may be published again, under the name that it has here.
+    // After a rollback, the configuration may publish a former key's file again.
     let published = std::iter::once(&identity.key_file).chain(config.of_providers.values());
     for published in published {
         if are_one(published, &named) {
@@ -284,7 +285,7 @@ fn find_former(
             "there are none".to_owned()
         } else {
             let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
-            format!("there are: --former {}", numbers.join(", --former "))
+            format!("available: --former {}", numbers.join(", --former "))
         };
         return Err(RotationError::NotFormer { what, state_dir: state_dir.to_owned(), there });
     };
