@@ -168,7 +168,7 @@ since=$(date +%s)
 ok systemctl start mqbridge
 is "the bridge" "active" "$(systemctl is-active mqbridge)"
 eventually logged EVENT=listening PROTOCOL=tcp
-eventually logged EVENT=connector_retry "REASON=localhost:5679 refuses connections; is the broker running there, and listening on this port?"
+eventually logged EVENT=connector_retry "REASON=localhost:5679 refuses connections; check that the broker is running and listens on this port"
 fails logged EVENT=memory_unshielded
 fails logged EVENT=sessions_limited
 status=/proc/$(pid)/status

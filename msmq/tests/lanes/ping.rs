@@ -55,7 +55,7 @@ async fn a_machine_that_would_refuse_is_not_called() {
     let caller = Caller::asking(Some(port));
     let failure = caller.open(place.address()).await.unwrap_err();
     let address = place.address();
-    let expected = format!("{address} is not called: its answer to a ping says that it would refuse a session");
+    let expected = format!("not connecting to {address}: its ping response indicates that it would refuse a session");
     assert_eq!((failure.reason, failure.attempt), (expected, 1));
     assert!(place.is_left_alone().await);
 }
@@ -70,7 +70,7 @@ async fn a_machine_that_does_not_answer_is_asked_twice_for_a_second_each() {
     let waited = caller.clock.now() - before;
     assert!(waited >= Duration::from_secs(2) && waited < Duration::from_millis(2100), "{waited:?}");
     let expected = format!(
-        "{} is not called: no answer to 2 pings on UDP 127.0.0.1:{port}; ping_first = false calls without asking",
+        "not connecting to {}: no answer to 2 pings on UDP 127.0.0.1:{port}; set ping_first = false to connect without a ping",
         place.address()
     );
     assert_eq!(failure.reason, expected);

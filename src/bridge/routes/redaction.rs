@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_reason_without_content_stays() {
         for reason in [
-            "404 NOT_FOUND - no exchange 'shop' in vhost '/'; create the exchange in RabbitMQ, or write declare = true into the route",
+            "404 NOT_FOUND - no exchange 'shop' in vhost '/'; create the exchange in RabbitMQ, or set declare = true in the route",
             "the broker has confirmed nothing for 30 s (confirm_timeout)",
         ] {
             assert_eq!(conceal(reason, None), reason);

@@ -196,7 +196,7 @@ impl Load {
         if is_shipping_stuck {
             shipping["state"] = json!("failing");
             shipping["reason"] = json!(
-                "the broker has closed the channel: 404 NOT_FOUND - no exchange 'shipping' in vhost '/'; create the exchange in RabbitMQ, or write declare = true into the route"
+                "the broker has closed the channel: 404 NOT_FOUND - no exchange 'shipping' in vhost '/'; create the exchange in RabbitMQ, or set declare = true in the route"
             );
             shipping["queue_oldest_seconds"] = json!((self.slot - 238) * 10 + 5);
         }

@@ -119,7 +119,7 @@ async fn a_frozen_broker_is_given_up_after_two_heartbeats() {
     let outcomes = deliver(&mut *outlet, (1..100).map(|number| numbered(&address, number)).collect()).await;
     assert!(outcomes.iter().all(is_retry), "{outcomes:?}");
     let Err(DeliveryError::Retry { reason }) = &outcomes[0] else { panic!() };
-    assert!(reason.contains("silent"), "{reason}");
+    assert!(reason.contains("no heartbeat"), "{reason}");
     await_status(&connector, is_down).await;
 
     fragile.act(|broker| broker.resume().unwrap()).await;

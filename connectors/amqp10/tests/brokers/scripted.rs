@@ -141,7 +141,7 @@ async fn a_backward_range_confirms_nothing() {
 
 #[tokio::test]
 async fn a_message_that_the_window_cut_off_is_not_confirmed() {
-    assert_says(&outcomes(&[500_000], accept(0, 0)).await, &["Retry", "before it had all"]);
+    assert_says(&outcomes(&[500_000], accept(0, 0)).await, &["Retry", "before it was completely sent"]);
 }
 
 #[tokio::test]
@@ -169,7 +169,7 @@ async fn a_source_that_forgets_what_it_sends_is_not_used() {
 
 #[tokio::test]
 async fn a_source_of_copies_is_not_used() {
-    assert_inlet_fails(Part::Topic, Vec::new(), "read from a queue").await;
+    assert_inlet_fails(Part::Topic, Vec::new(), "consume from a queue").await;
 }
 
 #[tokio::test]
