@@ -134,13 +134,16 @@ fn a_damaged_identity_is_an_error_and_stays_as_it_is() {
         (Vec::new(), "it is empty"),
         (b"\n".to_vec(), "it is empty"),
         (vec![0; 128], "control"),
-        (vec![0xFF; 128], "it is not a text"),
+        (vec![0xFF; 128], "it is not valid UTF-8"),
         (file(guid).as_bytes()[..30].to_vec(), ""),
         (file(null).into_bytes(), "its GUID is null"),
         (file(&guid[1..]).into_bytes(), "is not a GUID"),
         (file(guid).replace("created", "made").into_bytes(), "missing field `created`"),
-        (file(guid).replace("2026", "x").into_bytes(), "created is not a time"),
-        (file(guid).replace("format = 1", "format = 2").into_bytes(), "it has format 2 of a later version of mqbridge"),
+        (file(guid).replace("2026", "x").into_bytes(), "created is not a valid timestamp"),
+        (
+            file(guid).replace("format = 1", "format = 2").into_bytes(),
+            "it has format 2, from a later version of mqbridge",
+        ),
     ] {
         fs::write(&path, &contents).unwrap();
         let error = Identity::open_or_create(state_dir, Some(&key), &mut rand::rng(), NOW).unwrap_err();
@@ -223,7 +226,7 @@ fn commands_make_and_show_the_identity() {
 
     let (exit, out, err) = run(|surroundings| cli::id(&show(false), surroundings));
     assert_eq!((exit, out.as_str()), (Exit::Failed, ""));
-    assert!(err.ends_with("state holds no identity yet; make it with: mqbridge init\n"), "{err}");
+    assert!(err.ends_with("state holds no identity yet; create it with: mqbridge init\n"), "{err}");
 
     let (exit, out, _) = run(|surroundings| cli::init(&make, surroundings));
     let identity = Identity::open(&dir.path().join("state"), None).unwrap();
@@ -356,7 +359,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
 
     let (exit, _, err) = run(key(KeyCommand::NewCert(JsonArgs { config: args.clone(), json: false })));
     assert_eq!(exit, Exit::Failed);
-    assert!(err.ends_with("state holds no identity yet; make it with: mqbridge init\n"), "{err}");
+    assert!(err.ends_with("state holds no identity yet; create it with: mqbridge init\n"), "{err}");
 
     let (identity, _) = open_or_create(&state).unwrap();
     let (exit, out, _) = run(key(show(false)));
@@ -384,7 +387,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     let other = Identity::open(&state, Some(&other)).unwrap();
     let error = other.certificate_or_create(&state, "bridge01", &mut rand::rng(), NOW).unwrap_err().to_string();
     assert!(
-        error.ends_with("for another key than the one of this queue manager; make another with: mqbridge key new-cert")
+        error.ends_with("it does not match this queue manager's key; create a new one with: mqbridge key new-cert")
     );
     fs::write(state.join("qm-cert.der"), "damaged").unwrap();
     assert!(matches!(identity.certificate(&state), Err(IdentityError::Certificate { .. })));

@@ -240,12 +240,12 @@ mod tests {
         assert_eq!(why(PublicKeys::default(), Cipher::Rc2), "machine win01 has no key for rc2 in the directory");
         assert_eq!(
             why(PublicKeys::all(key(512)), Cipher::Aes128),
-            "the key of machine win01 for aes128 has 512 bits, and 1024 is the least"
+            "the key of machine win01 for aes128 has 512 bits; the minimum is 1024"
         );
         assert_eq!(Receiver::of(&machine(old), Cipher::Rc4).unwrap().provider, Provider::Enhanced);
         let damaged = Machine { has_damaged_keys: true, ..machine(PublicKeys::default()) };
         let missing = Receiver::of(&damaged, Cipher::Rc2).unwrap_err();
-        assert!(missing.to_string().ends_with("in the directory; what is published there is damaged"), "{missing}");
+        assert!(missing.to_string().ends_with("in the directory; its published keys are damaged"), "{missing}");
         assert!(matches!(no_key(&damaged, &missing), Unsealed::Later(_)));
         let none = machine(PublicKeys::default());
         assert!(matches!(no_key(&none, &Receiver::of(&none, Cipher::Rc2).unwrap_err()), Unsealed::Lacking(_)));

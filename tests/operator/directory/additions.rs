@@ -125,7 +125,7 @@ fn a_machine_is_added_with_all_that_is_said_of_it() {
         // Not twice, neither by the one nor by the other.
         for (guid, name) in [(GUID, "win03"), ("6a7b8c9d-1234-4060-80c0-000000000001", "WIN02")] {
             let (code, _, err) = add(&site, &["add-machine", guid, "--name", name]);
-            assert!(code == 1 && err.contains(&format!("machine win02 ({GUID}) is there already")), "{err}");
+            assert!(code == 1 && err.contains(&format!("machine win02 ({GUID}) already exists")), "{err}");
         }
     }
     let site = configured("");
@@ -133,7 +133,7 @@ fn a_machine_is_added_with_all_that_is_said_of_it() {
     let base = format!("base={}", site.dir.path().join("key.pem").display());
     let mixed = ["add-machine", GUID, "--name", "w", keys[0], &base, keys[2], keys[3]];
     let (code, _, err) = add(&site, &mixed);
-    assert!(code == 1 && err.contains("for several write base=FILE"), "{err}");
+    assert!(code == 1 && err.contains("one per provider: base=FILE"), "{err}");
     assert_eq!(add(&site, &["add-machine", GUID, "--name", "w", "--key-file", &base]).0, 0);
     assert!(text(&site).ends_with("key_files = { base = \"key.pem\" }\n"), "{}", text(&site));
 }
@@ -171,19 +171,22 @@ fn what_is_faulty_or_would_be_is_not_written() {
     site.write("new.der", certificate("new"));
     site.write("secret.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
     for (arguments, why) in [
-        (
-            &["add-cert", BOB, "@alice.der"][..],
-            "alice.der is a certificate of CORP\\alice (S-1-5-21-1-2-3-1104) already",
-        ),
+        (&["add-cert", BOB, "@alice.der"][..], "alice.der is already registered for CORP\\alice (S-1-5-21-1-2-3-1104)"),
         (&["add-cert", BOB, "@key.pem"], "key.pem is not a certificate"),
-        (&["add-cert", "CORP\\alice", "@new.der"], "is S-1-5-21-1-2-3-1104 and S-1-5-21-1-2-3-1105; give the SID"),
+        (
+            &["add-cert", "CORP\\alice", "@new.der"],
+            "matches both S-1-5-21-1-2-3-1104 and S-1-5-21-1-2-3-1105; give the SID",
+        ),
         (&["add-cert", "CORP\\carol", "@new.der"], "for a new user give the SID and --name"),
         (&["add-cert", "CORP\\carol", "@new.der", "--name", "carol"], "a new user needs a SID, not CORP\\carol"),
-        (&["add-cert", BOB, "@new.der", "--name", "bob"], "name and groups are for a new user"),
+        (&["add-cert", BOB, "@new.der", "--name", "bob"], "a name and groups can be given only for a new user"),
         // From here on the reader says it.
         (&["add-cert", "S-1-5-21-1-2-3-9", "@new.der", "--name", " "], "user.name: is empty"),
-        (&["add-machine", GUID, "--name", "w x"], "\"w x\" is not the name of a computer"),
-        (&["add-machine", GUID, "--name", "w", "--address", "a b"], "machine.addresses: \"a b\" is no address"),
+        (&["add-machine", GUID, "--name", "w x"], "\"w x\" is not a valid computer name"),
+        (
+            &["add-machine", GUID, "--name", "w", "--address", "a b"],
+            "machine.addresses: \"a b\" is not a valid address",
+        ),
         (&["add-machine", GUID, "--name", "w", "--key-file", "@secret.pem"], "holds a private key"),
         (&["add-machine", GUID, "--name", "w", "--certificate", "@absent.der"], "absent.der does not exist"),
     ] {
@@ -201,7 +204,7 @@ fn the_first_entry_makes_the_file() {
     let site = configured("");
     fs::remove_file(site.file()).unwrap();
     let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w x"]);
-    assert!(code == 1 && err.contains("is not the name of a computer") && !site.file().exists(), "{err}");
+    assert!(code == 1 && err.contains("is not a valid computer name") && !site.file().exists(), "{err}");
     let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert_eq!(text(&site), format!("[[machine]]\nguid = \"{GUID}\"\nname = \"w\"\n"));
@@ -224,12 +227,12 @@ fn a_machine_gets_a_further_certificate() {
     assert!(out.contains("certificate of machine c778ca24-7c5a-4060-80c0-aeee428d53ae"), "{out}");
     assert_eq!(text(&site), before.replace("[\"bob.pem\"]", "[\"bob.pem\", \"second.der\"]"));
     let (code, _, err) = add(&site, &["add-cert", GUID, "@second.der"]);
-    assert!(code == 1 && err.contains("is a certificate of machine win01 (c778ca24"), "{err}");
+    assert!(code == 1 && err.contains("is already registered for machine win01 (c778ca24"), "{err}");
     site.write("third.der", certificate("third"));
     assert_eq!(add(&site, &["add-cert", GUID, "@third.der"]).0, 0);
     assert_eq!(site.read().machine_by_name("first").unwrap().certificates.len(), 1);
     let (code, _, err) = add(&site, &["add-cert", "win09", "@alice.der"]);
-    assert!(code == 1 && err.contains("alice.der is a certificate of CORP\\alice"), "{err}");
+    assert!(code == 1 && err.contains("alice.der is already registered for CORP\\alice"), "{err}");
     site.write("fourth.der", certificate("fourth"));
     let (code, _, err) = add(&site, &["add-cert", "win09", "@fourth.der"]);
     assert!(code == 1 && err.contains("win09 is neither a user nor a machine in"), "{err}");
@@ -248,11 +251,11 @@ fn certificates_and_keys_of_no_use_are_named() {
         [&["add-cert", "corp\\alice", "@ec.der"][..], &["add-machine", GUID, "--name", "w", "--certificate", "@ec.der"]]
     {
         let (code, _, err) = add(&site, arguments);
-        assert!(code == 1 && err.contains("ec.der is of no use: the certificate's key is not an RSA key"), "{err}");
+        assert!(code == 1 && err.contains("ec.der cannot be used: the certificate's key is not an RSA key"), "{err}");
     }
     assert_eq!(text(&site), ALICE);
     let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w", "--key-file", "@short.pem"]);
-    let expected = "warning: machine.key_files: the key in \"short.pem\" has 512 bits; for enhanced and aes it takes at least 1024";
+    let expected = "warning: machine.key_files: the key in \"short.pem\" has 512 bits; it is not used for enhanced and aes, where the minimum is 1024";
     assert!(code == 0 && err.contains(expected), "{err}");
     let base = format!("base={}", site.dir.path().join("short.pem").display());
     let (code, _, err) = add(&site, &["add-machine", OTHER, "--name", "v", "--key-file", &base]);
@@ -261,7 +264,7 @@ fn certificates_and_keys_of_no_use_are_named() {
     assert_eq!(
         site.problems(),
         [
-            "directory.toml:5: warning: user.certificates: \"ec.der\" is of no use: the certificate's key is not an RSA key"
+            "directory.toml:5: warning: user.certificates: \"ec.der\" cannot be used: the certificate's key is not an RSA key"
         ]
     );
 }

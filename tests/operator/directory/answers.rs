@@ -66,7 +66,7 @@ fn certificates_are_listed_by_their_md5() {
 #[test]
 fn absent_and_unavailable_are_different_answers() {
     let down = Unavailable { reason: "no answer from ldaps://dc1 for 10s".to_owned() };
-    assert_eq!(down.to_string(), "the directory can't be asked: no answer from ldaps://dc1 for 10s");
+    assert_eq!(down.to_string(), "the directory is unavailable: no answer from ldaps://dc1 for 10s");
     // A file that was read is never unavailable, not even when it is gone.
     let site = Site::new(ALICE);
     let directory = site.open();

@@ -103,7 +103,7 @@ fn a_directory_that_nothing_needs_may_be_missing() {
     std::fs::write(route, text).unwrap();
     let (code, _, err) = run(&site, &["check"]);
     assert_eq!(code, 78);
-    assert!(err.contains("directory.toml: does not exist; an empty file will do to begin with"), "{err}");
+    assert!(err.contains("directory.toml: does not exist; create an empty file"), "{err}");
 }
 
 /// Who this is and what it opens with is nothing of the directory's.

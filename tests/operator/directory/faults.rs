@@ -45,29 +45,29 @@ private_id = 5
         wrong(text),
         [
             "directory.toml:1: users: unknown key; did you mean \"user\"?".to_owned(),
-            r"directory.toml:3: user.name: is missing; write the user's name for people, such as name = 'CORP\alice'".to_owned(),
+            r"directory.toml:3: user.name: is missing; write the user's display name, such as name = 'CORP\alice'".to_owned(),
             format!("directory.toml:4: user.sid: \"S-1-5-x\" {sid}"),
             "directory.toml:5: user.nmae: unknown key; did you mean \"name\"?".to_owned(),
-            "directory.toml:6: user.groups: everyone is in \"everyone\"; remove it".to_owned(),
-            "directory.toml:6: user.groups: an empty name is nobody's".to_owned(),
+            "directory.toml:6: user.groups: every user is already in \"everyone\"; remove it".to_owned(),
+            "directory.toml:6: user.groups: a name must not be empty".to_owned(),
             format!("directory.toml:6: user.groups: \"S-1-5-y\" {sid}"),
             "directory.toml:7: user.certificates: nowhere.der does not exist".to_owned(),
-            "directory.toml:7: user.certificates: directory.toml is not a certificate, neither DER nor PEM (BEGIN CERTIFICATE)"
+            "directory.toml:7: user.certificates: directory.toml is not a certificate in DER or PEM (BEGIN CERTIFICATE) format"
                 .to_owned(),
-            "directory.toml:7: user.certificates: key.pem is not a certificate, neither DER nor PEM (BEGIN CERTIFICATE)".to_owned(),
-            "directory.toml:9: machine.guid: the null GUID identifies nothing".to_owned(),
-            "directory.toml:10: machine.name: \"10.1.2.3\" is not the name of a computer; where it can be reached goes into \
+            "directory.toml:7: user.certificates: key.pem is not a certificate in DER or PEM (BEGIN CERTIFICATE) format".to_owned(),
+            "directory.toml:9: machine.guid: must not be the null GUID".to_owned(),
+            "directory.toml:10: machine.name: \"10.1.2.3\" is not a valid computer name; put network addresses in \
              addresses"
                 .to_owned(),
-            format!("directory.toml:11: machine.addresses: \"10.1.2.300\" is no address: {address}"),
-            format!("directory.toml:11: machine.addresses: \"win02:0\" is no address: {address}"),
-            "directory.toml:12: machine.key_files: alice.der is of no use: it is not an RSA public key: neither PEM (BEGIN \
+            format!("directory.toml:11: machine.addresses: \"10.1.2.300\" is not a valid address: {address}"),
+            format!("directory.toml:11: machine.addresses: \"win02:0\" is not a valid address: {address}"),
+            "directory.toml:12: machine.key_files: alice.der cannot be used: it is not an RSA public key: neither PEM (BEGIN \
              PUBLIC KEY) nor a PUBLICKEYBLOB"
                 .to_owned(),
-            "directory.toml:12: machine.key_files: a list holds the one key that serves all providers; for several write \
+            "directory.toml:12: machine.key_files: a list can hold only one key, used for all providers; for several write \
              key_files = { base = \"…\", enhanced = \"…\", aes = \"…\" }"
                 .to_owned(),
-            "directory.toml:14: queue.path: \"private$\\orders\" is no path name: a machine and its queue are expected, such as \
+            "directory.toml:14: queue.path: \"private$\\orders\" is not a valid path name: expected a machine and a queue, such as \
              'bridge01\\orders' or 'bridge01\\private$\\orders'"
                 .to_owned(),
             "directory.toml:17: queue.guid: a private queue has no GUID of its own; write private_id".to_owned(),
@@ -84,14 +84,14 @@ fn nobody_is_there_twice() {
     assert_eq!(
         wrong(&both),
         [
-            "directory.toml:7: user.sid: is that of another user too, in line 2",
-            "directory.toml:10: user.certificates: is that of another entry too, in line 5",
-            "directory.toml:18: machine.guid: is that of another machine too, in line 12",
-            "directory.toml:19: machine.name: is that of another machine too, in line 13",
-            "directory.toml:31: queue.path: is that of another queue too, in line 24",
-            "directory.toml:32: queue.guid: is that of another queue too, in line 25",
-            "directory.toml:35: queue.path: is that of another queue too, in line 28",
-            "directory.toml:36: queue.private_id: is that of another queue of the machine too, in line 29",
+            "directory.toml:7: user.sid: is already used by another user, in line 2",
+            "directory.toml:10: user.certificates: is already used by another entry, in line 5",
+            "directory.toml:18: machine.guid: is already used by another machine, in line 12",
+            "directory.toml:19: machine.name: is already used by another machine, in line 13",
+            "directory.toml:31: queue.path: is already used by another queue, in line 24",
+            "directory.toml:32: queue.guid: is already used by another queue, in line 25",
+            "directory.toml:35: queue.path: is already used by another queue, in line 28",
+            "directory.toml:36: queue.private_id: is already used by another queue of the machine, in line 29",
         ]
     );
 }
@@ -101,15 +101,17 @@ fn whom_an_access_list_means_is_asked_when_nobody_is_called_that() {
     let queue = |access: &str| format!("{ALICE}[[queue]]\npath = 'b\\q'\naccess = {access}\n");
     assert_eq!(
         wrong(&queue("[\"orders-sendrs\"]")),
-        ["directory.toml:8: warning: queue.access: nobody in this file is in a group \"orders-sendrs\"; did you mean \
-          \"orders-senders\"?"]
+        [
+            "directory.toml:8: warning: queue.access: no user in this file is in the group \"orders-sendrs\"; did you mean \
+          \"orders-senders\"?"
+        ]
     );
     // Both as Windows calls them, whether the file names the group's domain or not.
     assert_eq!(wrong(&queue("['corp\\ALICE', 'CORP\\orders-senders']")), [] as [String; 0]);
     assert_eq!(
         wrong(&queue("['OTHER\\orders-senders']")),
         [
-            "directory.toml:8: warning: queue.access: nobody in this file is in a group \"OTHER\\orders-senders\"; there are the \
+            "directory.toml:8: warning: queue.access: no user in this file is in the group \"OTHER\\orders-senders\"; there are the \
              groups orders-senders"
         ]
     );
@@ -131,9 +133,7 @@ fn forms_that_are_not_those_of_toml_or_of_a_list_are_named() {
     std::fs::remove_file(site.file()).unwrap();
     assert_eq!(
         site.problems(),
-        [
-            "directory.toml: does not exist; an empty file will do to begin with, and so does: mqbridge directory add-machine"
-        ]
+        ["directory.toml: does not exist; create an empty file, or run: mqbridge directory add-machine"]
     );
 }
 
@@ -180,14 +180,14 @@ fn names_hold_nothing_that_a_terminal_obeys() {
     for (bad, shown) in
         [(r"\u001b[2J", r"\u{1b}[2J"), (r"a\nuser b", r"a\nuser b"), (r"\u202Ecilbup", r"\u{202e}cilbup")]
     {
-        let why = format!("\"{shown}\" holds control characters, or such as turn the reading direction; remove them");
+        let why = format!("\"{shown}\" contains control or text-direction characters; remove them");
         assert_eq!(wrong(&format!("{user}name = \"{bad}\"\n")), [format!("directory.toml:3: user.name: {why}")]);
         let groups = format!("{user}name = \"x\"\ngroups = [\"{bad}\"]\n");
         assert_eq!(wrong(&groups), [format!("directory.toml:4: user.groups: {why}")]);
         let access = format!("[[queue]]\npath = 'x\\y'\naccess = [\"{bad}\"]\n");
         assert_eq!(wrong(&access), [format!("directory.toml:3: queue.access: {why}")]);
         let path = wrong(&format!("[[queue]]\npath = \"x\\\\{bad}\"\n")).concat();
-        assert!(path.contains("is no path name") && path.contains(shown), "{path}");
+        assert!(path.contains("is not a valid path name") && path.contains(shown), "{path}");
         let file = wrong(&format!("{user}name = \"x\"\ncertificates = [\"{bad}\"]\n"));
         assert_eq!(file, [format!("directory.toml:4: user.certificates: {shown} does not exist")]);
     }
