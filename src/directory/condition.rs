@@ -1,3 +1,5 @@
+//! Reachability and cache status of a directory.
+
 use super::cached::CacheReport;
 use crate::mqqb::Moment;
 

@@ -1,3 +1,5 @@
+//! The entries of a directory: users, machines and queues.
+
 use std::fmt;
 use std::str::FromStr;
 

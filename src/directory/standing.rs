@@ -1,3 +1,5 @@
+//! Compares the bridge's own GUIDs with those registered in a directory.
+
 use super::{Machine, PathName, Queue};
 use crate::mqqb::wire::Guid;
 

@@ -1,3 +1,5 @@
+//! Liveness check of the store's writer thread.
+
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use super::Store;

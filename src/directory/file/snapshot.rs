@@ -1,3 +1,5 @@
+//! The parsed and indexed contents of a directory file.
+
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -1,3 +1,5 @@
+//! Resolves the account names in sender lists against Active Directory.
+
 use super::super::Unavailable;
 use super::names::{full_name, sid_of};
 use super::{LdapDirectory, filter};

@@ -1,3 +1,5 @@
+//! One LDAP connection: TLS, login, paged searches and writes.
+
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;

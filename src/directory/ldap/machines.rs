@@ -1,3 +1,5 @@
+//! Looks up queue managers in Active Directory.
+
 use std::sync::Arc;
 
 use super::super::entries::is_host_name;

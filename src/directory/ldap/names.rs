@@ -1,3 +1,5 @@
+//! Resolves and caches the names of domains and groups.
+
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,3 +1,5 @@
+//! Looks up public queues in Active Directory.
+
 use std::sync::Arc;
 
 use super::super::published::access_list;

@@ -1,3 +1,5 @@
+//! Failover and back-off across the configured LDAP servers.
+
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};

@@ -1,3 +1,5 @@
+//! Counts the MSMQ objects in Active Directory, to check the configuration.
+
 use super::super::Unavailable;
 use super::connection::{Scope, Search};
 use super::{LdapDirectory, filter};

@@ -1,3 +1,5 @@
+//! Looks up users, their groups and their certificates in Active Directory.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -1,3 +1,5 @@
+//! Encodes and decodes `mSMQEncryptKey`, the public keys of a queue manager.
+
 use bytes::Bytes;
 
 use super::super::PublicKeys;

@@ -1,3 +1,5 @@
+//! Derives a queue's send permissions from its security descriptor.
+
 use super::acl::{self, AceKind, Rights};
 use crate::mqqb::wire::Guid;
 use crate::security::{Access, AccessEntry, AccessList, Trustee};

@@ -1,3 +1,5 @@
+//! Encodes and decodes `mSMQSignCertificates`, the certificates of a user or computer.
+
 use bytes::Bytes;
 
 use super::super::digest;
