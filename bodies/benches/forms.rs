@@ -1,19 +1,17 @@
 //! Microseconds for one body of each form, as the table of docs/performance.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods, reason = "it measures and prints")]
 
-#[path = "../tests/bodies/encoders.rs"]
-mod encoders;
-
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use msmq_bodies::{Target, Wanted, read, write};
+use test_support::body_encoders;
 
 const SIZES: [usize; 3] = [1 << 10, 64 << 10, 4 << 20];
 
 fn main() {
     println!("| From | To | 1 KiB | 64 KiB | 4 MiB |\n| --- | --- | --- | --- | --- |");
-    let orders = SIZES.map(encoders::orders);
+    let orders = SIZES.map(body_encoders::orders);
     for (form, (name, body_type, small)) in orders[0].iter().enumerate() {
         for (word, wanted) in [("text", Wanted::Text), ("json", Wanted::Json)] {
             if read(small, *body_type, wanted).is_ok() {

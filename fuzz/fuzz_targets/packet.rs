@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| mqbridge_fuzz::oracles::packet(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| test_support::oracles::wire::packet(input));

@@ -1,5 +1,4 @@
 //! A bridge in this process, and a queue manager that sends to it.
-#![allow(dead_code, clippy::disallowed_methods, reason = "each test uses what it needs, in real time")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,19 +18,19 @@ use mqbridge::net::{Clock, DialError, Places, dial};
 use mqbridge::store::{Store, StoreError, StoreOptions};
 use tokio::time::timeout;
 
-use super::patience::{PATIENCE, eventually};
+use crate::wait::{PATIENCE, eventually};
 
-pub(crate) const OPTIONS: StoreOptions =
+pub const OPTIONS: StoreOptions =
     StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
 
 /// A bridge that runs, and where it listens.
-pub(crate) struct Running {
-    pub(crate) bridge: Bridge,
-    pub(crate) address: SocketAddr,
+pub struct Running {
+    pub bridge: Bridge,
+    pub address: SocketAddr,
 }
 
 /// The store in this directory. A bridge that was dropped lets go of it a moment later.
-pub(crate) async fn store(home: &Path) -> Store {
+pub async fn store(home: &Path) -> Store {
     let opened = eventually("the store is free", || match Store::open(&home.join("store.redb"), OPTIONS) {
         Err(StoreError::InUse { .. }) => None,
         opened => Some(opened),
@@ -40,7 +39,7 @@ pub(crate) async fn store(home: &Path) -> Store {
 }
 
 /// Writes the files of a bridge with the connector `memory`, these keys below `[queue_manager]`, and these routes.
-pub(crate) fn configure(home: &Path, name: &str, port: u16, process: &str, routes: &[(&str, String)]) {
+pub fn configure(home: &Path, name: &str, port: u16, process: &str, routes: &[(&str, String)]) {
     let text = format!(
         "[queue_manager]\nname = \"{name}\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:{port}\"]\nping = []\n{process}\n\
          [connectors.memory]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n"
@@ -53,12 +52,12 @@ pub(crate) fn configure(home: &Path, name: &str, port: u16, process: &str, route
 }
 
 /// Loads the configuration in this directory.
-pub(crate) fn settings(home: &Path) -> (Config, Options) {
+pub fn settings(home: &Path) -> (Config, Options) {
     Settings::load(&home.join("mqbridge.toml"), |_| None).unwrap().split()
 }
 
 /// A bridge as the files in this directory say, with the connector `memory`, and without keys and a directory.
-pub(crate) fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
+pub fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
     let connector: Arc<dyn Connector> = Arc::new(system.connector("memory"));
     Parts {
         config: settings(home).0,
@@ -75,7 +74,7 @@ pub(crate) fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
 }
 
 /// Starts a bridge with the options in the files that `parts.config` was read from.
-pub(crate) async fn start(parts: Parts) -> Running {
+pub async fn start(parts: Parts) -> Running {
     let (_, options) = settings(parts.config.source_files[0].parent().unwrap());
     // Without its type: else those of the tests are too deep for the compiler.
     let starting: BoxFuture<'_, _> = Box::pin(Bridge::start_with(parts, &options));
@@ -85,12 +84,12 @@ pub(crate) async fn start(parts: Parts) -> Running {
 }
 
 /// Waits until so many messages are in the foreign system.
-pub(crate) async fn arrived(system: &MemorySystem, count: usize) -> Vec<Message> {
+pub async fn arrived(system: &MemorySystem, count: usize) -> Vec<Message> {
     eventually(&format!("{count} messages"), || Some(system.arrived()).filter(|all| all.len() >= count)).await
 }
 
 /// An empty recoverable message for a direct name, sent now.
-pub(crate) fn message(source: Guid, direct: &str, ordinal: u32) -> UserMessage {
+pub fn message(source: Guid, direct: &str, ordinal: u32) -> UserMessage {
     let destination = QueueField::Direct(DirectField { name: WideText::from_text(direct), ..Default::default() });
     let now = Clock::start().unix_now() as u32;
     let message = UserMessage::new(MessageId { source, ordinal }, now, Guid::NULL, destination);
@@ -98,13 +97,13 @@ pub(crate) fn message(source: Guid, direct: &str, ordinal: u32) -> UserMessage {
 }
 
 /// Sends over a session of its own, as the queue manager `sender`, and waits until all are acknowledged.
-pub(crate) async fn send_as(sender: Guid, address: SocketAddr, messages: impl IntoIterator<Item = UserMessage>) {
+pub async fn send_as(sender: Guid, address: SocketAddr, messages: impl IntoIterator<Item = UserMessage>) {
     let packets = messages.into_iter().map(|message| (message.to_packet().unwrap(), message.is_recoverable()));
     send_packets(sender, address, packets).await.unwrap();
 }
 
 /// The same with what may be no messages, each with whether it counts as recoverable.
-pub(crate) async fn send_packets(
+pub async fn send_packets(
     sender: Guid,
     address: SocketAddr,
     packets: impl IntoIterator<Item = (Bytes, bool)>,

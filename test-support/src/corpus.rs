@@ -1,21 +1,19 @@
 //! The inputs that the fuzz targets start from.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::fs;
-use std::path::Path;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-pub(crate) fn read(target: &str) -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
+pub fn read(target: &str) -> Vec<Vec<u8>> {
+    let folder = crate::root().join("fuzz/corpus").join(target);
     let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files.into_iter().map(|file| fs::read(file).unwrap()).collect()
 }
 
 /// An input with a few bytes changed, and sometimes cut. Its first byte, the kind, stays.
-pub(crate) fn damaged(target: &'static str) -> impl Strategy<Value = Vec<u8>> {
+pub fn damaged(target: &'static str) -> impl Strategy<Value = Vec<u8>> {
     let changes = prop::collection::vec(any::<(Index, u8)>(), 1..4);
     let cut = prop::option::weighted(0.2, any::<Index>());
     (select(read(target)), changes, cut).prop_map(|(mut input, changes, cut)| {

@@ -3,27 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-pub(crate) const DOCUMENT: &str = "docs/events.md";
-pub(crate) const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+pub const DOCUMENT: &str = "docs/events.md";
+pub const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// What is known of an event: from its calls, or from its row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Event {
-    pub(crate) levels: BTreeSet<String>,
+pub struct Event {
+    pub levels: BTreeSet<String>,
     /// In every line.
-    pub(crate) always: BTreeSet<String>,
+    pub always: BTreeSet<String>,
     /// In some.
-    pub(crate) sometimes: BTreeSet<String>,
+    pub sometimes: BTreeSet<String>,
 }
 
 impl Event {
-    pub(crate) fn fields(&self) -> BTreeSet<String> {
+    pub fn fields(&self) -> BTreeSet<String> {
         self.always.union(&self.sometimes).cloned().collect()
     }
 }
 
 /// The tables of [`DOCUMENT`]: any table whose head begins `| Event | Level | Fields |`.
-pub(crate) fn events_of_document() -> BTreeMap<String, Event> {
+pub fn events_of_document() -> BTreeMap<String, Event> {
     let mut events = BTreeMap::new();
     for row in rows("| Event | Level | Fields |") {
         let cells: Vec<&str> = row.split('|').collect();
@@ -43,7 +43,7 @@ pub(crate) fn events_of_document() -> BTreeMap<String, Event> {
 }
 
 /// The fields that the glossary explains.
-pub(crate) fn glossary() -> BTreeSet<String> {
+pub fn glossary() -> BTreeSet<String> {
     let names =
         |row: &String| quoted(row.split('|').nth(1).unwrap()).into_iter().map(|(_, name)| name).collect::<Vec<_>>();
     rows("| Field | Type |").iter().flat_map(names).collect()

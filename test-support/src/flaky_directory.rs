@@ -1,5 +1,4 @@
 //! A directory in a file that can be taken away.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -13,31 +12,31 @@ use mqbridge::mqqb::wire::{Guid, Sid};
 
 /// What is wrong with the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outage {
+pub enum Outage {
     None,
     Down,
 }
 
 /// A directory that can be taken away.
 #[derive(Clone, Debug)]
-pub(crate) struct Flaky {
+pub struct Flaky {
     inner: FileDirectory,
     outage: Arc<Mutex<Outage>>,
 }
 
 impl Flaky {
     /// The directory in a file, which can be asked.
-    pub(crate) fn open(file: &Path) -> Self {
+    pub fn open(file: &Path) -> Self {
         let inner = FileDirectory::open(file, &|_| None).unwrap().0;
         Self { inner, outage: Arc::new(Mutex::new(Outage::None)) }
     }
 
     /// Reads the file anew.
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         self.inner.adopt(&FileDirectory::open(self.inner.path(), &|_| None).unwrap().0);
     }
 
-    pub(crate) fn set(&self, outage: Outage) {
+    pub fn set(&self, outage: Outage) {
         *self.outage.lock().unwrap() = outage;
     }
 

@@ -9,12 +9,12 @@ use futures_util::future::join_all;
 use testkit::Proxy;
 use tokio::time::{sleep, timeout};
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub const HEARTBEAT: Duration = Duration::from_secs(4);
 const PREFETCH: usize = 2048;
 
 /// Publishes messages numbered from `first`.
-pub(crate) async fn publish(connector: &dyn Connector, queue: &str, first: usize, count: usize, size: usize) {
+pub async fn publish(connector: &dyn Connector, queue: &str, first: usize, count: usize, size: usize) {
     let address = Address { exchange: String::new(), routing_key: queue.to_owned() };
     let body = Bytes::from(vec![0; size]);
     let message = |number| Message { body: Body::Clear(body.clone()), ..numbered(&address, number) };
@@ -23,12 +23,12 @@ pub(crate) async fn publish(connector: &dyn Connector, queue: &str, first: usize
     timeout(TIMEOUT, join_all(settlements)).await.unwrap().into_iter().for_each(Result::unwrap);
 }
 
-pub(crate) async fn subscribe(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet> {
+pub async fn subscribe(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet> {
     let options = InletOptions { route: queue.to_owned(), address: queue.to_owned(), prefetch: PREFETCH as u16 };
     timeout(TIMEOUT, connector.inlet(options)).await.unwrap()
 }
 
-pub(crate) async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
+pub async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
     let delivery = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap();
     assert_eq!(numbers(&[Arrived::from(&delivery.message)]), [number]);
     delivery
@@ -36,7 +36,7 @@ pub(crate) async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
 
 /// After a close the next consumer gets exactly the unsettled messages, unchanged and in order.
 #[expect(clippy::print_stdout, reason = "a failure shows its case")]
-pub(crate) async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
+pub async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
     // The first message stays open, so that no acknowledgment can cover several.
     let is_settled = |number: usize| (1..300).contains(&number) && !number.is_multiple_of(50);
     for (count, closes_connector) in [(PREFETCH + 400, false), (400, false), (400, true)] {
@@ -77,7 +77,7 @@ pub(crate) async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue:
 }
 
 /// `reader` connects through `proxy` with [`HEARTBEAT`]. Its inlet must survive a pause without reading the whole queue.
-pub(crate) async fn check_byte_limit(writer: &dyn Connector, reader: &dyn Connector, proxy: &Proxy, queue: &str) {
+pub async fn check_byte_limit(writer: &dyn Connector, reader: &dyn Connector, proxy: &Proxy, queue: &str) {
     publish(writer, queue, 0, 80, 1 << 20).await;
     let mut inlet = subscribe(reader, queue).await;
     expect(&mut *inlet, 0).await.accept();

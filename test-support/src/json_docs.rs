@@ -14,13 +14,13 @@ struct Field {
 }
 
 /// All commands that the table has.
-pub(crate) fn commands() -> BTreeSet<String> {
+pub fn commands() -> BTreeSet<String> {
     rows().into_iter().map(|(command, _)| command).collect()
 }
 
 /// That this was printed by the command: exactly the fields of its row, and in them exactly those in parentheses. With a
 /// `condition`, those that the row has for it, behind a semicolon.
-pub(crate) fn compare(command: &str, condition: &str, printed: &Value) {
+pub fn compare(command: &str, condition: &str, printed: &Value) {
     let (_, cell) = rows().into_iter().find(|(name, _)| name == command).unwrap_or_else(|| panic!("no row {command}"));
     let (always, others) = cell.split_once(';').unwrap_or((&cell, ""));
     let mut expected = fields(always);
@@ -94,9 +94,14 @@ fn fields(cell: &str) -> Vec<Field> {
     fields
 }
 
-#[test]
-fn a_row_is_read_as_it_is_meant() {
-    let read = fields("`a`, `b` (`c` (`d`), `e`), with `--x` also `f`");
-    let read: Vec<_> = read.iter().map(|field| (field.name.as_str(), field.within.len())).collect();
-    assert_eq!(read, [("a", 0), ("b", 2), ("f", 0)]);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_read_as_it_is_meant() {
+        let read = fields("`a`, `b` (`c` (`d`), `e`), with `--x` also `f`");
+        let read: Vec<_> = read.iter().map(|field| (field.name.as_str(), field.within.len())).collect();
+        assert_eq!(read, [("a", 0), ("b", 2), ("f", 0)]);
+    }
 }

@@ -1,11 +1,9 @@
-//! All packets there can be, and where their lengths are.
-
-pub(crate) mod strategies;
+//! Locates the length fields of an encoded message, so that tests can corrupt them.
 
 use msmq::wire::{QueueField, UserMessage};
 
 /// The name, offset and width of every length in an encoded message.
-pub(crate) fn length_fields(message: &UserMessage) -> Vec<(&'static str, usize, usize)> {
+pub fn length_fields(message: &UserMessage) -> Vec<(&'static str, usize, usize)> {
     let mut fields = vec![("BaseHeader.PacketSize", 8, 4)];
     for (header, part) in message.layout().unwrap() {
         let start = part.start;

@@ -1,5 +1,4 @@
 //! Another queue manager: takes what is sent to it, as its script says.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -18,19 +17,19 @@ use testkit::PortBlock;
 use tokio::task::JoinHandle;
 
 /// A machine that can be switched on and off.
-pub(crate) struct Machine {
-    pub(crate) name: String,
+pub struct Machine {
+    pub name: String,
     /// The directory knows it: only there a machine has another port than 1801.
-    pub(crate) address: SocketAddr,
-    pub(crate) guid: Guid,
-    pub(crate) inbox: Arc<Inbox>,
+    pub address: SocketAddr,
+    pub guid: Guid,
+    pub inbox: Arc<Inbox>,
     running: Option<(StopSwitch, JoinHandle<()>)>,
     /// Its own while it is switched off, too.
     _ports: PortBlock,
 }
 
 #[derive(Default)]
-pub(crate) struct Inbox {
+pub struct Inbox {
     messages: Mutex<Vec<UserMessage>>,
     /// After so many more messages sessions break, until it is set anew; 0 is never.
     breaks_after: AtomicUsize,
@@ -42,14 +41,14 @@ pub(crate) struct Inbox {
 }
 
 impl Machine {
-    pub(crate) fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         let guid = Guid::derived(Guid::NULL, name);
         let ports = PortBlock::claim().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
         Self { name: name.to_owned(), address, guid, inbox: Arc::default(), running: None, _ports: ports }
     }
 
-    pub(crate) async fn switch_on(&mut self) {
+    pub async fn switch_on(&mut self) {
         let clock = Clock::start();
         let mut session = SessionSettings::new(self.guid);
         session.window = 64;
@@ -62,7 +61,7 @@ impl Machine {
     }
 
     /// Its sessions break without a goodbye.
-    pub(crate) async fn switch_off(&mut self) {
+    pub async fn switch_off(&mut self) {
         if let Some((switch, task)) = self.running.take() {
             task.abort();
             let _ = task.await;
@@ -71,7 +70,7 @@ impl Machine {
     }
 
     /// Opens a session with the bridge, and takes what comes on it.
-    pub(crate) async fn call(&self, bridge: SocketAddr) -> (Lanes, StopSwitch) {
+    pub async fn call(&self, bridge: SocketAddr) -> (Lanes, StopSwitch) {
         let clock = Clock::start();
         let session = SessionSettings::new(self.guid);
         let (switch, stop) = StopSwitch::new();
@@ -91,13 +90,13 @@ impl Machine {
         (lanes, switch)
     }
 
-    pub(crate) fn queue(&self, name: &str) -> String {
+    pub fn queue(&self, name: &str) -> String {
         format!(r"DIRECT=OS:{}\private$\{name}", self.name)
     }
 
-    pub(crate) async fn wait_for(&self, count: usize) -> Vec<UserMessage> {
+    pub async fn wait_for(&self, count: usize) -> Vec<UserMessage> {
         let inbox = &self.inbox;
-        super::patience::eventually(&format!("{count} messages at {}", self.address), || {
+        crate::wait::eventually(&format!("{count} messages at {}", self.address), || {
             let messages = inbox.messages.lock().unwrap();
             (messages.len() >= count).then(|| messages.clone())
         })
@@ -106,19 +105,19 @@ impl Machine {
 }
 
 impl Inbox {
-    pub(crate) fn messages(&self) -> Vec<UserMessage> {
+    pub fn messages(&self) -> Vec<UserMessage> {
         self.messages.lock().unwrap().clone()
     }
 
-    pub(crate) fn break_after(&self, messages: usize) {
+    pub fn break_after(&self, messages: usize) {
         self.breaks_after.store(messages, Ordering::SeqCst);
     }
 
-    pub(crate) fn take_no_more_than(&self, most: Option<usize>) {
+    pub fn take_no_more_than(&self, most: Option<usize>) {
         *self.most.lock().unwrap() = most;
     }
 
-    pub(crate) fn be_silent(&self, silent: bool) {
+    pub fn be_silent(&self, silent: bool) {
         self.silent.store(silent, Ordering::SeqCst);
     }
 }

@@ -1,6 +1,5 @@
 //! What the tests of the store have in common: a disk made of memory that can fail, fill up, and lose what was not
 //! synced; and ways to ask the store and wait for the answer.
-#![allow(dead_code, clippy::disallowed_methods, reason = "each test uses what it needs, in real time")]
 
 use std::io;
 use std::sync::mpsc;
@@ -15,17 +14,17 @@ use mqbridge::store::{
 };
 
 /// How long a test waits for what must happen. It takes milliseconds; but the machine may do other things first.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The unit in which a write is torn.
 const SECTOR: usize = 512;
 
 /// A disk of memory.
 #[derive(Debug, Default)]
-pub(crate) struct Disk {
+pub struct Disk {
     state: Mutex<State>,
     /// Syncs wait while somebody else holds it.
-    pub(crate) gate: RwLock<()>,
+    pub gate: RwLock<()>,
 }
 
 #[derive(Default)]
@@ -57,64 +56,64 @@ impl std::fmt::Debug for State {
 }
 
 impl Disk {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    pub(crate) fn dying_at(operation: u64) -> Arc<Self> {
+    pub fn dying_at(operation: u64) -> Arc<Self> {
         let disk = Self::default();
         disk.state().dies_at = Some(operation);
         Arc::new(disk)
     }
 
     /// The operation to come, counted from now, fails; those after it do not.
-    pub(crate) fn fail_in(&self, operations: u64) {
+    pub fn fail_in(&self, operations: u64) {
         let mut state = self.state();
         state.fails_at = Some(state.operations + operations);
     }
 
     /// Nothing fails any more.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         let mut state = self.state();
         (state.fails_at, state.read_fails_at, state.dies_at, state.capacity) = (None, None, None, None);
     }
 
     /// The power goes after so many more operations.
-    pub(crate) fn die_in(&self, operations: u64) {
+    pub fn die_in(&self, operations: u64) {
         let mut state = self.state();
         state.dies_at = Some(state.operations + operations);
     }
 
-    pub(crate) fn fail_read_in(&self, reads: u64) {
+    pub fn fail_read_in(&self, reads: u64) {
         let mut state = self.state();
         state.read_fails_at = Some(state.reads + reads);
     }
 
-    pub(crate) fn set_capacity(&self, bytes: Option<usize>) {
+    pub fn set_capacity(&self, bytes: Option<usize>) {
         self.state().capacity = bytes;
     }
 
-    pub(crate) fn operations(&self) -> u64 {
+    pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    pub(crate) fn length(&self) -> usize {
+    pub fn length(&self) -> usize {
         self.state().live.len()
     }
 
     /// A copy of what is read back now.
-    pub(crate) fn copy(&self) -> Arc<Self> {
+    pub fn copy(&self) -> Arc<Self> {
         let live = self.state().live.clone();
         Self::with(live)
     }
 
-    pub(crate) fn with(live: Vec<u8>) -> Arc<Self> {
+    pub fn with(live: Vec<u8>) -> Arc<Self> {
         let state = Mutex::new(State { synced: live.clone(), live, ..State::default() });
         Arc::new(Self { state, gate: RwLock::default() })
     }
 
     /// What is found after the power has gone: what was synced, and any part of what was not.
-    pub(crate) fn after_power_loss(&self, random: &mut Random) -> Arc<Self> {
+    pub fn after_power_loss(&self, random: &mut Random) -> Arc<Self> {
         let state = self.state();
         let mut image = state.synced.clone();
         let fate = random.below(4);
@@ -140,7 +139,7 @@ impl Disk {
     }
 
     /// Changes bytes behind the store's back. Gives whether `old` was found, and where.
-    pub(crate) fn damage(&self, old: &[u8], change: impl FnOnce(&mut [u8])) -> bool {
+    pub fn damage(&self, old: &[u8], change: impl FnOnce(&mut [u8])) -> bool {
         let mut state = self.state();
         let found = state.live.windows(old.len()).position(|window| window == old);
         if let Some(at) = found {
@@ -149,7 +148,7 @@ impl Disk {
         found.is_some()
     }
 
-    pub(crate) fn flip(&self, bit: usize) {
+    pub fn flip(&self, bit: usize) {
         self.state().live[bit / 8] ^= 1 << (bit % 8);
     }
 
@@ -239,10 +238,10 @@ impl Medium for Disk {
 
 /// `SplitMix64`: the same numbers for the same seed, always.
 #[derive(Clone, Debug)]
-pub(crate) struct Random(pub(crate) u64);
+pub struct Random(pub u64);
 
 impl Random {
-    pub(crate) fn next(&mut self) -> u64 {
+    pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -250,11 +249,11 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         usize::try_from(self.next() % limit as u64).unwrap()
     }
 
-    pub(crate) fn bytes(&mut self, length: usize) -> Vec<u8> {
+    pub fn bytes(&mut self, length: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(length + 8);
         while bytes.len() < length {
             bytes.extend_from_slice(&self.next().to_le_bytes());
@@ -265,21 +264,21 @@ impl Random {
 }
 
 /// A store on a disk of its own, with a queue.
-pub(crate) fn memory() -> (Arc<Disk>, Store, QueueId) {
+pub fn memory() -> (Arc<Disk>, Store, QueueId) {
     let disk = Disk::new();
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let queue = store.queue(r"private$\orders").unwrap();
     (disk, store, queue)
 }
 
-pub(crate) const LIFETIME: u64 = 1800;
-pub(crate) const NOW: u64 = 1_700_000_000;
+pub const LIFETIME: u64 = 1800;
+pub const NOW: u64 = 1_700_000_000;
 
-pub(crate) fn options() -> StoreOptions {
+pub fn options() -> StoreOptions {
     StoreOptions { quota: 1 << 40, history_lifetime: Duration::from_secs(LIFETIME), history_rows: 10_000 }
 }
 
-pub(crate) fn message(queue: QueueId, priority: u8, frame: impl Into<Bytes>) -> NewMessage {
+pub fn message(queue: QueueId, priority: u8, frame: impl Into<Bytes>) -> NewMessage {
     let frame = frame.into();
     NewMessage {
         queue,
@@ -298,12 +297,12 @@ pub(crate) fn message(queue: QueueId, priority: u8, frame: impl Into<Bytes>) -> 
     }
 }
 
-pub(crate) fn id(source: u8, ordinal: u32) -> MessageId {
+pub fn id(source: u8, ordinal: u32) -> MessageId {
     MessageId { source: Guid::from_wire([source; 16]), ordinal }
 }
 
 /// Submits all of them and waits for what becomes of each.
-pub(crate) fn submit_all(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
+pub fn submit_all(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
     let (told, outcomes) = mpsc::channel();
     let count = messages.len();
     for (number, message) in messages.into_iter().enumerate() {
@@ -322,13 +321,13 @@ fn in_order<T>(outcomes: &mpsc::Receiver<(usize, T)>, count: usize) -> Vec<T> {
 }
 
 /// What the store tells next.
-pub(crate) fn answer<T>(told: &mpsc::Receiver<T>) -> T {
+pub fn answer<T>(told: &mpsc::Receiver<T>) -> T {
     told.recv_timeout(PATIENCE).unwrap_or_else(|error| panic!("the store tells nothing: {error}"))
 }
 
 /// As [`submit_all`], and all in one commit: they are submitted while the writer calls back, so that it finds them
 /// waiting together.
-pub(crate) fn submit_together(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
+pub fn submit_together(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
     let Some(first) = messages.first() else { return Vec::new() };
     let (told, outcomes) = mpsc::channel();
     let count = messages.len();
@@ -344,16 +343,16 @@ pub(crate) fn submit_together(store: &Store, messages: Vec<NewMessage>) -> Vec<R
     in_order(&outcomes, count)
 }
 
-pub(crate) fn submit(store: &Store, message: NewMessage) -> Result<Enqueued, StoreError> {
+pub fn submit(store: &Store, message: NewMessage) -> Result<Enqueued, StoreError> {
     submit_all(store, vec![message]).remove(0)
 }
 
 /// Stores a message and gives its position.
-pub(crate) fn put(store: &Store, message: NewMessage) -> Position {
+pub fn put(store: &Store, message: NewMessage) -> Position {
     stored(&submit(store, message))
 }
 
-pub(crate) fn stored(outcome: &Result<Enqueued, StoreError>) -> Position {
+pub fn stored(outcome: &Result<Enqueued, StoreError>) -> Position {
     match outcome {
         Ok(Enqueued::Stored(position)) => *position,
         other => panic!("not stored: {other:?}"),
@@ -361,17 +360,17 @@ pub(crate) fn stored(outcome: &Result<Enqueued, StoreError>) -> Position {
 }
 
 /// Waits for one answer of the store.
-pub(crate) fn block_on<T>(outcome: impl Future<Output = T>) -> T {
+pub fn block_on<T>(outcome: impl Future<Output = T>) -> T {
     run(async { tokio::time::timeout(PATIENCE, outcome).await.expect("the store answers") })
 }
 
 /// Runs something longer, which has deadlines of its own.
-pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
+pub fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(test)
 }
 
 /// Asks again and again until it is so.
-pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
         assert!(began.elapsed() < PATIENCE, "not in {PATIENCE:?}: {what}");
@@ -380,7 +379,7 @@ pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 /// All messages of a queue, in the order in which a reader gives them. Waits while the store overcomes an error.
-pub(crate) fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
+pub fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
     let mut reader = store.reader(queue);
     let mut all = Vec::new();
     let began = Instant::now();
@@ -412,6 +411,6 @@ pub(crate) fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
     }
 }
 
-pub(crate) fn frames(messages: &[StoredMessage]) -> Vec<&[u8]> {
+pub fn frames(messages: &[StoredMessage]) -> Vec<&[u8]> {
     messages.iter().map(|message| &message.frame[..]).collect()
 }

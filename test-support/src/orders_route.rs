@@ -1,5 +1,4 @@
 //! The hands of the tests: a sender, and an operator.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use bytes::Bytes;
 use connector_api::memory::Treatment;
@@ -10,46 +9,46 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 
-use super::machine::Machine;
-use super::site::{Running, Site};
+use crate::machine::Machine;
+use crate::setup::{Running, Site};
 
-pub(crate) const ORDERS: &str = r"private$\orders";
-pub(crate) const FAILED: &str = r"private$\orders;failed";
+pub const ORDERS: &str = r"private$\orders";
+pub const FAILED: &str = r"private$\orders;failed";
 
 /// A route from `private$\orders` to the address `orders`/`x`.
-pub(crate) fn orders(from: &str, rest: &str) -> (&'static str, String) {
+pub fn orders(from: &str, rest: &str) -> (&'static str, String) {
     route("orders", from, rest)
 }
 
-pub(crate) fn route(name: &'static str, from: &str, rest: &str) -> (&'static str, String) {
+pub fn route(name: &'static str, from: &str, rest: &str) -> (&'static str, String) {
     let text = format!(
         "[from]\nqueue = 'private$\\{name}'\n{from}\n[to]\nconnector = \"memory\"\nexchange = \"{name}\"\nrouting_key = \"x\"\n{rest}\n"
     );
     (name, text)
 }
 
-pub(crate) fn address() -> Address {
+pub fn address() -> Address {
     Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() }
 }
 
-pub(crate) fn treat(site: &Site, treatment: Treatment) {
+pub fn treat(site: &Site, treatment: Treatment) {
     site.system.treat(address(), treatment);
 }
 
-pub(crate) fn to(queue: &str, ordinal: u32) -> UserMessage {
+pub fn to(queue: &str, ordinal: u32) -> UserMessage {
     let mut message =
-        super::bridge::message(Guid::from_random([9; 16]), &format!(r"OS:bridge01\private$\{queue}"), ordinal);
+        crate::bridge::message(Guid::from_random([9; 16]), &format!(r"OS:bridge01\private$\{queue}"), ordinal);
     message.properties.label = Some(WideText::from_text(if ordinal.is_multiple_of(2) { "even" } else { "odd" }));
     message.properties.set_body(Bytes::from(format!("body {ordinal}")), 8);
     message
 }
 
-pub(crate) fn message(ordinal: u32) -> UserMessage {
+pub fn message(ordinal: u32) -> UserMessage {
     to("orders", ordinal)
 }
 
 /// One that wants to know everything that becomes of it.
-pub(crate) fn asking(machine: &Machine, ordinal: u32) -> UserMessage {
+pub fn asking(machine: &Machine, ordinal: u32) -> UserMessage {
     let mut message = message(ordinal);
     let admin: FormatName = machine.queue("acks").parse().unwrap();
     message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
@@ -57,7 +56,7 @@ pub(crate) fn asking(machine: &Machine, ordinal: u32) -> UserMessage {
     message
 }
 
-pub(crate) fn transactional(number: u32) -> UserMessage {
+pub fn transactional(number: u32) -> UserMessage {
     let mut message = message(number);
     message.delivery = DeliveryMode::Transactional(TransactionHeader {
         flags: TransactionHeader::FIRST | TransactionHeader::LAST | 7 << 4,
@@ -69,40 +68,40 @@ pub(crate) fn transactional(number: u32) -> UserMessage {
     message
 }
 
-pub(crate) async fn send(running: &Running, messages: impl IntoIterator<Item = UserMessage>) {
-    super::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
+pub async fn send(running: &Running, messages: impl IntoIterator<Item = UserMessage>) {
+    crate::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
 }
 
-pub(crate) fn classes(machine: &Machine) -> Vec<MessageClass> {
+pub fn classes(machine: &Machine) -> Vec<MessageClass> {
     machine.inbox.messages().iter().map(|message| message.properties.class).collect()
 }
 
 /// The ordinals of what has arrived, in its order.
-pub(crate) fn arrived(site: &Site) -> Vec<u32> {
+pub fn arrived(site: &Site) -> Vec<u32> {
     site.system.arrived().iter().map(|message| ordinal(&message.message_id)).collect()
 }
 
 /// Whether each of what has arrived is marked as a repeat.
-pub(crate) fn marked(site: &Site) -> Vec<bool> {
+pub fn marked(site: &Site) -> Vec<bool> {
     let mark = |message: &connector_api::Message| message.headers.get("msmq-redelivered") == Some(&Value::Bool(true));
     site.system.arrived().iter().map(mark).collect()
 }
 
-pub(crate) fn ordinal(id: &str) -> u32 {
+pub fn ordinal(id: &str) -> u32 {
     id.rsplit_once('\\').unwrap().1.parse().unwrap()
 }
 
 impl Running {
-    pub(crate) fn depth(&self, queue: &str) -> u64 {
+    pub fn depth(&self, queue: &str) -> u64 {
         let queues = self.bridge.view().queues();
         queues.iter().find(|found| found.name == queue).map_or(0, |found| found.messages)
     }
 
-    pub(crate) async fn wait_for_depth(&self, queue: &str, messages: u64) {
-        super::until(&format!("{messages} messages in {queue}"), || self.depth(queue) == messages).await;
+    pub async fn wait_for_depth(&self, queue: &str, messages: u64) {
+        crate::wait::until(&format!("{messages} messages in {queue}"), || self.depth(queue) == messages).await;
     }
 
-    pub(crate) fn peek(&self, queue: &str) -> Vec<PeekRow> {
+    pub fn peek(&self, queue: &str) -> Vec<PeekRow> {
         let view = self.bridge.view();
         let mut peek = view.internal().peek(queue).unwrap();
         let mut rows = Vec::new();
@@ -115,11 +114,11 @@ impl Running {
     }
 
     /// The ordinals of what is in a queue, in its order.
-    pub(crate) fn ordinals(&self, queue: &str) -> Vec<u32> {
+    pub fn ordinals(&self, queue: &str) -> Vec<u32> {
         self.peek(queue).iter().map(|row| ordinal(row.message_id.as_ref().unwrap())).collect()
     }
 
-    pub(crate) async fn shift(&self, from: &str, to: &str, conditions: &[&str]) -> Result<Tally, QueueError> {
+    pub async fn shift(&self, from: &str, to: &str, conditions: &[&str]) -> Result<Tally, QueueError> {
         self.order(MoveOrder {
             conditions: conditions.iter().map(|text| text.parse().unwrap()).collect(),
             ..between(from, to)
@@ -127,19 +126,19 @@ impl Running {
         .await
     }
 
-    pub(crate) async fn order(&self, order: MoveOrder) -> Result<Tally, QueueError> {
+    pub async fn order(&self, order: MoveOrder) -> Result<Tally, QueueError> {
         let mut shift = self.bridge.view().internal().begin_move(order)?;
         while shift.step().await? {}
         Ok(shift.tally().clone())
     }
 
-    pub(crate) async fn purge(&self, queue: &str) -> Result<Tally, QueueError> {
+    pub async fn purge(&self, queue: &str) -> Result<Tally, QueueError> {
         let mut purge = self.bridge.view().internal().begin_purge(queue)?;
         while purge.step().await? {}
         Ok(purge.tally().clone())
     }
 
-    pub(crate) fn export(&self, queue: &str) -> Vec<Record> {
+    pub fn export(&self, queue: &str) -> Vec<Record> {
         let mut export = self.bridge.view().internal().begin_export(queue).unwrap();
         let mut records = Vec::new();
         loop {
@@ -150,18 +149,18 @@ impl Running {
         }
     }
 
-    pub(crate) async fn import(&self, queue: &str, records: &[Record]) -> Result<Imported, QueueError> {
+    pub async fn import(&self, queue: &str, records: &[Record]) -> Result<Imported, QueueError> {
         let mut import = self.bridge.view().internal().begin_import(queue)?;
         import.put(records.to_vec()).await?;
         Ok(import.imported().clone())
     }
 
     /// A sentence of why the route fails.
-    pub(crate) fn failing(&self) -> Option<String> {
+    pub fn failing(&self) -> Option<String> {
         self.report().routes[0].reason.clone()
     }
 }
 
-pub(crate) fn between(from: &str, to: &str) -> MoveOrder {
+pub fn between(from: &str, to: &str) -> MoveOrder {
     MoveOrder { from: from.to_owned(), to: to.to_owned(), ..MoveOrder::default() }
 }

@@ -1,33 +1,32 @@
 //! Authorities and what they issue, made by the command line of OpenSSL.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use bytes::Bytes;
 use mqbridge::security::Certificate;
 
 /// A folder with certificates.
-pub(crate) struct Pki {
+pub struct Pki {
     folder: tempfile::TempDir,
 }
 
 /// What is to be issued; the rest is as it should be.
-pub(crate) struct Request<'a> {
-    pub(crate) subject: &'a str,
+pub struct Request<'a> {
+    pub subject: &'a str,
     /// A key of the vectors.
-    pub(crate) key: &'a str,
+    pub key: &'a str,
     /// Extensions as in OpenSSL's configuration; without any it makes a certificate of version 1.
-    pub(crate) extensions: &'a str,
-    pub(crate) hash: &'a str,
+    pub extensions: &'a str,
+    pub hash: &'a str,
     /// Years.
-    pub(crate) from: u32,
-    pub(crate) until: u32,
+    pub from: u32,
+    pub until: u32,
 }
 
 /// Valid now and for long.
-pub(crate) const LEAF: Request<'_> = Request {
+pub const LEAF: Request<'_> = Request {
     subject: "partner",
     key: "partner-2048",
     extensions: "basicConstraints=CA:FALSE\nkeyUsage=digitalSignature",
@@ -37,7 +36,7 @@ pub(crate) const LEAF: Request<'_> = Request {
 };
 
 /// An authority of any depth.
-pub(crate) const AUTHORITY: Request<'_> = Request {
+pub const AUTHORITY: Request<'_> = Request {
     subject: "root",
     key: "qm-local-2048",
     extensions: "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign",
@@ -45,7 +44,7 @@ pub(crate) const AUTHORITY: Request<'_> = Request {
 };
 
 impl Pki {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let config = "[ca]\ndefault_ca = any\n[any]\ndatabase = index\nserial = serial\nnew_certs_dir = .\n\
                       unique_subject = no\npolicy = any_name\n[any_name]\ncommonName = supplied\n";
@@ -56,7 +55,7 @@ impl Pki {
     }
 
     /// A new certificate in `name`.pem. `issuer` is another such name and its key's, or nobody for one that signs itself.
-    pub(crate) fn issue(&self, name: &str, request: &Request<'_>, issuer: Option<(&str, &str)>) {
+    pub fn issue(&self, name: &str, request: &Request<'_>, issuer: Option<(&str, &str)>) {
         let (subject, key) = (format!("/CN={}", request.subject), key_file(request.key));
         self.openssl(&["req", "-new", "-key", &key, "-subj", &subject, "-out", "request"]);
         fs::write(self.folder.path().join("extensions"), request.extensions).unwrap();
@@ -81,26 +80,26 @@ impl Pki {
     }
 
     /// A certificate of the vectors as `name`.pem.
-    pub(crate) fn adopt(&self, name: &str) {
+    pub fn adopt(&self, name: &str) {
         let der = keys().join(format!("{name}.der"));
         self.openssl(&["x509", "-inform", "DER", "-in", der.to_str().unwrap(), "-out", &format!("{name}.pem")]);
     }
 
     /// Where the certificate of this name is.
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(format!("{name}.pem"))
     }
 
-    pub(crate) fn pem(&self, name: &str) -> Vec<u8> {
+    pub fn pem(&self, name: &str) -> Vec<u8> {
         fs::read(self.path(name)).unwrap()
     }
 
-    pub(crate) fn der(&self, name: &str) -> Bytes {
+    pub fn der(&self, name: &str) -> Bytes {
         self.openssl(&["x509", "-in", &format!("{name}.pem"), "-outform", "DER", "-out", "der"]);
         fs::read(self.folder.path().join("der")).unwrap().into()
     }
 
-    pub(crate) fn certificate(&self, name: &str) -> Certificate {
+    pub fn certificate(&self, name: &str) -> Certificate {
         Certificate::from_der(self.der(name)).unwrap()
     }
 
@@ -114,7 +113,7 @@ impl Pki {
 }
 
 fn keys() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys")
+    crate::root().join("tests/fixtures/vectors/keys")
 }
 
 fn key_file(name: &str) -> String {

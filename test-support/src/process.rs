@@ -1,6 +1,4 @@
 //! A bridge process with its own directory, its log read line by line.
-#![allow(dead_code, reason = "each test uses what it needs")]
-#![allow(clippy::print_stderr, reason = "a test that fails shows the log")]
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -15,23 +13,23 @@ use serde_json::Value;
 
 /// For whatever has to happen, on a machine that does other things as well. A bridge that stops may take its
 /// `shutdown_timeout`, which is 30 s, and a command as long for its answer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 /// Nobody listens there.
-pub(crate) const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";
+pub const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";
 
 /// A directory with a configuration, whose bridge can be started, killed and started again.
-pub(crate) struct Site {
+pub struct Site {
     directory: tempfile::TempDir,
 }
 
 impl Site {
     /// `process` is added to mqbridge.toml below `[queue_manager]`; `routes` are the files of `routes/`.
-    pub(crate) fn new(uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
+    pub fn new(uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
         Self::called("bridge01", "127.0.0.1:0", uri, process, routes)
     }
 
     /// As [`Site::new`], with a name and an address of its own.
-    pub(crate) fn called(name: &str, listen: &str, uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
+    pub fn called(name: &str, listen: &str, uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let routes_dir = directory.path().join("routes");
         std::fs::create_dir(&routes_dir).unwrap();
@@ -65,37 +63,36 @@ repeat_limit = 100000
     }
 
     /// Puts a machine into the directory, which [`RETURNING`] switches on.
-    pub(crate) fn know(&self, name: &str, guid: Guid, address: SocketAddr) {
+    pub fn know(&self, name: &str, guid: Guid, address: SocketAddr) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let machine = format!("[[machine]]\nguid = \"{guid}\"\nname = \"{name}\"\naddresses = [\"{address}\"]\n");
         std::fs::write(path, known + &machine).unwrap();
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    pub(crate) fn config(&self) -> PathBuf {
+    pub fn config(&self) -> PathBuf {
         self.path().join("mqbridge.toml")
     }
 
-    pub(crate) fn start(&self) -> Bridge {
+    pub fn start(&self) -> Bridge {
         Bridge::start(&self.config())
     }
 }
 
 /// For a bridge that sends to other machines: it finds them in its directory and does not wait long for them.
-pub(crate) const RETURNING: &str =
-    "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\n[directory]\nkind = \"file\"";
+pub const RETURNING: &str = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\n[directory]\nkind = \"file\"";
 
 /// A route from an AMQP queue to a format name, everything else at its default.
-pub(crate) fn return_route(queue: &str, destination: &str, from: &str, to: &str) -> String {
+pub fn return_route(queue: &str, destination: &str, from: &str, to: &str) -> String {
     format!("[from]\nconnector = \"rabbit\"\nqueue = \"{queue}\"\n{from}\n[to]\nqueue = '{destination}'\n{to}\n")
 }
 
 /// A route from `private$\name` to an exchange, everything else at its default.
-pub(crate) fn route(name: &str, exchange: &str, routing_key: &str, from: &str, to: &str) -> String {
+pub fn route(name: &str, exchange: &str, routing_key: &str, from: &str, to: &str) -> String {
     format!(
         r#"
 [from]
@@ -111,17 +108,22 @@ routing_key = "{routing_key}"
     )
 }
 
-pub(crate) fn mqbridge(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
+/// Returns the path of the program under test, which cargo passes to integration tests.
+pub fn program() -> PathBuf {
+    std::env::var_os("CARGO_BIN_EXE_mqbridge").expect("run this test through `cargo test`").into()
+}
+
+pub fn mqbridge(arguments: &[&str]) -> Command {
+    let mut command = Command::new(program());
     command.args(arguments).stdin(Stdio::null());
     command
 }
 
-pub(crate) struct Bridge {
+pub struct Bridge {
     child: Child,
     log: Arc<Log>,
     follower: Option<JoinHandle<()>>,
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
 }
 
 #[derive(Default)]
@@ -131,20 +133,20 @@ struct Log {
 }
 
 impl Bridge {
-    pub(crate) fn start(config: &Path) -> Self {
+    pub fn start(config: &Path) -> Self {
         Self::follow(mqbridge(&["run", "--config", config.to_str().unwrap()]))
     }
 
     /// As [`Bridge::start`], with no more open files than that.
-    pub(crate) fn start_with_open_files(config: &Path, limit: u32) -> Self {
+    pub fn start_with_open_files(config: &Path, limit: u32) -> Self {
         let mut command = Command::new("sh");
         let run = format!("ulimit -n {limit} && exec \"$0\" run --config \"$1\"");
-        command.args(["-c", &run, env!("CARGO_BIN_EXE_mqbridge")]).arg(config).stdin(Stdio::null());
+        command.args(["-c", &run]).arg(program()).arg(config).stdin(Stdio::null());
         Self::follow(command)
     }
 
     /// Runs a bridge that logs JSON, and waits until it listens.
-    pub(crate) fn follow(command: Command) -> Self {
+    pub fn follow(command: Command) -> Self {
         let mut bridge = Self::spawn(command);
         let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "tcp");
         bridge.address = listening["address"].as_str().unwrap().parse().unwrap();
@@ -152,7 +154,7 @@ impl Bridge {
     }
 
     /// Does not wait, so `address` is unknown.
-    pub(crate) fn spawn(mut command: Command) -> Self {
+    pub fn spawn(mut command: Command) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         let log = Arc::new(Log::default());
         let stderr = child.stderr.take().unwrap();
@@ -171,25 +173,25 @@ impl Bridge {
     }
 
     /// Waits for a line of the log.
-    pub(crate) fn wait_for(&self, wanted: impl Fn(&Value) -> bool) -> Value {
+    pub fn wait_for(&self, wanted: impl Fn(&Value) -> bool) -> Value {
         self.wait_for_count(1, wanted).pop().unwrap()
     }
 
-    pub(crate) fn wait_for_event(&self, event: &str) -> Value {
+    pub fn wait_for_event(&self, event: &str) -> Value {
         self.wait_for_events(event, 1).remove(0)
     }
 
-    pub(crate) fn wait_for_events(&self, event: &str, count: usize) -> Vec<Value> {
+    pub fn wait_for_events(&self, event: &str, count: usize) -> Vec<Value> {
         self.wait_for_count(count, |line| line["event"] == event)
     }
 
     /// How often the event has come so far.
-    pub(crate) fn count(&self, event: &str) -> usize {
+    pub fn count(&self, event: &str) -> usize {
         self.log().iter().filter(|line| line["event"] == event).count()
     }
 
     /// Waits until that many lines have come.
-    pub(crate) fn wait_for_count(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
+    pub fn wait_for_count(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
         let deadline = Instant::now() + PATIENCE;
         let mut lines = self.log.lines.lock().unwrap();
         loop {
@@ -204,7 +206,7 @@ impl Bridge {
     }
 
     /// Waits until that many lines have come, of which there are then no more.
-    pub(crate) fn wait_for_exactly(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
+    pub fn wait_for_exactly(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
         let found = self.wait_for_count(count, wanted);
         assert_eq!(found.len(), count, "{found:#?}");
         found
@@ -212,17 +214,17 @@ impl Bridge {
 
     /// What has come so far. The bridge writes its log beside its work: what is seen elsewhere may not be here yet, unless
     /// it has ended.
-    pub(crate) fn log(&self) -> Vec<Value> {
+    pub fn log(&self) -> Vec<Value> {
         self.log.lines.lock().unwrap().clone()
     }
 
     /// Resident memory, in bytes.
-    pub(crate) fn memory(&self) -> u64 {
+    pub fn memory(&self) -> u64 {
         self.memory_figure("VmRSS:")
     }
 
     /// The highest resident memory so far, in bytes.
-    pub(crate) fn peak_memory(&self) -> u64 {
+    pub fn peak_memory(&self) -> u64 {
         self.memory_figure("VmHWM:")
     }
 
@@ -232,29 +234,50 @@ impl Bridge {
         line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// As `kill -9` does it.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
     /// SIGTERM, and the exit.
-    pub(crate) fn stop(mut self) -> ExitStatus {
+    pub fn stop(mut self) -> ExitStatus {
         self.signal("TERM");
         self.wait()
     }
 
-    pub(crate) fn signal(&self, name: &str) {
+    /// The first line, from now or from before, with this event that has all of these words.
+    pub fn wait_for_words(&self, event: &str, words: &[&str]) -> Value {
+        let has_words = |text: String| words.iter().all(|word| text.contains(word));
+        self.wait_for_count(1, |line| line["event"] == event && has_words(line.to_string())).remove(0)
+    }
+
+    /// Stops it as a debugger does, and waits until none of its threads runs.
+    pub fn freeze(&self) {
+        self.signal("STOP");
+        until("it stands still", || self.stands_still());
+    }
+
+    fn stands_still(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
+        // The state stands behind the name, which is in parentheses.
+        let is_stopped = |stat: &str| stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" T"));
+        // One that has ended meanwhile runs no more.
+        let mut stats = threads.map(|thread| std::fs::read_to_string(thread.unwrap().path().join("stat")));
+        stats.all(|stat| stat.is_err() || stat.is_ok_and(|stat| is_stopped(&stat)))
+    }
+
+    pub fn signal(&self, name: &str) {
         let sent = Command::new("kill").arg(format!("-{name}")).arg(self.pid().to_string()).status().unwrap();
         assert!(sent.success());
     }
 
     /// The end, with everything that was said before it.
-    pub(crate) fn wait(&mut self) -> ExitStatus {
+    pub fn wait(&mut self) -> ExitStatus {
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -277,24 +300,24 @@ impl Drop for Bridge {
 }
 
 /// `mqbridge status --json`.
-pub(crate) fn status(site: &Site) -> Value {
+pub fn status(site: &Site) -> Value {
     let output = mqbridge(&["status", "--json", "--config", site.config().to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// Asks again and again until the answer is right.
-pub(crate) fn eventually<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
+pub fn eventually<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
     eventually_within(PATIENCE, what, ask)
 }
 
 /// Asks again and again until it is so.
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     eventually(what, || is_so().then_some(()));
 }
 
 /// As [`eventually`], for what takes long on a busy machine.
-pub(crate) fn eventually_within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+pub fn eventually_within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + patience;
     loop {
         if let Some(answer) = ask() {

@@ -1,27 +1,26 @@
 //! A Kubernetes secret or config map volume: `name -> ..data/name`, and `..data -> ..TIMESTAMP`.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-pub(crate) struct Projected {
+pub struct Projected {
     directory: PathBuf,
-    pub(crate) mode: u32,
+    pub mode: u32,
     /// The pod's `fsGroup`.
-    pub(crate) group: Option<u32>,
+    pub group: Option<u32>,
     version: u32,
 }
 
 impl Projected {
     /// An empty volume whose files only this process's user can read.
-    pub(crate) fn at(directory: &Path) -> Self {
+    pub fn at(directory: &Path) -> Self {
         create_public_dir(directory);
         Self { directory: directory.to_owned(), mode: 0o400, group: None, version: 0 }
     }
 
     /// Replaces all files at once, as the kubelet does.
-    pub(crate) fn publish(&mut self, files: &[(&str, &str)]) {
+    pub fn publish(&mut self, files: &[(&str, &str)]) {
         let previous = fs::read_link(self.directory.join("..data")).ok();
         self.version += 1;
         let version = format!("..2026_01_01_00_00_00.{}", self.version);
@@ -46,7 +45,7 @@ impl Projected {
     }
 }
 
-pub(crate) fn create_public_dir(path: &Path) {
+pub fn create_public_dir(path: &Path) {
     fs::create_dir_all(path).unwrap();
     fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
 }

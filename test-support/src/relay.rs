@@ -1,5 +1,4 @@
 //! Connections from an address of one's choice, as of a machine with several.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::net::SocketAddr;
 
@@ -7,7 +6,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpSocket};
 
 /// What comes to the address that this gives goes on to `to`, from `source`.
-pub(crate) async fn relay(source: [u8; 4], to: SocketAddr) -> SocketAddr {
+pub async fn relay(source: [u8; 4], to: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {

@@ -1,6 +1,5 @@
 //! A queue manager that sends to the bridge, made of the product's own dialer, and raw connections for what no
 //! queue manager would send.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,13 +16,13 @@ use mqbridge::net::{Clock, DialError, Dialed, dial};
 use crate::process::PATIENCE;
 
 /// The queue manager that sends.
-pub(crate) const SOURCE: [u8; 16] = *b"a test's machine";
+pub const SOURCE: [u8; 16] = *b"a test's machine";
 
-pub(crate) fn source() -> Guid {
+pub fn source() -> Guid {
     Guid::from_wire(SOURCE)
 }
 
-pub(crate) fn settings() -> SessionSettings {
+pub fn settings() -> SessionSettings {
     SessionSettings {
         local: source(),
         window: 64,
@@ -35,12 +34,12 @@ pub(crate) fn settings() -> SessionSettings {
 }
 
 /// A message for a queue of the bridge, by its name behind `private$\`.
-pub(crate) fn message(queue: &str, ordinal: u32) -> UserMessage {
+pub fn message(queue: &str, ordinal: u32) -> UserMessage {
     message_to(&format!(r"OS:bridge01\private$\{queue}"), ordinal)
 }
 
 /// A message for a direct name, as it stands in the packet.
-pub(crate) fn message_to(direct: &str, ordinal: u32) -> UserMessage {
+pub fn message_to(direct: &str, ordinal: u32) -> UserMessage {
     let destination = QueueField::Direct(DirectField { name: WideText::from_text(direct), ..Default::default() });
     let id = MessageId { source: source(), ordinal };
     let mut message = UserMessage::new(id, now(), Guid::NULL, destination);
@@ -50,23 +49,23 @@ pub(crate) fn message_to(direct: &str, ordinal: u32) -> UserMessage {
     message
 }
 
-pub(crate) fn now() -> u32 {
+pub fn now() -> u32 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() as u32
 }
 
-pub(crate) fn encoded(message: &UserMessage) -> Bytes {
+pub fn encoded(message: &UserMessage) -> Bytes {
     let mut packet = BytesMut::new();
     message.encode(&mut packet).unwrap();
     packet.freeze()
 }
 
-pub(crate) async fn connect(address: SocketAddr) -> Result<Dialed, DialError> {
+pub async fn connect(address: SocketAddr) -> Result<Dialed, DialError> {
     dial(Clock::start(), &[address], Guid::NULL, settings(), PATIENCE).await
 }
 
 /// Sends messages in order within the window and waits until all are acknowledged. Gives back how many were, from the
 /// first one on, when the session ends before.
-pub(crate) async fn send_all(dialed: &mut Dialed, packets: &[(Bytes, bool)]) -> Result<(), (usize, DialError)> {
+pub async fn send_all(dialed: &mut Dialed, packets: &[(Bytes, bool)]) -> Result<(), (usize, DialError)> {
     let mut next = 0;
     let mut acknowledged = vec![false; packets.len()];
     loop {
@@ -86,7 +85,7 @@ pub(crate) async fn send_all(dialed: &mut Dialed, packets: &[(Bytes, bool)]) -> 
 }
 
 /// Sends messages over a session of their own.
-pub(crate) fn deliver(address: SocketAddr, messages: &[UserMessage]) {
+pub fn deliver(address: SocketAddr, messages: &[UserMessage]) {
     let packets: Vec<_> = messages.iter().map(|message| (encoded(message), message.is_recoverable())).collect();
     runtime().block_on(async {
         let mut dialed = connect(address).await.unwrap();
@@ -96,15 +95,15 @@ pub(crate) fn deliver(address: SocketAddr, messages: &[UserMessage]) {
     });
 }
 
-pub(crate) fn runtime() -> tokio::runtime::Runtime {
+pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 /// A connection that sends what the test says.
-pub(crate) struct Raw(pub(crate) TcpStream);
+pub struct Raw(pub TcpStream);
 
 impl Raw {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
+    pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
@@ -112,7 +111,7 @@ impl Raw {
     }
 
     /// A session after its handshake.
-    pub(crate) fn open(address: SocketAddr) -> Self {
+    pub fn open(address: SocketAddr) -> Self {
         let mut raw = Self::connect(address);
         let mut packet = BytesMut::new();
         EstablishConnection::request(source(), Guid::NULL, 1, false).encode(&mut packet);
@@ -125,18 +124,18 @@ impl Raw {
         raw
     }
 
-    pub(crate) fn write(&mut self, bytes: &[u8]) {
+    pub fn write(&mut self, bytes: &[u8]) {
         self.0.write_all(bytes).unwrap();
     }
 
-    pub(crate) fn read(&mut self, count: usize) -> Vec<u8> {
+    pub fn read(&mut self, count: usize) -> Vec<u8> {
         let mut bytes = vec![0; count];
         self.0.read_exact(&mut bytes).unwrap();
         bytes
     }
 
     /// Reads until the bridge closes the connection; what came before is of no interest.
-    pub(crate) fn wait_for_close(&mut self) {
+    pub fn wait_for_close(&mut self) {
         let mut rest = [0; 1024];
         loop {
             match self.0.read(&mut rest) {

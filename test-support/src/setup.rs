@@ -1,5 +1,4 @@
 //! A bridge in this process, between a foreign system in memory and machines of the test.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,28 +16,28 @@ use mqbridge::mqqb::wire::Guid;
 use mqbridge::net::Clock;
 use mqbridge::store::Store;
 
-use super::bridge;
-use super::machine::Machine;
+use crate::bridge;
+use crate::machine::Machine;
 
-pub(crate) struct Site {
+pub struct Site {
     directory: tempfile::TempDir,
-    pub(crate) system: MemorySystem,
-    pub(crate) guid: Guid,
+    pub system: MemorySystem,
+    pub guid: Guid,
     /// The clock of the next bridge that is started; its own when there is none.
-    pub(crate) clock: Option<Clock>,
+    pub clock: Option<Clock>,
     wall_is_off_by: &'static AtomicI64,
 }
 
-pub(crate) use super::bridge::Running;
+pub use crate::bridge::Running;
 
 impl Site {
     /// With these keys below `[queue_manager]`, and these routes.
-    pub(crate) fn new(process: &str, routes: &[(&str, String)]) -> Self {
+    pub fn new(process: &str, routes: &[(&str, String)]) -> Self {
         Self::named("bridge01", 0, process, routes)
     }
 
     /// Of this name, at a port of its own.
-    pub(crate) fn named(name: &str, port: u16, process: &str, routes: &[(&str, String)]) -> Self {
+    pub fn named(name: &str, port: u16, process: &str, routes: &[(&str, String)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let quick = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\nclock_skew = \"0s\"";
         bridge::configure(directory.path(), name, port, &format!("{quick}\n{process}"), routes);
@@ -50,12 +49,12 @@ impl Site {
 
     /// The clock on the wall of its bridges is set forward by so many seconds. What has a limit in time ends when the test says
     /// so, and not on a busy machine that has not sent it yet.
-    pub(crate) fn set_forward(&self, seconds: i64) {
+    pub fn set_forward(&self, seconds: i64) {
         self.wall_is_off_by.store(seconds, Ordering::Relaxed);
     }
 
     /// Puts machines into the directory, by their names.
-    pub(crate) fn know(&self, machines: &[&Machine]) {
+    pub fn know(&self, machines: &[&Machine]) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let entries = machines.iter().map(|machine| {
@@ -66,12 +65,12 @@ impl Site {
     }
 
     /// Puts another bridge into the directory, at this address.
-    pub(crate) fn know_site(&self, name: &str, guid: Guid, address: SocketAddr) {
+    pub fn know_site(&self, name: &str, guid: Guid, address: SocketAddr) {
         let entry = format!("[[machine]]\nguid = \"{guid}\"\nname = \"{name}\"\naddresses = [\"{address}\"]\n");
         std::fs::write(self.path().join("directory.toml"), entry).unwrap();
     }
 
-    pub(crate) fn know_queue(&self, machine: &Machine, name: &str, guid: Guid) {
+    pub fn know_queue(&self, machine: &Machine, name: &str, guid: Guid) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let queue = format!("[[queue]]\npath = '{}\\{name}'\nguid = \"{guid}\"\n", machine.name);
@@ -83,15 +82,15 @@ impl Site {
         path.exists().then(|| Arc::new(FileDirectory::open(&path, &|_| None).unwrap().0) as Arc<dyn Directory>)
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    pub(crate) async fn start(&self) -> Running {
+    pub async fn start(&self) -> Running {
         self.start_on(bridge::store(self.path()).await).await
     }
 
-    pub(crate) async fn start_on(&self, store: Store) -> Running {
+    pub async fn start_on(&self, store: Store) -> Running {
         let clock = self.clock.unwrap_or_else(|| Clock::start().off_by(self.wall_is_off_by));
         let parts = bridge::parts(self.path(), &self.system, store);
         bridge::start(Parts { guid: self.guid, directory: self.directory(), clock, ..parts }).await
@@ -99,30 +98,30 @@ impl Site {
 }
 
 impl Running {
-    pub(crate) fn report(&self) -> StatusReport {
+    pub fn report(&self) -> StatusReport {
         self.bridge.view().report()
     }
 
     /// As if the process were killed: nothing is waited for.
-    pub(crate) async fn crash(self) {
+    pub async fn crash(self) {
         drop(self.bridge);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 /// A route from the queue `out` to `destination`.
-pub(crate) fn route(destination: &str, from: &str, to: &str) -> String {
+pub fn route(destination: &str, from: &str, to: &str) -> String {
     format!("[from]\nconnector = \"memory\"\nqueue = \"out\"\n{from}\n[to]\nqueue = '{destination}'\n{to}\n")
 }
 
 /// A route from a queue of the bridge to the address `exchange`/`x`.
-pub(crate) fn inward(queue: &str, exchange: &str, from: &str) -> String {
+pub fn inward(queue: &str, exchange: &str, from: &str) -> String {
     format!(
         "[from]\nqueue = 'private$\\{queue}'\n{from}\n[to]\nconnector = \"memory\"\nexchange = \"{exchange}\"\nrouting_key = \"x\"\n"
     )
 }
 
-pub(crate) fn incoming(body: &str) -> Incoming {
+pub fn incoming(body: &str) -> Incoming {
     let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
     Incoming::new(address, Bytes::from(body.to_owned()))
 }

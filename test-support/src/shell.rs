@@ -1,7 +1,7 @@
 //! Lines for a shell, as far as documents and helps show them.
 
 /// The words of each simple command, as a shell would split them. A redirection is one of its own: its sign, and the file.
-pub(crate) fn commands(text: &str) -> Vec<Vec<String>> {
+pub fn commands(text: &str) -> Vec<Vec<String>> {
     let mut all = Vec::new();
     let mut words: Vec<String> = Vec::new();
     let mut word: Option<String> = None;

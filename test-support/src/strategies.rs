@@ -14,7 +14,7 @@ use msmq::wire::{
 use proptest::option;
 use proptest::prelude::*;
 
-pub(crate) fn guid() -> impl Strategy<Value = Guid> + Clone {
+pub fn guid() -> impl Strategy<Value = Guid> + Clone {
     any::<[u8; 16]>().prop_map(Guid::from_wire)
 }
 
@@ -234,12 +234,12 @@ fn multi_queue_header() -> impl Strategy<Value = MultiQueueHeader> {
     )
 }
 
-pub(crate) fn session_header() -> impl Strategy<Value = SessionHeader> {
+pub fn session_header() -> impl Strategy<Value = SessionHeader> {
     any::<[u8; SessionHeader::SIZE]>().prop_map(|bytes| SessionHeader::decode(&bytes))
 }
 
 /// Any message with any headers.
-pub(crate) fn user_message() -> impl Strategy<Value = UserMessage> {
+pub fn user_message() -> impl Strategy<Value = UserMessage> {
     let headers = (
         option::of(security_header()),
         option::of(debug_header()),
@@ -317,7 +317,7 @@ fn with_true_flags(mut message: UserMessage) -> UserMessage {
     message
 }
 
-pub(crate) fn internal_packet() -> impl Strategy<Value = Packet> {
+pub fn internal_packet() -> impl Strategy<Value = Packet> {
     let internal = || {
         (any::<u8>(), any::<u16>(), any::<u32>(), any::<u16>(), any::<u16>(), any::<bool>()).prop_map(
             |(base_reserved, base_flags, time_to_reach_queue, reserved, unused_flags, refused)| InternalHeader {
@@ -363,7 +363,7 @@ pub(crate) fn internal_packet() -> impl Strategy<Value = Packet> {
 }
 
 /// Any name, apart from commas, which separate names.
-pub(crate) fn format_name() -> impl Strategy<Value = FormatName> {
+pub fn format_name() -> impl Strategy<Value = FormatName> {
     let id = prop_oneof![0..100_u32, any::<u32>()];
     let multicast = (224..=239_u8, any::<[u8; 3]>(), any::<u16>())
         .prop_map(|(first, [b, c, d], port)| FormatName::Multicast { address: Ipv4Addr::new(first, b, c, d), port });
@@ -420,7 +420,7 @@ fn system_queue() -> impl Strategy<Value = SystemQueue> {
 }
 
 /// Text made of the pieces of names, in any order.
-pub(crate) fn text_like_a_name() -> impl Strategy<Value = String> {
+pub fn text_like_a_name() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         prop::sample::select(vec![
             "DIRECT=",

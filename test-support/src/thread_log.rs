@@ -9,13 +9,13 @@ thread_local! {
 }
 
 /// One log for all threads, before any of them logs: whether a line is wanted is decided once for all of them.
-pub(crate) fn install() {
+pub fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| ThisThread).init());
 }
 
 /// Takes the lines of this thread, from `info` up, that have this in them; the others are forgotten.
-pub(crate) fn take_lines(what: &str) -> Vec<String> {
+pub fn take_lines(what: &str) -> Vec<String> {
     let text = String::from_utf8(TEXT.take()).unwrap();
     text.lines().filter(|line| line.contains(what)).map(str::to_owned).collect()
 }

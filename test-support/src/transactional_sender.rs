@@ -1,5 +1,4 @@
 //! A machine that sends transactional messages on sessions of its own, and gets what comes back on them.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -12,23 +11,23 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Consignment, Lane, Lanes, Located, StopSwitch};
 use tokio::sync::mpsc;
 
-use super::machine::Machine;
-use super::patience::until;
+use crate::machine::Machine;
+use crate::wait::until;
 
-pub(crate) const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 1_700_000_000, ordinal: 1 };
+pub const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 1_700_000_000, ordinal: 1 };
 
-pub(crate) struct Sender {
-    pub(crate) machine: Machine,
+pub struct Sender {
+    pub machine: Machine,
     queue: String,
     session: Option<(Lanes, StopSwitch, Lane)>,
 }
 
 impl Sender {
-    pub(crate) fn new(name: &str, queue: &str) -> Self {
+    pub fn new(name: &str, queue: &str) -> Self {
         Self { machine: Machine::new(name), queue: queue.to_owned(), session: None }
     }
 
-    pub(crate) async fn connect(&mut self, bridge: SocketAddr) {
+    pub async fn connect(&mut self, bridge: SocketAddr) {
         let (lanes, switch) = self.machine.call(bridge).await;
         let located = Located { addresses: vec![bridge], server: Guid::NULL };
         let lane = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
@@ -36,14 +35,14 @@ impl Sender {
     }
 
     /// Without a goodbye.
-    pub(crate) fn disconnect(&mut self) {
+    pub fn disconnect(&mut self) {
         if let Some((lanes, ..)) = self.session.take() {
             lanes.abandon();
         }
     }
 
     /// The message of this number, which follows the one of `previous`. It asks for its final acknowledgment.
-    pub(crate) fn message(&self, previous: u32, number: u32) -> UserMessage {
+    pub fn message(&self, previous: u32, number: u32) -> UserMessage {
         let name = WideText::from_text(&self.queue);
         let destination = QueueField::Direct(DirectField { name, ..Default::default() });
         let id = MessageId { source: self.machine.guid, ordinal: 1000 + number };
@@ -61,7 +60,7 @@ impl Sender {
     }
 
     /// Sends, and waits for the session's acknowledgment, which says nothing of what became of the messages.
-    pub(crate) async fn send(&self, messages: &[UserMessage]) {
+    pub async fn send(&self, messages: &[UserMessage]) {
         let (_, _, lane) = self.session.as_ref().unwrap();
         let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
         for (token, message) in (0..).zip(messages) {
@@ -72,12 +71,12 @@ impl Sender {
             lane.send(consignment).await.unwrap();
         }
         for _ in messages {
-            tokio::time::timeout(super::PATIENCE, acknowledgments.recv()).await.unwrap().unwrap();
+            tokio::time::timeout(crate::wait::PATIENCE, acknowledgments.recv()).await.unwrap().unwrap();
         }
     }
 
     /// Sends without waiting: the session may be closed by it.
-    pub(crate) async fn throw(&self, message: &UserMessage) {
+    pub async fn throw(&self, message: &UserMessage) {
         let (_, _, lane) = self.session.as_ref().unwrap();
         let (acknowledged, _) = mpsc::unbounded_channel();
         let packet = message.to_packet().unwrap();
@@ -85,7 +84,7 @@ impl Sender {
     }
 
     /// Sends these numbers, each after the one before it.
-    pub(crate) async fn send_numbers(&self, numbers: std::ops::RangeInclusive<u32>) {
+    pub async fn send_numbers(&self, numbers: std::ops::RangeInclusive<u32>) {
         let messages: Vec<_> = numbers.map(|number| self.message(number - 1, number)).collect();
         self.send(&messages).await;
     }
@@ -98,29 +97,29 @@ impl Sender {
     }
 
     /// The numbers that order acknowledgments have said, in the order in which they came.
-    pub(crate) fn ordered(&self) -> Vec<u32> {
+    pub fn ordered(&self) -> Vec<u32> {
         self.received(UserKind::OrderAck).iter().map(|ack| order_body(ack).sequence_number).collect()
     }
 
-    pub(crate) fn order_acks(&self) -> Vec<UserMessage> {
+    pub fn order_acks(&self) -> Vec<UserMessage> {
         self.received(UserKind::OrderAck)
     }
 
-    pub(crate) async fn wait_for_order(&self, number: u32) {
+    pub async fn wait_for_order(&self, number: u32) {
         until(&format!("an order acknowledgment for {number}"), || self.ordered().last() == Some(&number)).await;
     }
 
     /// What final acknowledgments have said of which number.
-    pub(crate) fn finals(&self) -> Vec<(u32, MessageClass)> {
+    pub fn finals(&self) -> Vec<(u32, MessageClass)> {
         let acks = self.received(UserKind::FinalAck);
         acks.iter().map(|ack| (final_body(ack).sequence_number, ack.properties.class)).collect()
     }
 
-    pub(crate) fn final_acks(&self) -> Vec<UserMessage> {
+    pub fn final_acks(&self) -> Vec<UserMessage> {
         self.received(UserKind::FinalAck)
     }
 
-    pub(crate) async fn wait_for_finals(&self, wanted: &[(u32, MessageClass)]) {
+    pub async fn wait_for_finals(&self, wanted: &[(u32, MessageClass)]) {
         until(&format!("{wanted:?}"), || self.finals().len() >= wanted.len()).await;
         let mut finals = self.finals();
         finals.sort_by_key(|(number, _)| *number);
@@ -128,10 +127,10 @@ impl Sender {
     }
 }
 
-pub(crate) fn order_body(ack: &UserMessage) -> OrderAckBody {
+pub fn order_body(ack: &UserMessage) -> OrderAckBody {
     OrderAckBody::decode(&ack.properties.body).unwrap()
 }
 
-pub(crate) fn final_body(ack: &UserMessage) -> FinalAckBody {
+pub fn final_body(ack: &UserMessage) -> FinalAckBody {
     FinalAckBody::decode(&ack.properties.body).unwrap()
 }

@@ -1,5 +1,4 @@
 //! What earlier versions have left, as it is kept in `tests/fixtures/upgrade`.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,23 +6,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each state that is kept, and whether its revision was stopped in order.
-pub(crate) const STATES: [(&str, bool); 5] =
+pub const STATES: [(&str, bool); 5] =
     [("format-1", true), ("format-1-late", false), ("format-2-early", true), ("format-2", false), ("format-3", true)];
 
 /// A file beside them.
-pub(crate) fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade").join(name)
+pub fn file(name: &str) -> PathBuf {
+    crate::root().join("tests/fixtures/upgrade").join(name)
 }
 
 /// Puts a copy of the state of that name into a directory, as its `state`.
-pub(crate) fn unpack(name: &str, into: &Path) {
+pub fn unpack(name: &str, into: &Path) {
     let archive = file(&format!("{name}.tar.gz"));
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(into).status().unwrap();
     assert!(unpacked.success());
 }
 
 /// What the revision that made it read, by queue, without the name of the queue.
-pub(crate) fn manifest(name: &str) -> BTreeMap<String, Vec<String>> {
+pub fn manifest(name: &str) -> BTreeMap<String, Vec<String>> {
     let mut queues: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for line in fs::read_to_string(file(&format!("{name}.tsv"))).unwrap().lines().skip(1) {
         let (queue, message) = line.split_once('\t').unwrap();

@@ -1,10 +1,9 @@
 //! The vectors, their keys and their directory, for the tests of the security room.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{
@@ -19,15 +18,15 @@ use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 
 /// One published vector that decodes as a user message.
-pub(crate) struct Vector {
-    pub(crate) name: String,
-    pub(crate) message: UserMessage,
-    pub(crate) expect: Value,
-    pub(crate) needs: Vec<String>,
+pub struct Vector {
+    pub name: String,
+    pub message: UserMessage,
+    pub expect: Value,
+    pub needs: Vec<String>,
 }
 
 /// Every vector that a receiver gets as far as looking into.
-pub(crate) fn vectors() -> Vec<Vector> {
+pub fn vectors() -> Vec<Vector> {
     let mut vectors: Vec<Vector> = fs::read_dir(folder())
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -52,29 +51,29 @@ pub(crate) fn vectors() -> Vec<Vector> {
     vectors
 }
 
-pub(crate) fn vector(name: &str) -> Vector {
+pub fn vector(name: &str) -> Vector {
     vectors().into_iter().find(|vector| vector.name == name).unwrap()
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors")
+    crate::root().join("tests/fixtures/vectors")
 }
 
 /// A file that the vectors name, such as `keys/user-a-1024.pem`.
-pub(crate) fn file(name: &str) -> Bytes {
+pub fn file(name: &str) -> Bytes {
     fs::read(folder().join(name)).unwrap().into()
 }
 
-pub(crate) fn key(name: &str) -> PrivateKey {
+pub fn key(name: &str) -> PrivateKey {
     PrivateKey::from_pem(std::str::from_utf8(&file(&format!("keys/{name}.pem"))).unwrap()).unwrap()
 }
 
-pub(crate) fn certificate(name: &str) -> Certificate {
+pub fn certificate(name: &str) -> Certificate {
     Certificate::from_der(file(&format!("keys/{name}.der"))).unwrap()
 }
 
 /// The keys of the receiving queue manager: the vectors use each size with each provider.
-pub(crate) fn keyring() -> Keyring {
+pub fn keyring() -> Keyring {
     let mut ring = Keyring::default();
     for provider in Provider::ALL {
         for bits in [4096, 512, 2048, 1024] {
@@ -85,19 +84,19 @@ pub(crate) fn keyring() -> Keyring {
 }
 
 /// Takes everything.
-pub(crate) fn any_cipher() -> CipherPolicy {
+pub fn any_cipher() -> CipherPolicy {
     CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 512 }
 }
 
 /// Takes everything that can be verified here.
-pub(crate) const ANY_HASH: SignaturePolicy =
+pub const ANY_HASH: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
 
 /// The directory of the vectors: certificates by sender.
-pub(crate) struct Directory(BTreeMap<String, Vec<Bytes>>);
+pub struct Directory(BTreeMap<String, Vec<Bytes>>);
 
 impl Directory {
-    pub(crate) fn read() -> Self {
+    pub fn read() -> Self {
         let json: Value = serde_json::from_slice(&file("keys/directory.json")).unwrap();
         let certificates = |entry: &Value| -> Vec<Bytes> {
             let names = entry["certificates"].as_array().unwrap();
@@ -111,7 +110,7 @@ impl Directory {
         Self(users.chain(machines).collect())
     }
 
-    pub(crate) fn ask(&self, sender: &SenderId) -> DirectoryAnswer<'_> {
+    pub fn ask(&self, sender: &SenderId) -> DirectoryAnswer<'_> {
         let sender = match sender {
             SenderId::None => panic!("nobody asks for nobody"),
             SenderId::Sid(sid) => sid.to_string(),
@@ -122,7 +121,7 @@ impl Directory {
 }
 
 /// A recoverable message of user A from source A to a private queue, with every field that a signature covers.
-pub(crate) fn message(body: &[u8]) -> UserMessage {
+pub fn message(body: &[u8]) -> UserMessage {
     let direct = |text| QueueField::direct(&FormatName::parse_direct(text).unwrap());
     let source: Guid = "a9110b98-378a-46cb-b7b6-af622cc5e71a".parse().unwrap();
     let receiver: Guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap();
@@ -145,13 +144,13 @@ pub(crate) fn message(body: &[u8]) -> UserMessage {
 }
 
 /// The same, signed by user A with SHA-256.
-pub(crate) fn signed(body: &[u8], version: SignatureVersion) -> UserMessage {
+pub fn signed(body: &[u8], version: SignatureVersion) -> UserMessage {
     let mut message = message(body);
     sign(&mut message, version);
     message
 }
 
-pub(crate) fn sign(message: &mut UserMessage, version: SignatureVersion) {
+pub fn sign(message: &mut UserMessage, version: SignatureVersion) {
     let (key, certificate) = (key("user-a-1024"), certificate("user-a-1024-internal"));
     let hash = HashAlgorithm::Sha256;
     let signer = Signer { key: &key, certificate: &certificate, hash, form: SignatureForm::Property };
@@ -159,19 +158,19 @@ pub(crate) fn sign(message: &mut UserMessage, version: SignatureVersion) {
 }
 
 /// Signed by whoever has the certificate.
-pub(crate) fn sign_with(message: &mut UserMessage, key: &PrivateKey, certificate: &Certificate, form: SignatureForm) {
+pub fn sign_with(message: &mut UserMessage, key: &PrivateKey, certificate: &Certificate, form: SignatureForm) {
     let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
     signer.sign(message, SignatureVersion::V2, &mut rand::rng()).unwrap();
 }
 
 /// What a receiver finds in the packet of `message`.
-pub(crate) fn sent(message: &UserMessage) -> UserMessage {
+pub fn sent(message: &UserMessage) -> UserMessage {
     let frame = Frame::new(message.to_packet().unwrap()).unwrap();
     UserMessage::decode(&frame).unwrap()
 }
 
 /// DER: a tag, a length, contents.
-pub(crate) fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
+pub fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut out = vec![tag];
     match content.len() {
         length @ 0..0x80 => out.push(length as u8),
@@ -183,12 +182,12 @@ pub(crate) fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 /// DER of a certificate with a modulus of as many bits as one likes, and a subject of any form.
-pub(crate) fn certificate_der(bits: usize, name: &[u8]) -> Bytes {
+pub fn certificate_der(bits: usize, name: &[u8]) -> Bytes {
     certificate_with_exponent(bits, &[1, 0, 1], name)
 }
 
 /// The same with another public exponent, big-endian.
-pub(crate) fn certificate_with_exponent(bits: usize, exponent: &[u8], name: &[u8]) -> Bytes {
+pub fn certificate_with_exponent(bits: usize, exponent: &[u8], name: &[u8]) -> Bytes {
     let modulus = [&[0][..], &vec![0xFF; bits / 8]].concat();
     let key = tagged(0x30, &[tagged(0x02, &modulus), tagged(0x02, exponent)].concat());
     let rsa = [0x30, 0x0D, 0x06, 0x09, 0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x01, 0x01, 0x05, 0x00];
@@ -200,13 +199,13 @@ pub(crate) fn certificate_with_exponent(bits: usize, exponent: &[u8], name: &[u8
     tagged(0x30, &[&tagged(0x30, &fields)[..], &signed_with, &tagged(0x03, &[0, 1])].concat()).into()
 }
 
-pub(crate) fn from_hex(text: &str) -> Bytes {
+pub fn from_hex(text: &str) -> Bytes {
     let digit = |digit: u8| char::from(digit).to_digit(16).unwrap() as u8;
     text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
 /// Chance that is the same in every run: what comes out right once in 62,000 times by chance does so always or never.
-pub(crate) struct Chance(u64);
+pub struct Chance(u64);
 
 impl Default for Chance {
     fn default() -> Self {

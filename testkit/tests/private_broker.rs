@@ -1,6 +1,6 @@
 //! A private broker starts, breaks and goes as the tests that use it expect.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed expectation is a failed test")]
-#![allow(clippy::disallowed_methods, reason = "it runs beside real peers, in real time")]
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -92,7 +92,6 @@ const OWNER: &str = "TESTKIT_OWNER_OF_A_BROKER";
 
 /// Not a test by itself: the process that [`it_does_not_outlive_a_killed_owner`] starts and kills.
 #[test]
-#[expect(clippy::print_stdout, reason = "this is how the other process hears of the broker")]
 fn owner_of_a_broker() {
     if std::env::var_os(OWNER).is_none() {
         return;

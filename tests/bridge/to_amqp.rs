@@ -1,31 +1,19 @@
 //! From the store to a foreign system that fails in every way a foreign system can: order is kept, nothing is lost,
 //! repeats are marked. The foreign system is in memory; everything else is the bridge as it runs.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::disallowed_methods,
-    missing_docs,
-    reason = "tests fail by panicking and run in real time"
-)]
 
-#[path = "support/bridge.rs"]
-mod bridge;
-#[path = "support/patience.rs"]
-mod patience;
-
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use bridge::Running;
 use connector_api::memory::{MemorySystem, Treatment};
 use connector_api::{Address, Message, Value};
-use mqbridge::bridge::{MoveOrder, Parts};
+use mqbridge::bridge::{Bridge, MoveOrder, Parts};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
-use patience::{PATIENCE, pass, until};
+use test_support::bridge;
+use test_support::wait::{PATIENCE, pass, until};
 
 /// A bridge with one route, `private$\orders`, to the address `orders`/`x`.
 struct Site {
@@ -59,7 +47,9 @@ impl Site {
         );
         bridge::configure(self.path(), "bridge01", 0, &process, &[("orders", route)]);
         let parts = bridge::parts(self.path(), &self.system, bridge::store(self.path()).await);
-        bridge::start(Parts { clock: Clock::start().off_by(self.wall), ..parts }).await
+        let bridge::Running { bridge, address } =
+            bridge::start(Parts { clock: Clock::start().off_by(self.wall), ..parts }).await;
+        Running { bridge, address }
     }
 
     fn arrived(&self) -> Vec<Message> {
@@ -85,6 +75,12 @@ fn ordinals(messages: &[Message]) -> Vec<u32> {
 
 fn is_marked(message: &Message) -> bool {
     message.headers.get("msmq-redelivered") == Some(&Value::Bool(true))
+}
+
+/// A running bridge, with shortcuts for its only route.
+struct Running {
+    bridge: Bridge,
+    address: SocketAddr,
 }
 
 impl Running {

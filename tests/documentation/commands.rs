@@ -1,8 +1,9 @@
 //! Every command of the bridge that a document shows can be typed.
 
 use mqbridge::commands::Invocation;
+use test_support::shell;
 
-use crate::{pages, shell};
+use crate::pages;
 
 #[test]
 fn every_command_in_a_block_is_one_that_the_bridge_understands() {

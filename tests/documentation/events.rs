@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use test_support::event_docs::{DOCUMENT, Event, LEVELS, events_of_document, glossary};
 
 use super::pages;
 use super::sources;
-use super::table::{DOCUMENT, Event, LEVELS, events_of_document, glossary};
 
 /// Where the bridge logs.
 const ROOTS: [&str; 5] = ["src", "msmq/src", "connectors/api/src", "connectors/amqp091/src", "connectors/amqp10/src"];

@@ -1,27 +1,14 @@
 //! What the documents say of the code is true: events, refusals, commands.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
+#![cfg(test)]
 
-#[path = "documentation/commands.rs"]
 mod commands;
-#[path = "documentation/configurations.rs"]
 mod configurations;
-#[path = "documentation/conformance.rs"]
 mod conformance;
-#[path = "documentation/containers.rs"]
 mod containers;
-#[path = "documentation/events.rs"]
 mod events;
-#[path = "documentation/links.rs"]
 mod links;
-#[path = "documentation/pages.rs"]
 mod pages;
-#[path = "documentation/powershell.rs"]
 mod powershell;
-#[path = "support/shell.rs"]
-mod shell;
-#[path = "support/table.rs"]
-mod table;
-#[path = "documentation/words.rs"]
 mod words;
 
 use std::collections::BTreeSet;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
+use test_support::process::{Bridge, Site, eventually, route, status};
+use test_support::sender::{Raw, deliver, encoded, message, source};
 use testkit::SharedBroker;
 
 use crate::broker::unique;
-use crate::process::{Bridge, Site, eventually, route, status};
-use crate::sender::{Raw, deliver, encoded, message, source};
 
 fn site(process: &str) -> Site {
     // A broker is of no interest here: messages are acknowledged once they are on disk.

@@ -6,11 +6,11 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
+use test_support::process::{Bridge, Site, eventually, route, status};
+use test_support::sender::{deliver, message, message_to, now, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
-use crate::process::{Bridge, Site, eventually, route, status};
-use crate::sender::{deliver, message, message_to, now, runtime};
 
 #[test]
 fn a_queue_is_known_by_every_name_of_this_machine() {

@@ -5,9 +5,8 @@ mod on_rabbitmq4;
 
 use std::fs;
 
+use test_support::process::{RETURNING, Site, mqbridge};
 use testkit::{Release, SharedBroker};
-
-use crate::process::{RETURNING, Site, mqbridge};
 
 const WINDOWS_QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
 

@@ -7,13 +7,13 @@ use std::process::Command;
 
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
+use test_support::process::{Bridge, NO_BROKER, RETURNING, Site, eventually, mqbridge, return_route, route, until};
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::sender::{deliver, message, runtime};
+use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
-use crate::kept;
-use crate::process::{Bridge, NO_BROKER, RETURNING, Site, eventually, mqbridge, return_route, route, until};
-use crate::receiver::{DESTINATION, OrderAcks, Receiver};
-use crate::sender::{deliver, message, runtime};
 
 const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
 
@@ -345,9 +345,9 @@ fn a_store_of_a_later_format_fails_the_check_and_is_not_salvaged() {
 
 #[test]
 fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
-    for (state, _) in kept::STATES {
+    for (state, _) in upgrade_fixtures::STATES {
         let (site, format) = (site("q"), u64::from(state.as_bytes()[7] - b'0'));
-        kept::unpack(state, site.path());
+        upgrade_fixtures::unpack(state, site.path());
         let (config, file, store) = (site.config(), site.path().join("b.tar"), site.path().join("state/store.redb"));
         let (bytes, announcement) = (fs::read(&store).unwrap(), format!("from format {format} to format 3"));
         assert_eq!(succeeds(&config, &["check"]).contains(&announcement), format < 3, "{state}");
@@ -356,7 +356,7 @@ fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
         fs::remove_dir_all(site.path().join("state")).unwrap();
         succeeds(&config, &["store", "restore", text(&file)]);
         let verified: Value = serde_json::from_str(&succeeds(&config, &["store", "verify", "--json"])).unwrap();
-        let messages = kept::manifest(state).values().map(Vec::len).sum::<usize>();
+        let messages = upgrade_fixtures::manifest(state).values().map(Vec::len).sum::<usize>();
         assert_eq!((&verified["format"], &verified["messages"]), (&format.into(), &messages.into()), "{state}");
         let bridge = site.start();
         assert_eq!(bridge.count("store_converting"), usize::from(format < 3), "{state}");

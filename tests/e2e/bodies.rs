@@ -6,13 +6,13 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
+use test_support::process::{RETURNING, Site, mqbridge, return_route, route};
+use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{Mono, SharedBroker, left_out};
 
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::forms::python;
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, mqbridge, return_route, route};
-use crate::sender::{deliver, encoded, message, runtime};
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\receipts";
 /// The string "hi" as `BinaryFormatter` writes it.

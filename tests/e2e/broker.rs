@@ -10,9 +10,8 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ExchangeKind};
+use test_support::process::PATIENCE;
 use testkit::Release;
-
-use crate::process::PATIENCE;
 
 pub(crate) struct Application {
     _connection: Connection,

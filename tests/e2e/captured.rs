@@ -1,11 +1,11 @@
 //! A message as a Windows machine sent it, replayed byte for byte.
 
 use bytes::Bytes;
+use test_support::process::{PATIENCE, Site};
+use test_support::sender::{connect, runtime, send_all};
+use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
-use crate::process::{PATIENCE, Site};
-use crate::sender::{connect, runtime, send_all};
-use testkit::SharedBroker;
 
 fn captured() -> Bytes {
     let text = std::fs::read_to_string("msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();

@@ -5,11 +5,11 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
+use test_support::process::{NO_BROKER, PATIENCE, Site, eventually, mqbridge, return_route, route, status};
+use test_support::sender::{deliver, message, runtime};
 use testkit::{PrivateBroker, SharedBroker};
 
 use crate::broker::{Application, Publisher, unique};
-use crate::process::{NO_BROKER, PATIENCE, Site, eventually, mqbridge, return_route, route, status};
-use crate::sender::{deliver, message, runtime};
 
 fn run(arguments: &[&str]) -> (i32, String, String) {
     let output = mqbridge(arguments).output().unwrap();
@@ -210,9 +210,9 @@ fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged()
     let (code, why) = http(health["address"].as_str().unwrap(), "/readyz");
     assert!(code == 503 && why.contains("store.redb has been deleted, moved or replaced"), "{code} {why}");
     runtime().block_on(async {
-        let mut dialed = crate::sender::connect(bridge.address).await.unwrap();
-        let packet = crate::sender::encoded(&message("orders", 2));
-        let (acknowledged, _) = crate::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
+        let mut dialed = test_support::sender::connect(bridge.address).await.unwrap();
+        let packet = test_support::sender::encoded(&message("orders", 2));
+        let (acknowledged, _) = test_support::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
         assert_eq!(acknowledged, 0);
     });
     std::fs::rename(&elsewhere, &state).unwrap();
@@ -334,9 +334,9 @@ fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
 
     deliver(bridge.address, &[large("hold", 3)]);
     runtime().block_on(async {
-        let mut dialed = crate::sender::connect(bridge.address).await.unwrap();
-        let packet = crate::sender::encoded(&large("hold", 4));
-        let (acknowledged, error) = crate::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
+        let mut dialed = test_support::sender::connect(bridge.address).await.unwrap();
+        let packet = test_support::sender::encoded(&large("hold", 4));
+        let (acknowledged, error) = test_support::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
         assert_eq!(acknowledged, 0);
         assert!(matches!(error, mqbridge::net::DialError::PeerClosed | mqbridge::net::DialError::Lost(_)), "{error}");
     });

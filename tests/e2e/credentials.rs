@@ -1,12 +1,12 @@
 //! A rotated `uri_file` or `password_file` takes effect without a reload.
 
 use serde_json::Value;
+use test_support::process::{Bridge, Site, route};
+use test_support::projected_volume::Projected;
+use test_support::sender::{deliver, message, runtime};
 use testkit::PrivateBroker;
 
 use crate::broker::{Application, unique};
-use crate::process::{Bridge, Site, route};
-use crate::projected::Projected;
-use crate::sender::{deliver, message, runtime};
 
 const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";
@@ -88,7 +88,7 @@ mod on_proton {
     use testkit::ProtonBroker;
 
     use super::*;
-    use crate::process::until;
+    use test_support::process::until;
 
     #[test]
     fn amqp_1_0_follows_both_files() {

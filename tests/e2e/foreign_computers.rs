@@ -6,12 +6,12 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use mqbridge::security::PrivateKey;
 use serde_json::Value;
+use test_support::process::{Bridge, NO_BROKER, RETURNING, Site, mqbridge, return_route, status, until};
+use test_support::sender::{Raw, deliver, message_to, runtime, source};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
 use crate::forms::python;
-use crate::process::{Bridge, NO_BROKER, RETURNING, Site, mqbridge, return_route, status, until};
-use crate::sender::{Raw, deliver, message_to, runtime, source};
 
 const WAREHOUSE: &str = "11111111-aaaa-4aaa-8aaa-111111111111";
 const BILLING: &str = "22222222-bbbb-4bbb-8bbb-222222222222";

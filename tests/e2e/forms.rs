@@ -8,11 +8,11 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
+use test_support::process::{Site, route};
+use test_support::sender::{deliver, message, now, runtime, source};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
-use crate::process::{Site, route};
-use crate::sender::{deliver, message, now, runtime, source};
 
 pub(crate) fn python() -> String {
     std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned())
@@ -233,7 +233,7 @@ fn an_extension_over_the_limit_is_left_out_or_the_message_set_aside_as_the_route
     let line = bridge.wait_for(|line| line["event"] == "message_dead_lettered");
     assert_eq!(line["message_id"], format!("{}\\2", source()));
     assert!(line["reason"].as_str().unwrap().contains("1025"));
-    let status = crate::process::status(&site);
+    let status = test_support::process::status(&site);
     let dead = status["queues"].as_array().unwrap().iter().find(|queue| queue["kind"] == "dead-letter").unwrap();
     assert_eq!(dead["messages"], 1);
 }

@@ -6,12 +6,12 @@ use lapin::types::{AMQPValue, FieldTable, LongString};
 use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
+use test_support::process::{RETURNING, Site, return_route, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, return_route, route};
-use crate::sender::{deliver, message, runtime};
 
 const REQUEST: &str = "6ab1a4bd-3d3c-4d3c-9b1a-ac1600d7c2bd";
 

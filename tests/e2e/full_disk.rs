@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
+use test_support::process::{Bridge, Site, eventually_within, mqbridge, route, status};
+use test_support::sender::runtime;
 use testkit::{PortBlock, Proxy, SharedBroker};
 
 use crate::broker::{Application, unique};
 use crate::copies::Copies;
-use crate::process::{Bridge, Site, eventually_within, mqbridge, route, status};
-use crate::sender::runtime;
 use crate::source::{Sending, Source};
 use crate::volume::Volume;
 

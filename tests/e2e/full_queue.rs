@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use lapin::options::{BasicGetOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
+use test_support::process::{Site, route, status, until};
+use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use crate::broker::{Application, Publisher, Received, declare_durable, unique};
-use crate::process::{Site, route, status, until};
-use crate::sender::runtime;
 use crate::source::{Manner, Sending, Source};
 
 const MESSAGES: u32 = 200;

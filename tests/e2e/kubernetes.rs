@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mqbridge::config::Settings;
+use test_support::process::{Bridge, NO_BROKER, mqbridge, until};
+use test_support::projected_volume::{Projected, create_public_dir};
 use testkit::{SharedBroker, left_out};
 
-use crate::process::{Bridge, NO_BROKER, mqbridge, until};
-use crate::projected::{Projected, create_public_dir};
 use crate::volume::Volume;
 
 const MANIFEST: &str = include_str!("../../packaging/kubernetes/mqbridge.yaml");

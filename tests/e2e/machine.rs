@@ -3,20 +3,19 @@
 use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::UserMessage;
+use test_support::machine;
+use test_support::process::Site;
 use tokio::runtime::Runtime;
-
-use crate::peer;
-use crate::process::Site;
 
 pub(crate) struct Machine {
     runtime: Runtime,
-    peer: peer::Machine,
+    peer: machine::Machine,
 }
 
 impl Machine {
     pub(crate) fn new(name: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        Self { runtime, peer: peer::Machine::new(name) }
+        Self { runtime, peer: machine::Machine::new(name) }
     }
 
     /// A machine that is on, and that the bridge of `site` knows.

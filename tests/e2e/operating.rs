@@ -6,12 +6,12 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
+use test_support::json_docs;
+use test_support::process::{Bridge, Site, eventually, mqbridge, route, status};
+use test_support::sender::{encoded, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
-use crate::json_table;
-use crate::process::{Bridge, Site, eventually, mqbridge, route, status};
-use crate::sender::{encoded, message, runtime};
 
 /// No broker is there: what comes waits.
 fn site() -> Site {
@@ -127,7 +127,7 @@ fn told_failures(told: &Value) -> Vec<String> {
     lines.map(|line| format!("{}: {}", line["what"], line["is"])).collect()
 }
 
-/// Compared in `tests/domain`, which has Active Directory, and in `tests/tools`.
+/// Compared in `tests/directory/domain`, which has Active Directory, and in `tests/e2e/tools`.
 const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "tap"];
 
 #[test]
@@ -152,7 +152,7 @@ fn every_command_prints_the_object_that_the_document_says() {
         words.push("--json");
         let (code, printed, errors) = json(&words);
         assert_eq!(code, expected, "{words:?}: {errors}");
-        json_table::compare(command, condition, &printed);
+        json_docs::compare(command, condition, &printed);
         compared.borrow_mut().insert(command.to_owned());
         printed
     };
@@ -228,7 +228,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     run("store restore", &[&path("backup.tar")], "", 0);
 
     let compared = compared.into_inner();
-    let left: Vec<_> = json_table::commands().into_iter().filter(|command| !compared.contains(command)).collect();
+    let left: Vec<_> = json_docs::commands().into_iter().filter(|command| !compared.contains(command)).collect();
     assert_eq!(left, COMPARED_ELSEWHERE, "every command of the table was run");
 }
 
@@ -244,7 +244,7 @@ fn a_message_that_was_waited_for_to_the_end_is_said_to_have_been_read() {
     let wait = ["--delivery", "transactional", "--wait-final", "--timeout", "2m", "--json"];
     let (code, sent, errors) = json(&[&["send", "--port", &port, "--to", to], &wait[..]].concat());
     assert_eq!((code, &sent["final_acknowledgment"]), (0, &"ACK_RECEIVE".into()), "{errors}");
-    json_table::compare("send", "", &sent);
+    json_docs::compare("send", "", &sent);
     assert!(bridge.stop().success());
 }
 

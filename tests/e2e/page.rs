@@ -5,9 +5,9 @@ mod live;
 mod stage;
 
 use serde_json::Value;
+use test_support::process::eventually;
 use testkit::{Browser, Screen, left_out};
 
-use crate::process::eventually;
 use stage::{HOSTILE, Scene, Stage};
 
 const DESK: Screen = Screen { width: 1280, height: 800, scale: 1.0, dark: false };

@@ -6,6 +6,7 @@ mod message;
 mod network;
 mod powershell;
 mod queue_manager;
+// The example is shipped as one self-contained file, so it cannot move into a library.
 #[path = "../../msmq/examples/receiver.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod receiver;
@@ -16,6 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use serde_json::Value;
+use test_support::process::{Bridge, mqbridge, until};
 use testkit::{PortBlock, SharedBroker};
 
 use self::fault::{ECHO, FAULTS, Fault, SILENCE};
@@ -23,7 +25,6 @@ use self::message::{BRIDGE_KEY, USER, USER_CERTIFICATE};
 use self::powershell::{PowerShell, value};
 use self::queue_manager::QueueManager;
 use crate::broker::unique;
-use crate::process::{Bridge, mqbridge, until};
 
 const PUBLIC_QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 

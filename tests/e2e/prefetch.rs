@@ -2,12 +2,12 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
+use test_support::process::{RETURNING, Site, return_route, status, until};
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, declare_durable, unique};
-use crate::process::{RETURNING, Site, return_route, status, until};
-use crate::receiver::{DESTINATION, OrderAcks, Receiver};
-use crate::sender::runtime;
 
 const MESSAGES: u32 = 256;
 const BODY: usize = 1_500_000;

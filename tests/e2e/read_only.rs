@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
+use test_support::process::{NO_BROKER, Site, eventually, mqbridge, route};
+use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker, left_out};
 
 use crate::broker::{Application, Received, unique};
 use crate::copies::Copies;
-use crate::process::{NO_BROKER, Site, eventually, mqbridge, route};
-use crate::sender::runtime;
 use crate::source::{Sending, Source, Told};
 use crate::volume::Volume;
 

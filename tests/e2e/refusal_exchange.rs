@@ -6,11 +6,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
+use test_support::process::{PATIENCE, Site, mqbridge, route, status, until};
+use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 use crate::broker::{Application, Received, unique};
-use crate::process::{PATIENCE, Site, mqbridge, route, status, until};
-use crate::sender::{deliver, encoded, message, runtime};
 
 fn site(uri: &str, exchange: &str, refused: &str) -> Site {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
+use test_support::process::{Bridge, RETURNING, Site, return_route, route};
+use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker};
 
 use crate::broker::{Application, Publisher, Received, unique};
-use crate::process::{Bridge, RETURNING, Site, return_route, route};
-use crate::sender::runtime;
 
 const MESSAGES: u32 = 2_000;
 const KILLS: usize = 20;

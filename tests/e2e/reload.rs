@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use lapin::BasicProperties;
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::Dialed;
+use test_support::process::{Bridge, PATIENCE, RETURNING, Site, eventually, return_route, route, status};
+use test_support::sender::{self, connect, encoded, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::machine::Machine;
-use crate::process::{Bridge, PATIENCE, RETURNING, Site, eventually, return_route, route, status};
-use crate::sender::{self, connect, encoded, message, runtime};
 use crate::source::Source;
 
 const RELOADS: usize = 15;

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
+use test_support::process::{RETURNING, Site, return_route, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, Publisher, unique};
 use crate::forms::python;
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, return_route, route};
-use crate::sender::{deliver, message, runtime};
 
 const REQUESTS: u32 = 1_000;
 

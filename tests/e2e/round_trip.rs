@@ -5,12 +5,12 @@ use futures_util::StreamExt;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions};
 use lapin::types::FieldTable;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
+use test_support::process::{PATIENCE, RETURNING, Site, return_route, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
 use crate::machine::Machine;
-use crate::process::{PATIENCE, RETURNING, Site, return_route, route};
-use crate::sender::{deliver, message, runtime};
 
 const SIZES: [usize; 4] = [0, 1, 64 << 10, (39 << 20) / 10];
 

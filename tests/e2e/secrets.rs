@@ -5,12 +5,12 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
+use test_support::process::{Site, mqbridge, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
 use crate::forms::python;
-use crate::process::{Site, mqbridge, route};
-use crate::sender::{deliver, message, runtime};
 
 /// A machine behind the bridge, for which senders encrypt.
 const WAREHOUSE: &str = "tests/fixtures/vectors/keys/qm-other-1024.pem";

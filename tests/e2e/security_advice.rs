@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use serde_json::Value;
+use test_support::process::{Bridge, NO_BROKER, Site, mqbridge, route, status};
 
 use crate::commands::http;
-use crate::process::{Bridge, NO_BROKER, Site, mqbridge, route, status};
 
 const RC2_LINE: &str = r#"from.ciphers = ["aes128", "aes192", "aes256", "rc2""#;
 

@@ -9,14 +9,14 @@ use std::fs;
 
 use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
+use test_support::process::{Bridge, RETURNING, Site, eventually, mqbridge};
+use test_support::sender::{deliver, message_to, runtime, source};
 use testkit::{ProtonBroker, SharedBroker};
 
 use self::generate::{Case, Generator, PRIVATE_ID, direct, public_queue};
 use self::specification::{Form, Signer, Version};
 use crate::broker::{Publisher, unique};
 use crate::machine::Machine;
-use crate::process::{Bridge, RETURNING, Site, eventually, mqbridge};
-use crate::sender::{deliver, message_to, runtime, source};
 
 /// The queue manager that senders address. The first bridge has its name and GUID, and the second one sends to it.
 const RECEIVER: &str = "win01";

@@ -18,9 +18,8 @@ use mqbridge::net::{
     Arrival, Clock, Consignment, Intake, Lane, Lanes, LanesParts, LinkSettings, Listener, Located, Places, Reception,
     RetrySchedule, Sessions, StopSwitch, Verdict,
 };
+use test_support::sender::now;
 use tokio::sync::mpsc;
-
-use crate::sender::now;
 
 /// Without an order acknowledgment for so long everything is sent again. Windows waits for 30 s.
 const RESEND: Duration = Duration::from_secs(4);

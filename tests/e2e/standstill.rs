@@ -4,12 +4,12 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
+use test_support::process::{RETURNING, Site, eventually, eventually_within, return_route, route, status};
+use test_support::sender::{deliver, message, runtime};
 use testkit::{Proxy, SharedBroker};
 
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, eventually, eventually_within, return_route, route, status};
-use crate::sender::{deliver, message, runtime};
 
 const MESSAGES: u32 = 4_000;
 const BODY: usize = 16 << 10;

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use test_support::process::{Bridge, Site, eventually_within, route};
+use test_support::sender::{connect, encoded, message, runtime, send_all};
 use testkit::PrivateBroker;
 
 use crate::broker::Application;
 use crate::copies::Copies;
-use crate::process::{Bridge, Site, eventually_within, route};
-use crate::sender::{connect, encoded, message, runtime, send_all};
 
 const MESSAGES: u32 = 10_000;
 /// For a part of them. Whoever takes long to answer while a session begins has its acknowledgments waited for longer, too.

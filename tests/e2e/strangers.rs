@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
+use test_support::process::{RETURNING, Site, eventually, return_route, status};
+use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, eventually, return_route, status};
-use crate::sender::runtime;
 
 struct Case {
     name: &'static str,

@@ -4,16 +4,16 @@ use std::fs;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use test_support::process::{Site, mqbridge, route};
+use test_support::sender::runtime;
+use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
-use crate::kept;
-use crate::process::{Site, mqbridge, route};
-use crate::sender::runtime;
 
 /// The id, the hash of the body and the reason of each message of a queue, as its own version read them.
 fn manifest(state: &str, queue: &str) -> Vec<(String, String, String)> {
-    let messages = kept::manifest(state).remove(queue).unwrap_or_default();
+    let messages = upgrade_fixtures::manifest(state).remove(queue).unwrap_or_default();
     let columns = messages.iter().map(|message| message.split('\t').map(str::to_owned).collect::<Vec<_>>());
     columns.map(|columns| (columns[0].clone(), columns[4].clone(), columns[6].clone())).collect()
 }
@@ -55,9 +55,9 @@ fn site(uri: &str) -> (Site, [(&'static str, String); 2]) {
 #[test]
 fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
     let uri = SharedBroker::uri().unwrap();
-    for (state, was_stopped) in kept::STATES {
+    for (state, was_stopped) in upgrade_fixtures::STATES {
         let (site, queues) = site(&uri);
-        kept::unpack(state, site.path());
+        upgrade_fixtures::unpack(state, site.path());
         let identity = fs::read_to_string(site.path().join("state/identity")).unwrap();
         let bridge = site.start();
         for (name, queue) in &queues {
@@ -98,7 +98,7 @@ fn an_export_of_the_first_version_that_had_them_is_imported_and_forwarded() {
     let uri = SharedBroker::uri().unwrap();
     let (site, queues) = site(&uri);
     let bridge = site.start();
-    let export = kept::file("deadletter.export");
+    let export = upgrade_fixtures::file("deadletter.export");
     said(&site, &["queue", "import", "system$;deadletter", export.to_str().unwrap()]);
     let expected = manifest("format-1", "system$;deadletter");
     let dead = json(&site, &["queue", "peek", "system$;deadletter", "--limit", "100"]);

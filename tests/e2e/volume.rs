@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use test_support::process::eventually;
 use testkit::left_out;
-
-use crate::process::eventually;
 
 /// A mounted volume, unmounted when dropped.
 pub(crate) struct Volume {

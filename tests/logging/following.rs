@@ -3,11 +3,11 @@
 
 use connector_api::memory::Treatment;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
+use test_support::machine::Machine;
+use test_support::orders_route::{message, orders, send, to, treat};
+use test_support::setup::{Site, incoming, route};
 use tokio::sync::OnceCell;
 
-use super::hand::{message, orders, send, to, treat};
-use super::machine::Machine;
-use super::site::{Site, incoming, route};
 use super::{capture, until};
 
 pub(crate) const DOCUMENT: &str = "docs/following-a-message.md";

@@ -10,22 +10,22 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::Value;
+use test_support::event_docs::{Event, events_of_document};
+use test_support::machine::Machine;
+use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
+use test_support::setup::{Running, Site, incoming, route};
 
-use super::hand::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
-use super::machine::Machine;
 use super::process::Site as ProcessSite;
-use super::site::{Running, Site, incoming, route};
-use super::table::{Event, events_of_document};
 use super::trouble::{self, Detour, send_as};
 use super::{capture, following};
 
 /// Events that other tests bring about, and name.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
-    ("tap_attached", "tests/tools/tapping.rs"),
+    ("tap_attached", "tests/e2e/tools/tapping.rs"),
     ("accept_failed", "tests/e2e/abuse.rs"),
     ("sessions_limited", "tests/e2e/abuse.rs"),
-    ("bodies_slowed", "tests/guarded/oracle.rs"),
+    ("bodies_slowed", "tests/security/admission/oracle.rs"),
     ("key_cache_miss", "tests/e2e/security_advice.rs"),
     ("key_cache_summary", "tests/e2e/security_advice.rs"),
     ("connector_up", "connectors/amqp091/tests/rabbitmq/events.rs"),
@@ -39,39 +39,39 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("store_reopened", "tests/e2e/read_only.rs"),
     ("store_missing", "tests/e2e/commands.rs"),
     ("store_found", "tests/e2e/commands.rs"),
-    ("directory_unreachable", "tests/ldap/otherwise.rs"),
-    ("guid_differs", "tests/ldap/otherwise.rs"),
-    ("queue_not_in_directory", "tests/ldap/otherwise.rs"),
-    ("directory_reloaded", "tests/reload/commands.rs"),
-    ("certificate_made", "tests/rotation/reload.rs"),
+    ("directory_unreachable", "tests/directory/ldap/otherwise.rs"),
+    ("guid_differs", "tests/directory/ldap/otherwise.rs"),
+    ("queue_not_in_directory", "tests/directory/ldap/otherwise.rs"),
+    ("directory_reloaded", "tests/bridge/reload/commands.rs"),
+    ("certificate_made", "tests/operator/key_rotation/reload.rs"),
     ("log_lines_lost", "tests/operator/logs.rs"),
     ("headers_unparsed", "tests/e2e/frameworks.rs"),
     ("body_unread", "tests/e2e/bodies.rs"),
     ("body_unwritten", "tests/e2e/bodies.rs"),
     ("signature_invalidated", "tests/e2e/signatures.rs"),
-    ("config_not_reloaded", "tests/reload/commands.rs"),
-    ("change_waits_for_restart", "tests/reload/events.rs"),
-    ("log_level_changed", "tests/reload/commands.rs"),
-    ("message_left_with_sender", "tests/reload/events.rs"),
-    ("own_names_changed", "tests/reload/events.rs"),
-    ("signature_unread", "tests/guarded/unread.rs"),
-    ("jwe_key_short", "tests/sealing/resealing.rs"),
-    ("deliveries_returned", "tests/returning/outage.rs"),
-    ("copies_discarded", "tests/returning/redelivery.rs"),
-    ("store_restored", "tests/returning/restore.rs"),
-    ("message_in_doubt", "tests/returning/restore.rs"),
-    ("time_gap", "tests/returning/restore.rs"),
-    ("watermark_not_written", "tests/returning/restore.rs"),
+    ("config_not_reloaded", "tests/bridge/reload/commands.rs"),
+    ("change_waits_for_restart", "tests/bridge/reload/events.rs"),
+    ("log_level_changed", "tests/bridge/reload/commands.rs"),
+    ("message_left_with_sender", "tests/bridge/reload/events.rs"),
+    ("own_names_changed", "tests/bridge/reload/events.rs"),
+    ("signature_unread", "tests/security/admission/unread.rs"),
+    ("jwe_key_short", "tests/bridge/encryption/resealing.rs"),
+    ("deliveries_returned", "tests/bridge/to_msmq/outage.rs"),
+    ("copies_discarded", "tests/bridge/to_msmq/redelivery.rs"),
+    ("store_restored", "tests/bridge/to_msmq/restore.rs"),
+    ("message_in_doubt", "tests/bridge/to_msmq/restore.rs"),
+    ("time_gap", "tests/bridge/to_msmq/restore.rs"),
+    ("watermark_not_written", "tests/bridge/to_msmq/restore.rs"),
     ("store_damaged", "tests/e2e/backup.rs"),
     ("store_converting", "tests/e2e/backup.rs"),
     ("credentials_reloaded", "tests/e2e/credentials.rs"),
-    ("directory_password_kept", "tests/ldap/rotation.rs"),
+    ("directory_password_kept", "tests/directory/ldap/rotation.rs"),
     ("modes_repaired", "tests/e2e/kubernetes.rs"),
     ("modes_not_repaired", "tests/e2e/kubernetes.rs"),
-    ("machine_moved", "tests/returning/found.rs"),
-    ("route_added", "tests/reload/events.rs"),
-    ("route_changed", "tests/reload/events.rs"),
-    ("route_removed", "tests/reload/events.rs"),
+    ("machine_moved", "tests/bridge/to_msmq/found.rs"),
+    ("route_added", "tests/bridge/reload/events.rs"),
+    ("route_changed", "tests/bridge/reload/events.rs"),
+    ("route_removed", "tests/bridge/reload/events.rs"),
 ];
 
 /// Events that no test waits for, and why; some may happen by chance. What brings them about may be tested all the same.
@@ -87,35 +87,35 @@ const NOT_SEEN: &[(&str, &str)] = &[
     ("connector_unblocked", "as connector_blocked"),
     ("connector_not_closed", "needs a broker that answers a goodbye never"),
     ("control_failed", "needs a client that breaks off within a line, and then it is a matter of time"),
-    ("ports_closed", "tests/reload/ports.rs"),
+    ("ports_closed", "tests/bridge/reload/ports.rs"),
     ("no_ipv6", "needs a machine without IPv6: src/net/ports.rs has the case without its log"),
-    ("number_taken", "tests/guarded has the case without its log"),
-    ("packet_unreadable", "tests/queues/unreadable.rs has the case without its log"),
+    ("number_taken", "tests/security/admission has the case without its log"),
+    ("packet_unreadable", "tests/bridge/queues/unreadable.rs has the case without its log"),
     ("ping_failed", "needs a UDP socket that fails"),
     ("file_limit", "needs a process that may not read its own limits"),
     ("memory_unshielded", "needs a filter for system calls"),
-    ("directory_ambiguous", "tests/ldap has the case without its log"),
-    ("directory_connected", "tests/ldap has the case without its log"),
-    ("directory_damaged", "tests/ldap has the case without its log"),
-    ("directory_lost", "tests/ldap has the case without its log"),
+    ("directory_ambiguous", "tests/directory/ldap has the case without its log"),
+    ("directory_connected", "tests/directory/ldap has the case without its log"),
+    ("directory_damaged", "tests/directory/ldap has the case without its log"),
+    ("directory_lost", "tests/directory/ldap has the case without its log"),
     ("directory_unavailable", "a directory that is away just while the process starts"),
     ("history_not_expired", "needs a disk that fails for this commit alone"),
-    ("keys_slowed", "tests/guarded/main.rs has the case without its log"),
+    ("keys_slowed", "tests/security/admission/mod.rs has the case without its log"),
     ("message_unreadable", "a defect, or a damaged disk: tests/store has the reader's side"),
     (
         "messages_sent_again",
-        "half a minute without an acknowledgment: tests/returning/transactional.rs has the sending",
+        "half a minute without an acknowledgment: tests/bridge/to_msmq/transactional.rs has the sending",
     ),
     ("ordinals_not_taken", "needs a disk that fails for this commit alone"),
-    ("outgoing_queue_dropped", "an hour without use: tests/returning/idle.rs has it in virtual time"),
+    ("outgoing_queue_dropped", "an hour without use: tests/bridge/to_msmq/idle.rs has it in virtual time"),
     ("outgoing_queue_not_dropped", "as outgoing_queue_dropped, with a disk that fails"),
     ("outgoing_queue_unreadable", "a defect"),
     ("outlet_failed", "connectors/amqp091/tests has the case without its log"),
-    ("declared", "needs a real broker: tests/first_steps/declare.rs has it"),
+    ("declared", "needs a real broker: tests/e2e/first_steps/declare.rs has it"),
     ("declare_failed", "as declared"),
     ("outlet_retry", "as outlet_failed"),
     ("inlet_retry", "as outlet_failed"),
-    ("acknowledgments_overdue", "tests/transactional has the case without its log"),
+    ("acknowledgments_overdue", "tests/bridge/transactional has the case without its log"),
     ("delivery_records_damaged", "needs a damaged disk: src/store/deliveries.rs tests the checksum"),
     ("delivery_records_not_written", "needs a disk that fails for this commit alone"),
     ("settlements_unconfirmed", "needs a quorum queue that stalls while its channel still answers"),
@@ -142,7 +142,7 @@ async fn coming_in() {
     let journaled = "journal = true\njournal_quota = \"1 MiB\"";
     let site = Site::new(
         "[store]\ndead_letter_quota = \"1 MiB\"",
-        &[orders(journaled, first), super::hand::route("letters", "", second)],
+        &[orders(journaled, first), test_support::orders_route::route("letters", "", second)],
     );
     let letters = connector_api::Address { exchange: "letters".to_owned(), routing_key: "x".to_owned() };
     site.system.treat(letters, Treatment::Refuse);

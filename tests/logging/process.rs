@@ -4,15 +4,16 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::Instant;
 
-use super::PATIENCE;
-use super::program::{self, Bridge, NO_BROKER, mqbridge, route, until};
+use test_support::process::{self, Bridge, NO_BROKER, mqbridge, route};
 
-pub(crate) struct Site(program::Site);
+use super::PATIENCE;
+
+pub(crate) struct Site(process::Site);
 
 impl Site {
     /// With these keys below `[queue_manager]`, and one route.
     pub(crate) fn new(process: &str) -> Self {
-        let site = program::Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
+        let site = process::Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
         let config = std::fs::read_to_string(site.config()).unwrap();
         std::fs::write(site.config(), config.replace("\"info\"", "\"debug\"")).unwrap();
         Self(site)
@@ -29,23 +30,6 @@ impl Site {
         }
         command.envs(environment.iter().copied());
         Bridge::spawn(command)
-    }
-}
-
-impl Bridge {
-    /// Stops it as a debugger does, and waits until none of its threads runs.
-    pub(crate) fn freeze(&self) {
-        self.signal("STOP");
-        until("it stands still", || self.stands_still());
-    }
-
-    fn stands_still(&self) -> bool {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
-        // The state stands behind the name, which is in parentheses.
-        let is_stopped = |stat: &str| stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" T"));
-        // One that has ended meanwhile runs no more.
-        let mut stats = threads.map(|thread| std::fs::read_to_string(thread.unwrap().path().join("stat")));
-        stats.all(|stat| stat.is_err() || stat.is_ok_and(|stat| is_stopped(&stat)))
     }
 }
 

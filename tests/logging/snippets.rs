@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use test_support::event_docs::{events_of_document, glossary};
+
 use super::capture;
 use super::following::{self, INWARD};
-use super::table::{events_of_document, glossary};
 
 const DOCUMENTS: [&str; 3] = ["docs/events.md", following::DOCUMENT, "docs/operations.md"];
 
@@ -128,7 +129,6 @@ fn parse_yaml(text: &str) -> Option<Result<(), String>> {
 
 /// A pipe that collects the log reads its configuration, or collects nothing.
 #[test]
-#[expect(clippy::print_stdout, reason = "whoever runs the tests is told what was left out")]
 fn snippets_of_configurations_can_be_read() {
     let is_yaml_known = parse_yaml("a: b").is_some();
     if is_yaml_known {

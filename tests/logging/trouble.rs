@@ -9,12 +9,13 @@ use mqbridge::mqqb::wire::{AckRequest, DirectField, Guid, QueueField, UserMessag
 use mqbridge::net::{Clock, dial};
 use mqbridge::security::SignatureVersion;
 use mqbridge::store::Store;
+use test_support::machine::Machine;
+use test_support::memory_store::{self, Disk};
+use test_support::orders_route::{message, orders, send, treat};
+use test_support::setup::{Running, Site, incoming, route};
+use test_support::vectors;
 
-use super::hand::{message, orders, send, treat};
-use super::machine::Machine;
-use super::media::{self, Disk};
-use super::site::{Running, Site, incoming, route};
-use super::{PATIENCE, capture, security};
+use super::{PATIENCE, capture};
 
 pub(crate) async fn all() {
     disk_that_fails().await;
@@ -39,7 +40,7 @@ async fn exchange_without_a_queue() {
 async fn disk_that_fails() {
     let disk = Disk::new();
     let site = Site::new("", &[orders("", "")]);
-    let running = site.start_on(Store::open_on(disk.clone(), media::options()).unwrap()).await;
+    let running = site.start_on(Store::open_on(disk.clone(), memory_store::options()).unwrap()).await;
     site.system.block("the test says so");
     send(&running, [message(31)]).await;
     capture::wait_for("it is handed over", |line| {
@@ -54,7 +55,7 @@ async fn disk_that_fails() {
     disk.heal();
     disk.set_capacity(None);
     capture::wait_for("it goes on", |line| line["event"] == "store_reopened").await;
-    running.wait_for_depth(super::hand::ORDERS, 0).await;
+    running.wait_for_depth(test_support::orders_route::ORDERS, 0).await;
     running.bridge.stop().await.unwrap();
 }
 
@@ -67,16 +68,16 @@ async fn send_and_fail(running: &Running) {
 }
 
 fn caller_that_panics() {
-    let store = Store::open_on(Disk::new(), media::options()).unwrap();
+    let store = Store::open_on(Disk::new(), memory_store::options()).unwrap();
     let queue = store.queue("q").unwrap();
     let (told, is_told) = std::sync::mpsc::channel::<()>();
-    store.submit(media::message(queue, 3, b"x".to_vec()), move |_| {
+    store.submit(memory_store::message(queue, 3, b"x".to_vec()), move |_| {
         let _told = told;
         panic!("the test says so");
     });
     assert_eq!(is_told.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected), "the call has ended");
     // The thread goes on, and has said so by then.
-    media::put(&store, media::message(queue, 3, b"y".to_vec()));
+    memory_store::put(&store, memory_store::message(queue, 3, b"y".to_vec()));
 }
 
 async fn signed() {
@@ -91,7 +92,7 @@ async fn signed() {
     );
     std::fs::write(site.path().join("directory.toml"), people).unwrap();
     let running = site.start().await;
-    send(&running, [security::signed(b"x", SignatureVersion::V2)]).await;
+    send(&running, [vectors::signed(b"x", SignatureVersion::V2)]).await;
     capture::wait_for("it is genuine", |line| line["event"] == "signature_verified").await;
     running.bridge.stop().await.unwrap();
 }

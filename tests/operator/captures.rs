@@ -11,6 +11,7 @@ use mqbridge::admin::describe::capture::{Ports, Sighting, Tally, is_capture, rea
 use mqbridge::admin::describe::{Looking, Piece, decode_file, in_words};
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
+use test_support::oracles::captures;
 
 const CLIENT: &str = "10.0.0.1:1050";
 const SERVER: &str = "10.0.0.2:1801";
@@ -441,10 +442,6 @@ fn the_report_tells_the_machines_apart_and_has_nothing_of_their_messages() {
     }
 }
 
-#[path = "../../fuzz/src/captures.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracle;
-
 fn corpus() -> Vec<Vec<u8>> {
     let files = std::fs::read_dir("fuzz/corpus/capture").unwrap();
     files.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect()
@@ -455,7 +452,7 @@ fn the_corpus_does_no_harm() {
     let corpus = corpus();
     assert!(corpus.len() > 10);
     for input in corpus {
-        oracle::capture(&input);
+        captures::capture(&input);
     }
 }
 
@@ -507,6 +504,6 @@ proptest! {
             let place = place.index(file.len());
             file[place] = byte;
         }
-        oracle::capture(&file);
+        captures::capture(&file);
     }
 }

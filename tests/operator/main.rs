@@ -1,6 +1,7 @@
 //! What an operator types, writes and reads: the command line, the configuration, the directory of users and machines, the
 //! keys, and the log.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod captures;
 mod command_line;
@@ -9,11 +10,10 @@ mod directory;
 mod identity;
 mod import;
 mod journal;
+mod key_rotation;
 mod keys;
 mod logs;
 mod reference;
 mod released;
 mod report;
-#[path = "../support/shell.rs"]
-mod shell;
 mod vectors;

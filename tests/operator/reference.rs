@@ -8,8 +8,7 @@ use std::process::Command as Process;
 use clap::{ArgAction, Command};
 use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
 use mqbridge::commands::Invocation;
-
-use crate::shell;
+use test_support::shell;
 
 /// All commands with their full names, those that only hold others among them.
 fn commands() -> Vec<(String, Command)> {

@@ -11,8 +11,7 @@ use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{
     CacheLimits, Cipher, ClearBody, KeyCache, Keyring, Lookup, Provider, SealedBody, SealingKey, SendKeyCache,
 };
-
-use crate::material::{any_cipher, key, message};
+use test_support::vectors::{any_cipher, key, message};
 
 const LIFETIME: Duration = Duration::from_secs(3600);
 

@@ -1,13 +1,11 @@
 //! Signatures that are not alone in their field. What the runtime of Windows hands to its queue manager is a 1.0 signature, or
 //! four zero octets, with a 2.0 signature behind it (MS-MQMP 3.1.5.2); whether packets have the same nobody has published.
 
+use SignatureVersion::{V1, V2, V3};
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityItem, UserMessage};
 use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignaturePolicy, SignatureVersion};
-
-use crate::material::{ANY_HASH, message, sent, signed, vector};
-
-use SignatureVersion::{V1, V2, V3};
+use test_support::vectors::{ANY_HASH, message, sent, signed, vector};
 
 fn signature(version: SignatureVersion) -> Bytes {
     signed(b"body", version).security.unwrap().signature.data

@@ -11,8 +11,7 @@ use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, HashAlgorithm, Jwe, Keyring, PrivateKey, Provider, PublicKey,
     SealingKey, SignatureForm, SignatureVersion, Signer,
 };
-
-use crate::material::{key, message, sent};
+use test_support::vectors::{key, message, sent};
 
 /// Runs `openssl` in `folder`, which must succeed.
 fn openssl(folder: &Path, arguments: &[&str]) -> Output {
@@ -205,9 +204,10 @@ fn keys_of_odd_sizes_sign_and_open() {
 
         let message = sent(&message);
         let mut body =
-            ClearBody::open(&message, &Keyring::new(&key), &crate::material::any_cipher(), &mut rand::rng()).unwrap();
+            ClearBody::open(&message, &Keyring::new(&key), &test_support::vectors::any_cipher(), &mut rand::rng())
+                .unwrap();
         assert_eq!(body.plaintext(), &b"the body"[..], "{bits}");
-        let authenticity = Authenticity::of(&message, &mut body, &crate::material::ANY_HASH).unwrap();
+        let authenticity = Authenticity::of(&message, &mut body, &test_support::vectors::ANY_HASH).unwrap();
         assert_eq!(authenticity.proof().unwrap().certificate().key(), public, "{bits}");
     }
 }

@@ -1,14 +1,5 @@
 //! What holds for all messages: what is signed verifies, what is sealed opens, and no input does harm.
 
-#[path = "../support/corpus.rs"]
-mod corpus;
-#[path = "../../fuzz/src/security.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracle;
-#[allow(dead_code, reason = "the tests of the wire use the rest")]
-#[path = "../../msmq/tests/wire/packets/mod.rs"]
-mod packets;
-
 use std::sync::LazyLock;
 
 use mqbridge::mqqb::wire::{MultiQueueSignature, SecurityHeader, SecurityItem, UserMessage};
@@ -16,10 +7,11 @@ use mqbridge::security::{
     Authenticity, BadSignature, CannotSign, Certificate, Cipher, ClearBody, HashAlgorithm, KeyForm, Keyring,
     PrivateKey, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
 };
-use packets::strategies;
 use proptest::prelude::*;
-
-use crate::material::{ANY_HASH, any_cipher, certificate, key, sent};
+use test_support::corpus;
+use test_support::oracles::security;
+use test_support::strategies;
+use test_support::vectors::{ANY_HASH, any_cipher, certificate, key, sent};
 
 static USER: LazyLock<(PrivateKey, Certificate)> =
     LazyLock::new(|| (key("user-a-1024"), certificate("user-a-1024-internal")));
@@ -136,13 +128,13 @@ proptest! {
 
     #[test]
     fn no_bytes_do_harm(kind in any::<u8>(), bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
-        oracle::security(&[&[kind][..], &bytes].concat());
+        security::security(&[&[kind][..], &bytes].concat());
     }
 
     /// Bytes of the corpus with a few of them changed get further.
     #[test]
     fn no_change_does_harm(input in corpus::damaged("security")) {
-        oracle::security(&input);
+        security::security(&input);
     }
 }
 
@@ -151,6 +143,6 @@ fn the_corpus_does_no_harm() {
     let corpus = corpus::read("security");
     assert!(corpus.len() > 20);
     for input in corpus {
-        oracle::security(&input);
+        security::security(&input);
     }
 }

@@ -9,8 +9,7 @@ use mqbridge::security::{
     Signer, Trustee, Unopened, WrongOwner,
 };
 use rsa::pkcs8::DecodePublicKey;
-
-use crate::material::{
+use test_support::vectors::{
     ANY_HASH, Chance, any_cipher, certificate, certificate_der, certificate_with_exponent, file, key, keyring, message,
     sent, sign, signed, tagged, vector,
 };
@@ -164,7 +163,7 @@ fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
 fn the_replacement_attack_fails_for_its_owner() {
     let attack = vector("bad-owner-replacement").message;
     let authenticity = verify(&attack).unwrap();
-    let directory = crate::material::Directory::read();
+    let directory = test_support::vectors::Directory::read();
     let owner = Owner::of(&attack, &authenticity, |sender| directory.ask(sender));
     assert_eq!(owner, Err(WrongOwner::OtherCertificate));
 }

@@ -3,8 +3,7 @@
 use std::fs;
 
 use mqbridge::security::{BadAuthority, Trust, Untrusted, Whose};
-
-use crate::pki::{AUTHORITY, LEAF, Pki, Request};
+use test_support::pki::{AUTHORITY, LEAF, Pki, Request};
 
 /// 2026-01-01.
 const NOW: u64 = 1_767_225_600;

@@ -12,8 +12,7 @@ use mqbridge::security::{
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-
-use crate::material::{ANY_HASH, Directory, Vector, any_cipher, certificate, from_hex, key, keyring, vectors};
+use test_support::vectors::{ANY_HASH, Directory, Vector, any_cipher, certificate, from_hex, key, keyring, vectors};
 
 /// What security makes of a message.
 #[derive(Debug)]
@@ -121,7 +120,7 @@ fn signature_is_as_stated(vector: &Vector, authenticity: &Authenticity) {
     assert_eq!(stated["hash"]["number"], proof.hash().calg(), "{name}");
     assert_eq!(stated["hash"]["name"], proof.hash().to_string(), "{name}");
     if let Some(file) = stated["certificate"].as_str() {
-        assert_eq!(proof.certificate().der(), &crate::material::file(file), "{name}");
+        assert_eq!(proof.certificate().der(), &test_support::vectors::file(file), "{name}");
     }
     assert!(forms(&stated["form"]).contains(&proof.reading()), "{name}: {}", proof.reading());
 }
@@ -181,7 +180,7 @@ fn signatures_are_made_again() {
         }
         let (key, certificate) = (
             key(file.trim_start_matches("keys/").trim_end_matches(".pem")),
-            Certificate::from_der(crate::material::file(certificate)).unwrap(),
+            Certificate::from_der(test_support::vectors::file(certificate)).unwrap(),
         );
         let version = match stated["version"].as_str().unwrap() {
             "1.0" => SignatureVersion::V1,
@@ -330,7 +329,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
     for bits in [512, 1024, 2048, 4096] {
         let private = key(&format!("qm-local-{bits}"));
         let public = private.public();
-        let blob = crate::material::file(&format!("keys/qm-local-{bits}.publickeyblob.hex"));
+        let blob = test_support::vectors::file(&format!("keys/qm-local-{bits}.publickeyblob.hex"));
         let blob = from_hex(std::str::from_utf8(&blob).unwrap().trim());
         assert_eq!(&PublicKey::from_blob(&blob).unwrap(), public);
         assert_eq!(&PublicKey::from_pem(&public.to_pem().unwrap()).unwrap(), public);
@@ -342,7 +341,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
 #[test]
 fn the_certificates_of_a_user_are_read_and_written() {
     for user in ["user-a", "user-b"] {
-        let bytes = crate::material::file(&format!("keys/{user}.mqusersigncerts.hex"));
+        let bytes = test_support::vectors::file(&format!("keys/{user}.mqusersigncerts.hex"));
         let bytes = from_hex(std::str::from_utf8(&bytes).unwrap().trim());
         let all = UserCertificate::decode_all(&bytes).unwrap();
         assert!(all.iter().any(|one| one.certificate == certificate(&format!("{user}-1024-internal")).der()));

@@ -12,8 +12,9 @@ use std::thread;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
-
-use crate::media::{Disk, NOW, PATIENCE, Random, answer, block_on, id, message, options, read_all, submit_together};
+use test_support::memory_store::{
+    Disk, NOW, PATIENCE, Random, answer, block_on, id, message, options, read_all, submit_together,
+};
 
 /// What a user of the store knows.
 #[derive(Default)]
@@ -215,7 +216,7 @@ impl Knowledge {
         for (frame, id) in &self.ids {
             let mut again = message(a, 3, frame.clone());
             again.duplicate_key = Some(*id);
-            let outcome = crate::media::submit(store, again).unwrap();
+            let outcome = test_support::memory_store::submit(store, again).unwrap();
             match outcome {
                 Enqueued::Duplicate => assert!(
                     !self.maybe_stored.contains_key(frame) || before.contains(frame),
@@ -464,7 +465,7 @@ fn after_kill_9_what_was_acknowledged_is_there() {
         }
         let mut again = message(queue, 3, frame_of(1));
         again.duplicate_key = Some(id(1, 1));
-        assert_eq!(crate::media::submit(&store, again), Ok(Enqueued::Duplicate));
+        assert_eq!(test_support::memory_store::submit(&store, again), Ok(Enqueued::Duplicate));
     }
 }
 

@@ -1,8 +1,7 @@
 //! Queues that are dropped: all or none, only empty ones, and without giving a number twice.
 
 use mqbridge::store::{QueueId, Store, StoreError};
-
-use crate::media::{block_on, message, options, put, submit};
+use test_support::memory_store::{block_on, message, options, put, submit};
 
 fn drop_unused(store: &Store, queues: &[QueueId]) -> bool {
     block_on(store.drop_queues(queues.to_vec(), Box::new(|| true))).unwrap()

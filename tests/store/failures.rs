@@ -1,13 +1,10 @@
 //! Disks that fill up, fail and rot: the store says so, loses nothing that was acknowledged, and goes on when it can.
 
-#![allow(clippy::disallowed_methods, reason = "it runs in real time")]
-
 use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Position, Store, StoreError};
-
-use crate::media::{
+use test_support::memory_store::{
     PATIENCE, Random, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
 };
 

@@ -12,8 +12,7 @@ use mqbridge::store::{
     Enqueued, InSequence, Keep, NewMessage, Offer, Position, QueueId, Refusal, ReturnAddress, SequenceKey, Store,
     StoreError, StoreOptions, StoredMessage, Stream, Waiter, Writing,
 };
-
-use crate::media::{Disk, NOW, block_on, frames, id, memory, message, options, put, read_all};
+use test_support::memory_store::{Disk, NOW, block_on, frames, id, memory, message, options, put, read_all};
 
 const WITHOUT_ROWS: [Writing; 2] = [Writing::Late, Writing::Never];
 
@@ -266,7 +265,7 @@ fn rule_7_answers_are_on_disk_before_a_sender_may_forget_its_message() {
         let position = read_all(&store, queue)[0].position;
         let stalled = disk.gate.write().unwrap();
         let removal = store.remove_with(queue, vec![position], vec![message(answers, 0, "received")]);
-        crate::media::wait_until("it is being written", || store.pulse().is_at_disk);
+        test_support::memory_store::wait_until("it is being written", || store.pulse().is_at_disk);
         assert!(session.acknowledged().is_empty());
         drop(stalled);
         block_on(removal).unwrap();

@@ -1,8 +1,5 @@
 //! How the store lives: opening and closing, one writer with readers beside it, waiting and being woken.
 
-#![allow(clippy::print_stdout, reason = "figures for whoever wants to see them")]
-#![allow(clippy::disallowed_methods, reason = "it runs in real time")]
-
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
@@ -10,8 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Enqueued, Store, StoreError};
-
-use crate::media::{
+use test_support::memory_store::{
     PATIENCE, Random, answer, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
     submit_all, wait_until,
 };

@@ -2,8 +2,7 @@
 //! stands on.
 
 use mqbridge::store::{Depth, Position, Store};
-
-use crate::media::{Disk, Random, block_on, message, options, put, read_all};
+use test_support::memory_store::{Disk, Random, block_on, message, options, put, read_all};
 
 #[test]
 fn a_message_that_keeps_its_position_is_found_by_it() {

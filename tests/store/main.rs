@@ -1,16 +1,13 @@
 //! What is stored stays, whatever happens to the disk, the power and the process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod crash;
 mod dropping;
 mod failures;
-#[path = "../support/kept.rs"]
-mod kept;
 mod late;
 mod life;
 mod lives;
-#[path = "../support/media.rs"]
-mod media;
 mod model;
 mod notes;
 mod promises;

@@ -10,8 +10,7 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
-
-use crate::media::{Disk, LIFETIME, NOW, Random, block_on, id, options, submit_together};
+use test_support::memory_store::{Disk, LIFETIME, NOW, Random, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;
@@ -208,7 +207,7 @@ impl Model {
         } else if in_queue + length > QUEUE_QUOTA {
             assert_eq!(outcome, &Err(StoreError::QueueFull { used: in_queue, quota: QUEUE_QUOTA }));
         } else {
-            let position = crate::media::stored(outcome);
+            let position = test_support::memory_store::stored(outcome);
             assert_eq!(position.priority(), message.priority);
             self.arrived(position);
             let stored = Message {
@@ -272,7 +271,7 @@ impl Model {
     }
 
     fn last_of(&self, queue: QueueId, priority: u8) -> Position {
-        let read = crate::media::read_all(self.store(), queue);
+        let read = test_support::memory_store::read_all(self.store(), queue);
         read.iter().map(|message| message.position).rfind(|position| position.priority() == priority).unwrap()
     }
 

@@ -1,8 +1,7 @@
 //! What the store keeps of the world outside.
 
 use mqbridge::store::{Note, Store, Subject};
-
-use crate::media::{Disk, block_on, options};
+use test_support::memory_store::{Disk, block_on, options};
 
 #[test]
 fn notes_survive_and_the_last_one_of_a_key_counts() {

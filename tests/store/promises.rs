@@ -1,14 +1,11 @@
 //! What the store promises beside what the model (`model.rs`) says: order, limits, quotas, restarts and repeats are there.
 
-#![allow(clippy::print_stdout, reason = "figures for whoever wants to see them")]
-
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use mqbridge::store::{Depth, Enqueued, NewMessage, SetAside, Store, StoreError, StoreOptions};
-
-use crate::media::{
+use test_support::memory_store::{
     Disk, LIFETIME, NOW, Random, block_on, frames, id, memory, message, options, put, read_all, stored, submit,
     submit_all, submit_together,
 };

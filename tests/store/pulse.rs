@@ -1,5 +1,4 @@
 //! What the writer's thread is found doing, by whoever has to say whether it is alive.
-#![allow(clippy::disallowed_methods, reason = "it runs in real time")]
 
 use std::io;
 use std::sync::mpsc;
@@ -8,8 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Medium, Pulse, Store};
-
-use crate::media::{Disk, PATIENCE, answer, message, options};
+use test_support::memory_store::{Disk, PATIENCE, answer, message, options};
 
 /// A disk whose syncs hang as long as it is told to.
 #[derive(Debug)]

@@ -1,13 +1,11 @@
 //! Flipped bits anywhere in the file. Some damage ends the process, so each test runs itself as a child.
-#![allow(clippy::print_stdout, reason = "the child reports to its parent")]
 
 use std::process::{Command, Output};
 use std::sync::Arc;
 use std::{env, io};
 
 use mqbridge::store::{Medium, Store, StoreError};
-
-use crate::media::{Random, memory, message, options, stored, submit, submit_together};
+use test_support::memory_store::{Random, memory, message, options, stored, submit, submit_together};
 
 /// Only a child has it.
 const FIRST_SEED: &str = "MQBRIDGE_TEST_ROT_SEED";

@@ -10,8 +10,7 @@ use mqbridge::mqqb::wire::{Guid, TxSequenceId};
 use mqbridge::store::{
     Enqueued, InSequence, Instead, NewMessage, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError, Stream,
 };
-
-use crate::media::{Disk, NOW, Random, answer, block_on, message, options, read_all, submit};
+use test_support::memory_store::{Disk, NOW, Random, answer, block_on, message, options, read_all, submit};
 
 const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 77, ordinal: 3 };
 

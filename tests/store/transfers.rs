@@ -3,8 +3,7 @@
 use mqbridge::store::{
     Enqueued, IfFull, Keep, Position, QueueId, Reason, SetAside, Store, StoreError, Transfer, TransferItem,
 };
-
-use crate::media::{Disk, NOW, Random, block_on, frames, message, options, put, read_all};
+use test_support::memory_store::{Disk, NOW, Random, block_on, frames, message, options, put, read_all};
 
 fn why(reason: &str) -> SetAside {
     SetAside { origin: "a".to_owned(), class: 0xC004, reason: reason.to_owned(), at: NOW }

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use mqbridge::store::{Enqueued, Foreign, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
-
-use crate::kept::{STATES, manifest, unpack};
-use crate::media::{Disk, Random, block_on, message, options, read_all, submit};
+use test_support::memory_store::{Disk, Random, block_on, message, options, read_all, submit};
+use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
 /// The store in a copy of the state of that name.
 fn unpacked(name: &str) -> (tempfile::TempDir, PathBuf) {

@@ -1,8 +1,8 @@
 //! Bodies whose type says what they are (MS-MQMQ 2.2.12), and bodies that need no conversion.
 
 use msmq_bodies::{Target, Wanted, read, write, write_declared};
+use test_support::body_encoders::utf16;
 
-use crate::encoders::utf16;
 use crate::{assert_unread, converted};
 
 #[test]

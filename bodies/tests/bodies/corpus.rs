@@ -1,14 +1,11 @@
 //! The fuzz target's checks, on its corpus and on damaged copies of it.
 
-#[path = "../../../fuzz/src/bodies.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracle;
-
 use std::fs;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
+use test_support::oracles::bodies;
 
 fn corpus() -> Vec<Vec<u8>> {
     let folder = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/bodies")).unwrap();
@@ -21,7 +18,7 @@ fn corpus() -> Vec<Vec<u8>> {
 #[test]
 fn the_corpus_does_no_harm() {
     for input in corpus() {
-        oracle::bodies(&input);
+        bodies::bodies(&input);
     }
 }
 
@@ -38,6 +35,6 @@ proptest! {
         for (at, byte) in changes {
             *at.get_mut(&mut input) = byte;
         }
-        oracle::bodies(&input);
+        bodies::bodies(&input);
     }
 }

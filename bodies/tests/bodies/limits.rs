@@ -1,8 +1,8 @@
 //! Sizes that lie, cycles, depth, and small bodies that stand for much.
 
 use msmq_bodies::{Wanted, read};
+use test_support::body_encoders::{boxed, class, datagram, nrbf, record, sized};
 
-use crate::encoders::{boxed, class, datagram, nrbf, record, sized};
 use crate::mono::fixtures;
 use crate::{assert_unread, converted};
 

@@ -1,9 +1,8 @@
 //! Every form of a body, and what hostile ones may cost.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
+#![cfg(test)]
 
 mod activex;
 mod corpus;
-mod encoders;
 mod limits;
 mod manual;
 mod memory;

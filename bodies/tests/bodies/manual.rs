@@ -1,8 +1,8 @@
 //! The tables of examples in the manual say what the code does.
 
 use msmq_bodies::{Target, Wanted, read, write};
+use test_support::body_encoders::{datagram, envelope, utf16};
 
-use crate::encoders::{datagram, envelope, utf16};
 use crate::mono::fixtures;
 
 /// The cells of each row: what is in their first backticks, or all of a cell without any.

@@ -4,8 +4,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use msmq_bodies::{Unread, Wanted, read};
-
-use crate::encoders::{datagram, envelope, nrbf, orders, record};
+use test_support::body_encoders::{datagram, envelope, nrbf, orders, record};
 
 const SIZE: usize = 4 << 20;
 /// Tells the child process its body type, limit and file.

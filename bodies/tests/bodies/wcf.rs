@@ -1,8 +1,8 @@
 //! Frames and binary XML by MC-NMF, MC-NBFX, MC-NBFS and MC-NBFSE. Mono's fixtures have the other types of values.
 
 use msmq_bodies::Wanted;
+use test_support::body_encoders::{datagram, envelope, frame, sized, utf16};
 
-use crate::encoders::{datagram, envelope, frame, sized, utf16};
 use crate::{assert_unread, converted};
 
 fn session(envelopes: &[(&str, &[u8])]) -> Vec<u8> {

@@ -1,8 +1,8 @@
 //! The rule between XML and JSON, both ways.
 
 use msmq_bodies::{Target, Wanted, read, write};
+use test_support::body_encoders::utf16;
 
-use crate::encoders::utf16;
 use crate::{assert_unread, converted};
 
 #[test]

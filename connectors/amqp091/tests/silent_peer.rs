@@ -1,7 +1,7 @@
 //! A peer that accepts connections and never says a word costs an attempt now and then, and nothing that stays.
 //!
 //! A test program of its own: it counts the threads of this process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed expectation is a failed test")]
+#![cfg(test)]
 
 use std::fs;
 use std::net::TcpListener;

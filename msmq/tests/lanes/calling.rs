@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use msmq::net::SessionRole;
 use msmq::wire::{Guid, OperatingSystem};
+use test_support::thread_log;
 
-use crate::log;
 use crate::peer::{NOWHERE, Place, STRANGER};
 use crate::{Caller, FIRST_WAIT, OURS, THEIRS};
 
@@ -54,7 +54,7 @@ async fn an_answer_from_another_queue_manager_is_a_failure_and_nobody_calls_agai
     let expected = format!("{}: the answer came from queue manager {STRANGER}, not from {THEIRS}", place.address());
     assert_eq!((failure.reason.as_str(), failure.attempt), (expected.as_str(), 1));
     assert!(failure.again_at - before >= FIRST_WAIT && failure.again_at - before < 2 * FIRST_WAIT);
-    assert!(log::take_lines("session_").is_empty(), "whoever called says it");
+    assert!(thread_log::take_lines("session_").is_empty(), "whoever called says it");
     assert!(caller.sessions.report().is_empty());
 
     assert_eq!(caller.open_for(place.address(), THEIRS).await.unwrap_err(), failure, "the same failure, no new call");

@@ -2,11 +2,10 @@
 //! the window, acknowledged or given back, and whoever calls is told why nothing came of it.
 //!
 //! Sockets are real, on loopback; time is virtual: it goes on when nobody has anything to do.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![cfg(test)]
 
 mod calling;
 mod listening;
-mod log;
 mod peer;
 mod ping;
 mod sending;
@@ -24,6 +23,7 @@ use msmq::net::{
 };
 use msmq::session::SessionSettings;
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
+use test_support::thread_log;
 use tokio::sync::mpsc;
 
 /// The queue manager that calls.
@@ -53,7 +53,7 @@ impl Caller {
     }
 
     fn with(ping_port: Option<u16>, reception: Arc<dyn Reception>) -> Self {
-        log::install();
+        thread_log::install();
         let (switch, stop) = StopSwitch::new();
         let clock = Clock::start();
         let sessions = Sessions::new(Places::new(100));

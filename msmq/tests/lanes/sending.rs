@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use msmq::net::{Consignment, Lane};
+use test_support::thread_log;
 
-use crate::log;
 use crate::peer::{Peer, Place};
 use crate::{Caller, Sender, packet_with};
 
@@ -81,7 +81,7 @@ async fn an_acknowledgment_of_what_was_never_sent_ends_the_session_with_one_line
         lane.closed().await;
         assert_eq!(lane.reason(), expected);
         assert!(peer.packet().await.is_none(), "the connection is closed, and nothing is acknowledged");
-        let lines = log::take_lines("session_closed");
+        let lines = thread_log::take_lines("session_closed");
         assert!(lines.len() == 1 && lines[0].contains(expected) && lines[0].contains("WARN"), "{lines:?}");
         assert!(sender.has_no_more(), "a header with a lie in it acknowledges nothing");
     }

@@ -6,8 +6,8 @@ use msmq::wire::{
     ConnectionParameters, DeliveryMode, EstablishConnection, Malformed, Packet, Padding, Reason, SessionAck,
     SessionHeader, SoapHeader, SoapSection, UserHeader, WideText, append_session_header,
 };
+use test_support::packets::{encode, frame, message};
 
-use crate::packets::{encode, frame, message};
 use crate::script::{OURS, SECOND, Script, THEIRS, ack_bytes, establish_bytes, golden, header, parameters_bytes};
 
 /// One packet of each kind, by its name.

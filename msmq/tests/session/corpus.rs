@@ -1,11 +1,7 @@
 //! Replays the corpus of the fuzz target `session` on every ordinary test run, and inputs made by chance.
-#![allow(clippy::print_stdout, reason = "a failure must name its input")]
 
-#[path = "../../../fuzz/src/session.rs"]
-#[allow(unreachable_pub, reason = "the file is a module of another crate")]
-mod session;
-
-use crate::packets::Chance;
+use test_support::oracles::session;
+use test_support::packets::Chance;
 
 #[test]
 fn the_corpus_holds() {

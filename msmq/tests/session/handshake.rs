@@ -2,8 +2,8 @@
 
 use msmq::session::{CloseCause, Event, Session, SessionSettings};
 use msmq::wire::{EstablishConnection, Guid, OperatingSystem, Packet};
+use test_support::packets::{frame, guid, start};
 
-use crate::packets::{frame, guid, start};
 use crate::script::{
     MILLISECOND, OURS, SECOND, SETTINGS, Script, THEIRS, establish_bytes, golden, header, parameters_bytes,
 };

@@ -2,8 +2,8 @@
 
 use msmq::session::{CloseCause, Event, SessionSettings, Settled, Tally};
 use msmq::wire::{DeliveryMode, MessageClass, Packet, SessionHeader};
+use test_support::packets::{encode, message, transactional};
 
-use crate::packets::{encode, message, transactional};
 use crate::script::{MILLISECOND, SECOND, SETTINGS, Script, header};
 
 fn bits(count: u32) -> u32 {

@@ -10,8 +10,7 @@ use msmq::wire::{
     ConnectionParameters, EstablishConnection, Guid, Packet, SessionAck, SessionHeader, UserMessage,
     append_session_header,
 };
-
-use crate::packets::{Packets, frame, guid, start};
+use test_support::packets::{Packets, frame, guid, start};
 
 pub(crate) const OURS: Guid = guid(1);
 pub(crate) const THEIRS: Guid = guid(2);

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use msmq::Moment;
 use msmq::session::Receipt;
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, Padding, QueueField, UserMessage, WideText};
-
-use crate::packets::{Chance, encode, message};
+use test_support::packets::{Chance, encode, message};
 
 /// Queues at either machine that the other one sends to.
 pub(crate) const DESTINATIONS: usize = 4;

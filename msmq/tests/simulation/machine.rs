@@ -8,10 +8,10 @@ use bytes::{Bytes, BytesMut};
 use msmq::Moment;
 use msmq::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
 use msmq::wire::{BaseHeader, FrameCutter, MAX_PACKET_SIZE, Packet, SessionHeader};
+use test_support::packets::{Chance, frame};
 
 use crate::disk::{DESTINATIONS, Disk, Letter, Pace, Slip, Write, Writers, Written};
 use crate::ledger::Ledger;
-use crate::packets::{Chance, frame};
 
 pub(crate) struct Machine {
     pub(crate) settings: SessionSettings,

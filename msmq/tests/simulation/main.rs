@@ -13,31 +13,20 @@
 //! every acknowledgment on the wire and looks at the disks. In the [second one](orders) one machine sends transactional
 //! messages to the other, and the auditor follows each of them to the application and back. `MQBRIDGE_SEEDS` sets how many
 //! runs there are of each, `MQBRIDGE_FIRST_SEED` with which they begin; `cargo xtask soak` goes on with new ones for hours.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test that can't go on says so")]
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a failure must name its seed")]
+#![cfg(test)]
 
-#[path = "simulation/packets.rs"]
-mod packets;
-
-#[path = "simulation/report.rs"]
 mod report;
 
-#[path = "simulation/wire.rs"]
 mod wire;
 
-#[path = "simulation/disk.rs"]
 mod disk;
 
-#[path = "simulation/ledger.rs"]
 mod ledger;
 
-#[path = "simulation/machine.rs"]
 mod machine;
 
-#[path = "simulation/network.rs"]
 mod network;
 
-#[path = "simulation/orders.rs"]
 mod orders;
 
 use std::ops::Range;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use msmq::Moment;
 use msmq::session::{CloseCause, Session, SessionSettings};
 use msmq::wire::Guid;
+use test_support::packets::{Chance, guid, start};
 
 use crate::disk::{Acknowledge, DESTINATIONS, Pace};
 use crate::ledger::Ledger;
 use crate::machine::{Ledgers, Machine, Said};
-use crate::packets::{Chance, guid, start};
 use crate::wire::{Arrival, Wire};
 
 /// Once the faults are over, the next acknowledgment must come within this.

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use msmq::Moment;
 use msmq::sequence::{IncomingSequence, Lives, Numbering, OrderAckSchedule, OutgoingSequence, Place, Step, Turn};
-
-use crate::packets::{Chance, start};
+use test_support::packets::{Chance, start};
 
 const MOST_STEPS: usize = 200_000;
 /// Once the faults are over, the next acknowledgment must come within this: a resend may be 6 h away.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use msmq::Moment;
-
-use crate::packets::Chance;
+use test_support::packets::Chance;
 
 #[derive(Default)]
 pub(crate) struct Wire {

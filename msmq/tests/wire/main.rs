@@ -1,7 +1,6 @@
 //! What the bytes mean: the captures of MS-MQQB, the published vectors, and all packets there can be.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![cfg(test)]
 
 mod golden;
-mod packets;
 mod properties;
 mod vectors;

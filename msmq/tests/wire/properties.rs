@@ -1,9 +1,5 @@
 //! What holds for all packets: what is written is read again, and no input does harm.
 
-#[path = "../../../fuzz/src/oracles.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracles;
-
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -14,8 +10,9 @@ use msmq::wire::{
 };
 use proptest::prelude::*;
 use serde_json::Value;
-
-use crate::packets::{self, strategies};
+use test_support::length_fields::length_fields;
+use test_support::oracles::wire;
+use test_support::strategies;
 
 fn encoded(packet: &Packet) -> Bytes {
     let mut bytes = BytesMut::new();
@@ -106,7 +103,7 @@ proptest! {
 
     #[test]
     fn any_text_is_a_name_or_none(text in strategies::text_like_a_name()) {
-        oracles::format_name(text.as_bytes());
+        wire::format_name(text.as_bytes());
     }
 }
 
@@ -204,13 +201,13 @@ proptest! {
                 let size = packet.len() as u32;
                 packet[8..12].copy_from_slice(&size.to_le_bytes());
             }
-            oracles::packet(&packet);
+            wire::packet(&packet);
         }
     }
 
     #[test]
     fn noise_is_refused(noise in prop::collection::vec(any::<u8>(), 0..300)) {
-        oracles::all(&noise.into());
+        wire::all(&noise.into());
     }
 }
 
@@ -220,7 +217,7 @@ fn a_wrong_length_is_refused_or_means_something() {
     let (mut shapes, mut tried) = (Vec::new(), 0);
     for packet in RIGHT_PACKETS.iter() {
         let Ok(Packet::User(message)) = decoded(packet) else { continue };
-        let fields = packets::length_fields(&message);
+        let fields = length_fields(&message);
         let shape: Vec<_> = fields.iter().map(|(field, ..)| *field).collect();
         if shapes.contains(&shape) {
             continue;
@@ -232,7 +229,7 @@ fn a_wrong_length_is_refused_or_means_something() {
             for wrong in near.into_iter().chain([0, 1, 0x7FFF, 0xFFFF, 0x7FFF_FFFF, 0x8000_0000, 0xFFFF_FFFF]) {
                 let mut harmed = packet.to_vec();
                 harmed[at..at + width].copy_from_slice(&wrong.to_le_bytes()[..width]);
-                oracles::packet(&harmed);
+                wire::packet(&harmed);
                 tried += 1;
             }
             // The field is where it is said to be, or nothing above means anything.
@@ -251,7 +248,7 @@ fn the_corpora_hold() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     let mut count = 0;
     for (target, oracle) in
-        [("frame", oracles::frame as fn(&[u8])), ("packet", oracles::packet), ("format_name", oracles::format_name)]
+        [("frame", wire::frame as fn(&[u8])), ("packet", wire::packet), ("format_name", wire::format_name)]
     {
         for file in files(&corpus.join(target), "") {
             oracle(&std::fs::read(file).unwrap());

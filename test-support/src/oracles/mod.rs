@@ -1,14 +1,16 @@
-//! What must hold for any input. The fuzz targets are one call each into [`bodies`], [`captures`], [`frameworks`], [`oracles`],
-//! [`published`], [`security`], [`session`] or [`store`]. The ordinary tests replay most corpora through the same functions.
+//! Invariants that must hold for any input. Each fuzz target is one call into this module, and the ordinary tests replay
+//! the fuzz corpora through the same functions.
 
 pub mod bodies;
+#[cfg(feature = "bridge")]
 pub mod captures;
+#[cfg(feature = "bridge")]
 pub mod frameworks;
-pub mod oracles;
+#[cfg(feature = "bridge")]
 pub mod published;
+#[cfg(feature = "bridge")]
 pub mod security;
 pub mod session;
+#[cfg(feature = "bridge")]
 pub mod store;
-
-#[path = "../../msmq/tests/simulation/packets.rs"]
-mod packets;
+pub mod wire;

@@ -12,7 +12,7 @@ use mqbridge::security::{
 };
 use rand::{TryCryptoRng, TryRng};
 
-const KEY: &str = include_str!("../../tests/fixtures/vectors/keys/qm-local-512.pem");
+const KEY: &str = include_str!("../../../tests/fixtures/vectors/keys/qm-local-512.pem");
 
 static KEYRING: LazyLock<Keyring> = LazyLock::new(|| match PrivateKey::from_pem(KEY) {
     Ok(key) => Keyring::new(&key),
@@ -20,10 +20,10 @@ static KEYRING: LazyLock<Keyring> = LazyLock::new(|| match PrivateKey::from_pem(
 });
 
 /// An authority, all that it has issued and that can sign messages, and a time at which that was valid: 2026-01-01.
-const AUTHORITY: &[u8] = include_bytes!("../../tests/fixtures/vectors/keys/ca-2048.der");
+const AUTHORITY: &[u8] = include_bytes!("../../../tests/fixtures/vectors/keys/ca-2048.der");
 const ISSUED: [&[u8]; 2] = [
-    include_bytes!("../../tests/fixtures/vectors/keys/user-a-2048-external.der"),
-    include_bytes!("../../tests/fixtures/vectors/keys/partner-2048-external.der"),
+    include_bytes!("../../../tests/fixtures/vectors/keys/user-a-2048-external.der"),
+    include_bytes!("../../../tests/fixtures/vectors/keys/partner-2048-external.der"),
 ];
 const TIME: u64 = 1_767_225_600;
 

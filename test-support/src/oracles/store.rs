@@ -26,7 +26,7 @@ fn run(command: &str, config: &Path) -> (Exit, String) {
     let built_in = BuiltIn { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut surroundings =
-        Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: Default::default() };
+        Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::UNIX_EPOCH };
     let exit = Invocation::parse(words).unwrap().execute(&built_in, &Ok(()), &mut surroundings);
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }

@@ -2,10 +2,9 @@
 //! duplicate detection, sequence checks, and order and final acknowledgments.
 //!
 //! Of each accepted message it keeps only the number in the first four bytes of the body (big-endian).
-#![allow(dead_code, reason = "tests and benchmarks use different parts")]
 
 mod connection;
-pub(crate) mod state;
+pub mod state;
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -20,7 +19,7 @@ use testkit::PortBlock;
 use self::connection::Connection;
 use self::state::State;
 
-pub(crate) const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
+pub const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
 /// How often idle threads check timers and settings.
 const POLL: Duration = Duration::from_millis(4);
 
@@ -30,7 +29,7 @@ fn guid() -> Guid {
 
 /// When order acknowledgments are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum OrderAcks {
+pub enum OrderAcks {
     /// After each read from the socket. Final acknowledgments precede them.
     #[default]
     AtOnce,
@@ -40,21 +39,21 @@ pub(crate) enum OrderAcks {
     Withheld,
 }
 
-pub(crate) struct Receiver {
+pub struct Receiver {
     state: Arc<Mutex<State>>,
     running: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
     ports: PortBlock,
 }
 
 impl Receiver {
-    pub(crate) fn start(order_acks: OrderAcks) -> Self {
+    pub fn start(order_acks: OrderAcks) -> Self {
         let mut receiver = Self { state: Arc::default(), running: None, ports: PortBlock::claim().unwrap() };
         receiver.state().order_acks = order_acks;
         receiver.switch_on();
         receiver
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
@@ -63,11 +62,11 @@ impl Receiver {
     }
 
     /// A `directory.toml` in which a bridge finds [`DESTINATION`].
-    pub(crate) fn directory(&self) -> String {
+    pub fn directory(&self) -> String {
         format!("[[machine]]\nguid = \"{}\"\nname = \"win01\"\naddresses = [\"{}\"]\n", guid(), self.address())
     }
 
-    pub(crate) fn switch_on(&mut self) {
+    pub fn switch_on(&mut self) {
         // A child process of another test holds copies of closed listeners until it has executed its program.
         let bind = |_| TcpListener::bind(self.address()).inspect_err(|_| thread::sleep(POLL)).ok();
         let listener = (0..2500).find_map(bind).expect("the port is free");
@@ -78,7 +77,7 @@ impl Receiver {
     }
 
     /// Closes the port and all connections without acknowledging anything more. [`State`] survives.
-    pub(crate) fn switch_off(&mut self) {
+    pub fn switch_off(&mut self) {
         if let Some((is_on, listening)) = self.running.take() {
             is_on.store(false, Ordering::SeqCst);
             assert!(listening.join().is_ok() || thread::panicking(), "the receiver failed");

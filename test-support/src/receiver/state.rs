@@ -19,22 +19,22 @@ const HISTORY_SIZE: usize = 10_000;
 pub(super) type SequenceKey = (Guid, String);
 
 #[derive(Default)]
-pub(crate) struct State {
-    pub(crate) order_acks: OrderAcks,
+pub struct State {
+    pub order_acks: OrderAcks,
     /// Contrary to 3.1.5.8.6, a message of an earlier sequence gets no order acknowledgment.
-    pub(crate) ignores_obsolete: bool,
+    pub ignores_obsolete: bool,
     /// No packets are read while `highest` is at least this.
-    pub(crate) pause_at: Option<u32>,
+    pub pause_at: Option<u32>,
     /// The numbers of the accepted messages, in order of arrival.
-    pub(crate) accepted: Vec<u32>,
-    pub(crate) highest: u32,
+    pub accepted: Vec<u32>,
+    pub highest: u32,
     /// The queue manager that sent `highest`.
-    pub(crate) active_sender: Option<Guid>,
+    pub active_sender: Option<Guid>,
     /// The highest number that an order acknowledgment covers.
-    pub(crate) order_acknowledged: u32,
+    pub order_acknowledged: u32,
     /// Duplicates, and messages out of sequence.
-    pub(crate) discarded: u32,
-    pub(crate) final_acks_sent: usize,
+    pub discarded: u32,
+    pub final_acks_sent: usize,
     /// Acknowledgments that wait for a session with a queue manager. The receiver opens no sessions.
     pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
     history: History,
@@ -48,7 +48,7 @@ impl State {
     }
 
     /// Returns the sequence of a transactional message, which is due an order acknowledgment even if the message is discarded.
-    pub(crate) fn receive(&mut self, message: &UserMessage, sender: Guid) -> Option<SequenceKey> {
+    pub fn receive(&mut self, message: &UserMessage, sender: Guid) -> Option<SequenceKey> {
         let number = u32::from_be_bytes(*message.properties.body.first_chunk().unwrap());
         let (is_accepted, key) = match message.transaction() {
             None => (self.history.insert(message.id()), None),

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use connector_api::{Body, Value};
+use test_support::vectors::key;
 
 use super::resealing::route;
-use super::security::key;
 use super::site::{ALL_KEYS, Site};
 
 fn send(site: &Site, more: &[&str]) -> Output {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use connector_api::{Address, Incoming, Value};
 use mqbridge::security::{BadJwe, Jwe, Keyring, OpenedJwe, PrivateKey, PublicKey, ReceivedJwe};
 use proptest::prelude::*;
+use test_support::vectors::{any_cipher, key, keyring};
 
-use super::security::{any_cipher, key, keyring};
 use super::site::{ALL_KEYS, Site, route_out};
 use super::until;
 

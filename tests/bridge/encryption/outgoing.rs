@@ -7,11 +7,11 @@ use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Owner, Provider,
     SignatureVersion,
 };
+use test_support::flaky_directory::Outage;
+use test_support::machine::Machine;
+use test_support::thread_log;
+use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
-use super::flaky::Outage;
-use super::log;
-use super::machine::Machine;
-use super::security::{ANY_HASH, any_cipher, key, keyring};
 use super::site::{ALL_KEYS, QUEUE, Site, route_out};
 use super::{eventually, pass, until};
 
@@ -203,7 +203,7 @@ async fn a_route_goes_on_by_itself_once_the_key_is_there() {
     site.wait_for_failure("machine win-a has no key").await;
     // It is tried again and again, and said once.
     until("tries", || site.bridge.view().figures().return_routes[0].reading.held >= 3).await;
-    assert_eq!(log::take_lines(r#"event="route_failing""#).len(), 1);
+    assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
     site.give_keys(ALL_KEYS);
     let messages = site.machine.wait_for(3).await;
     let bodies: Vec<_> = messages.iter().map(|message| opened(message).plaintext().clone()).collect();
@@ -228,7 +228,7 @@ async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
     // And stays there.
     pass(std::time::Duration::from_secs(5)).await;
     assert_eq!((site.system.waiting("out"), site.system.unsettled("out")), (3, 0));
-    assert_eq!(log::take_lines(r#"event="route_failing""#).len(), 1);
+    assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
     site.give_keys(ALL_KEYS);
     let messages = site.machine.wait_for(3).await;
     let bodies: Vec<_> = messages.iter().map(|message| opened(message).plaintext().clone()).collect();

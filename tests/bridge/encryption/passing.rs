@@ -4,9 +4,9 @@ use bytes::Bytes;
 use connector_api::{Headers, Incoming, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
 use mqbridge::security::{Authenticity, Cipher, ClearBody, Keyring, Provider, SealingKey, SignatureVersion};
+use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 use super::eventually;
-use super::security::{ANY_HASH, any_cipher, key, message, sign};
 use super::site::{ALL_KEYS, Site, route_out};
 
 /// The user of the messages of the vectors.

@@ -5,10 +5,10 @@ use connector_api::{Address, Body, Message, Value};
 use mqbridge::bridge::MoveOrder;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Authenticity, Cipher, ClearBody, Jwe, Keyring, Provider, SealingKey, SignatureVersion};
+use test_support::flaky_directory::Outage;
+use test_support::thread_log;
+use test_support::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
-use super::flaky::Outage;
-use super::log;
-use super::security::{ANY_HASH, any_cipher, key, keyring, message, sign};
 use super::site::{ALL_KEYS, Site};
 use super::{eventually, until};
 
@@ -118,7 +118,7 @@ async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
         site.send(&[to_the_bridge(SECRET, ordinal)]).await;
         site.arrived(ordinal as usize).await;
     }
-    let said = log::take_lines(r#"event="jwe_key_short""#);
+    let said = thread_log::take_lines(r#"event="jwe_key_short""#);
     assert!(said.len() == 1 && said[0].contains("machine=win-a bits=1024 least=2048"), "{said:?}");
 }
 

@@ -11,11 +11,11 @@ use connector_api::{Address, Incoming, Message};
 use mqbridge::bridge::{Bridge, Credentials, Parts};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::Certificate;
+use test_support::bridge::{self, Running};
+use test_support::flaky_directory::Flaky;
+use test_support::machine::Machine;
+use test_support::vectors::{key, keyring};
 
-use super::bridge::{self, Running};
-use super::flaky::Flaky;
-use super::machine::Machine;
-use super::security::{key, keyring};
 use super::until;
 
 pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
@@ -37,7 +37,7 @@ impl Site {
     /// With one route, and the machine's keys. The machine is off.
     pub(crate) async fn start(route: &str, keys: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
-        super::log::install();
+        test_support::thread_log::install();
         let process = "retry_interval = \"100ms\"\n[directory]\nkind = \"file\"\npath = \"directory.toml\"";
         bridge::configure(home.path(), "bridge01", 0, process, &[("route", route.to_owned())]);
         std::fs::write(home.path().join("win-a.pem"), key("qm-other-1024").public().to_pem().unwrap()).unwrap();

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use mqbridge::bridge::Terms;
 use serde_json::Value;
+use test_support::machine::Machine;
+use test_support::setup::{Site, inward, route};
 
 use super::endpoint::{Metrics, Served};
-use super::machine::Machine;
-use super::site::{Site, inward, route};
 
 /// Of a bridge with routes both ways and a directory, on which nothing has happened.
 async fn fresh() -> Metrics {

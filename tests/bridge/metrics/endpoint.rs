@@ -8,12 +8,12 @@ use std::time::Instant;
 use mqbridge::admin::http::Endpoint;
 use mqbridge::admin::page::Page;
 use mqbridge::net::StopSwitch;
+use test_support::setup::Running;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::PATIENCE;
-use super::site::Running;
 
 pub(crate) struct Served {
     pub(crate) address: SocketAddr,

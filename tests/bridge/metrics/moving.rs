@@ -7,12 +7,12 @@ use connector_api::memory::Treatment;
 use mqbridge::mqqb::wire::{Guid, SecurityItem};
 use mqbridge::net::Clock;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::transactional_sender::Sender;
 use tokio::io::AsyncWriteExt;
 
 use super::endpoint::Served;
-use super::machine::Machine;
-use super::sender::Sender;
-use super::site::{Running, Site, incoming, inward, route};
 use super::traffic::{SOURCE, express, message, now, open_from, send};
 
 const ORDERS: &str = r"OS:bridge01\private$\payments";

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use connector_api::Address;
 use connector_api::memory::Treatment;
 use serde_json::Value;
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::transactional_sender::Sender;
 use testkit::{PrivatePrometheus, left_out};
 
 use super::contract::expressions_of_dashboard;
 use super::endpoint::Served;
-use super::machine::Machine;
-use super::sender::Sender;
-use super::site::{Running, Site, incoming, inward, route};
 use super::traffic::{express, message, send};
 
 /// Whether Prometheus can be asked here; else the test says that it was left out.

@@ -19,13 +19,13 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, StopSwitch};
 use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::{Value, json};
+use test_support::bridge::{send_as, settings};
+use test_support::machine::Machine;
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::wait::{PATIENCE, pass, until};
 
-use super::bridge::{send_as, settings};
 use super::endpoint::Served;
-use super::machine::Machine;
-use super::patience::{PATIENCE, pass, until};
-use super::receiver::{DESTINATION, OrderAcks, Receiver};
-use super::site::{Running, Site, incoming, inward, route};
 use super::traffic::{message, send};
 
 const TRANSACTIONAL: &str = "delivery = \"transactional\"";

@@ -19,7 +19,7 @@ pub(crate) fn now() -> u32 {
 }
 
 pub(crate) fn message(queue: &str, ordinal: u32) -> UserMessage {
-    let mut message = super::bridge::message(SOURCE, &format!(r"OS:bridge01\private$\{queue}"), ordinal);
+    let mut message = test_support::bridge::message(SOURCE, &format!(r"OS:bridge01\private$\{queue}"), ordinal);
     message.properties.set_body(Bytes::from(ordinal.to_string()), 8);
     message
 }

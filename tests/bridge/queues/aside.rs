@@ -8,13 +8,13 @@ use connector_api::memory::Treatment;
 use mqbridge::bridge::MoveOrder;
 use mqbridge::mqqb::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
 use mqbridge::net::Clock;
-
-use super::hand::{
+use test_support::machine::Machine;
+use test_support::orders_route::{
     FAILED, ORDERS, arrived, asking, between, classes, message, orders, ordinal, route, send, to, transactional, treat,
 };
-use super::machine::Machine;
-use super::sender::Sender;
-use super::site::{Running, Site};
+use test_support::setup::{Running, Site};
+use test_support::transactional_sender::Sender;
+
 use super::{eventually, pass, until};
 
 const DEAD_LETTERS: &str = r"system$;deadletter";

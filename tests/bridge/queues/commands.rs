@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-
-use super::process::{self, NO_BROKER, Site, mqbridge, route, until};
+use test_support::process::{self, NO_BROKER, Site, mqbridge, route, until};
 
 struct Bridge {
     process: process::Bridge,

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use mqbridge::bridge::{MoveOrder, Record};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
-
-use super::hand::{FAILED, ORDERS, between, message, orders, send};
-use super::site::{Running, Site};
+use test_support::orders_route::{FAILED, ORDERS, between, message, orders, send};
+use test_support::setup::{Running, Site};
 
 const QUEUES: [&str; 4] = [ORDERS, FAILED, r"private$\orders;later", r"system$;deadletter"];
 

@@ -3,11 +3,11 @@
 use connector_api::Address;
 use connector_api::memory::Treatment;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use test_support::machine::Machine;
+use test_support::orders_route::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
+use test_support::setup::Site;
 
-use crate::hand::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
-use crate::machine::Machine;
-use crate::site::Site;
-use crate::{pass, until};
+use super::{pass, until};
 
 const DEAD_LETTERS: &str = "system$;deadletter";
 

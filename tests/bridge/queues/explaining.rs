@@ -12,11 +12,12 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::Clock;
 use mqbridge::store::queues_in;
+use test_support::machine::Machine;
+use test_support::orders_route;
+use test_support::orders_route::send;
+use test_support::setup::Site;
 
-use super::hand::send;
-use super::machine::Machine;
-use super::site::Site;
-use super::{eventually, hand, until};
+use super::{eventually, until};
 
 const PROCESS: &str = "accept_as = [\"bridge01.corp.example\", \"10.1.2.3\"]\ninsecure_nacks = true\n";
 const INVOICES: &str = "e88196fa-168b-4561-b643-cdb98d806033";
@@ -51,7 +52,7 @@ async fn explainer(site: &Site, numbers: &BTreeMap<String, u32>) -> Explainer {
 
 /// The message that the example describes, from a machine that wants to know what becomes of it.
 fn real(site: &Site, name: &FormatName, example: &Example, machine: &Machine, ordinal: u32) -> UserMessage {
-    let now = hand::message(1).user.sent_time;
+    let now = orders_route::message(1).user.sent_time;
     let (machine_of_queue, destination) = match name {
         FormatName::Private { machine, id, .. } => (*machine, QueueField::PrivateOnDestination(*id)),
         name => (site.guid, QueueField::naming(name, site.guid).unwrap()),
@@ -59,7 +60,7 @@ fn real(site: &Site, name: &FormatName, example: &Example, machine: &Machine, or
     let id = MessageId { source: example.machine.unwrap(), ordinal };
     let mut message = UserMessage::new(id, now, machine_of_queue, destination);
     message.delivery = match example.delivery {
-        Some(ExampleDelivery::Transactional) => match hand::transactional(1).delivery {
+        Some(ExampleDelivery::Transactional) => match orders_route::transactional(1).delivery {
             DeliveryMode::Transactional(header) => DeliveryMode::Transactional(TransactionHeader {
                 flags: TransactionHeader::FIRST | TransactionHeader::LAST | 1 << 4,
                 ..header
@@ -293,7 +294,8 @@ async fn queues_of_other_machines_are_led_to_and_found() {
 /// Which message is set aside, which becomes a dead letter, and for which the route waits.
 #[tokio::test]
 async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
-    let site = Site::new("", &[hand::orders("", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"")]);
+    let site =
+        Site::new("", &[orders_route::orders("", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"")]);
     site.know(&[]);
     let explainer = explainer(&site, &BTreeMap::new()).await;
     let name = r"DIRECT=OS:bridge01\private$\orders".parse().unwrap();
@@ -305,7 +307,7 @@ async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
     assert!(said("to.extension_limit").contains("it becomes a dead letter"), "{:?}", element.failures);
 
     let running = site.start().await;
-    let mut long = hand::message(1);
+    let mut long = orders_route::message(1);
     long.properties.extension = vec![7; 2000].into();
     send(&running, [long]).await;
     running.wait_for_depth(r"system$;deadletter", 1).await;

@@ -1,9 +1,9 @@
 //! Copies of what was forwarded.
 
 use connector_api::memory::Treatment;
+use test_support::orders_route::{ORDERS, arrived, between, marked, message, orders, send, treat};
+use test_support::setup::Site;
 
-use super::hand::{ORDERS, arrived, between, marked, message, orders, send, treat};
-use super::site::Site;
 use super::{eventually, until};
 
 const JOURNAL: &str = r"private$\orders;journal";

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use connector_api::memory::Treatment;
 use mqbridge::bridge::{MoveOrder, QueueError};
 use mqbridge::mqqb::wire::{Frame, UserMessage};
+use test_support::machine::Machine;
+use test_support::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
+use test_support::setup::{Site, incoming};
 
-use super::hand::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
-use super::machine::Machine;
-use super::site::{Site, incoming};
 use super::until;
 
 const LATER: &str = r"private$\orders;later";
@@ -210,8 +210,10 @@ async fn what_is_imported_as_a_dead_letter_can_be_replayed() {
 
 #[tokio::test]
 async fn what_makes_no_sense_is_refused_with_a_sentence() {
-    let site =
-        Site::new("", &[orders("", ""), ("back", super::site::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))]);
+    let site = Site::new(
+        "",
+        &[orders("", ""), ("back", test_support::setup::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))],
+    );
     site.system.disconnect("away");
     let running = site.start().await;
     site.system.reconnect();
@@ -254,7 +256,7 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
 async fn what_waits_for_a_machine_goes_to_it_by_another_address_or_becomes_a_dead_letter_and_comes_back() {
     let mut machine = Machine::new("win01");
     let gone = r"DIRECT=OS:gone.invalid\private$\q";
-    let site = Site::new("", &[("back", super::site::route(gone, "", ""))]);
+    let site = Site::new("", &[("back", test_support::setup::route(gone, "", ""))]);
     site.know(&[&machine]);
     let running = site.start().await;
     for number in 0..3 {
@@ -285,7 +287,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
     const DEAD: &str = r"system$;deadletter";
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", super::site::route(&machine.queue("q"), "", ""))]);
+    let site = Site::new("", &[("back", test_support::setup::route(&machine.queue("q"), "", ""))]);
     site.know(&[&machine]);
     let running = site.start().await;
     let from = format!("outgoing:{}", machine.queue("q"));

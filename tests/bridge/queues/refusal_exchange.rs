@@ -5,12 +5,14 @@ use std::time::Duration;
 use connector_api::memory::Treatment;
 use connector_api::{Address, Value};
 use mqbridge::mqqb::wire::{MessageClass, WideText};
+use test_support::machine::Machine;
+use test_support::orders_route::{
+    FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat,
+};
+use test_support::setup::Site;
+use test_support::transactional_sender::Sender;
 
-use crate::hand::{FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat};
-use crate::machine::Machine;
-use crate::sender::Sender;
-use crate::site::Site;
-use crate::until;
+use super::until;
 
 const SETTINGS: [&str; 3] = ["stored", "safe", "confirmed"];
 

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use mqbridge::bridge::{BodyForm, Disclosure};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use mqbridge::net::{Consignment, Lane, Located};
+use test_support::orders_route::{ORDERS, arrived, message, orders};
+use test_support::setup::{Running, Site};
+use test_support::transactional_sender::Sender;
 use tokio::sync::mpsc;
 
-use super::hand::{ORDERS, arrived, message, orders};
-use super::sender::Sender;
-use super::site::{Running, Site};
 use super::until;
 
 const UNREADABLE: &str = r"system$;unreadable";

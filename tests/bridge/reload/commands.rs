@@ -6,8 +6,7 @@ use std::net::TcpStream;
 use std::process::Output;
 
 use serde_json::Value;
-
-use super::process::{Bridge, NO_BROKER, PATIENCE, Site, mqbridge, route, status};
+use test_support::process::{Bridge, NO_BROKER, PATIENCE, Site, mqbridge, route, status};
 
 pub(crate) fn site(process: &str) -> Site {
     let site = Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);

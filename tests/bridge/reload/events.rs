@@ -12,11 +12,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::pki::{AUTHORITY, Pki, Request};
+use test_support::process::{PATIENCE, Site, eventually, mqbridge, route, status};
+use test_support::sender::{deliver, message, message_to};
 
 use super::commands::{count, reload, replace, site, write};
-use super::pki::{AUTHORITY, Pki, Request};
-use super::process::{PATIENCE, Site, eventually, mqbridge, route, status};
-use super::sender::{deliver, message, message_to};
 
 #[test]
 fn each_change_has_its_line() {

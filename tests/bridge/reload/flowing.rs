@@ -9,12 +9,12 @@ use std::time::Duration;
 use connector_api::memory::Treatment;
 use connector_api::{Address, Value};
 use mqbridge::store::Store;
+use test_support::bridge::OPTIONS;
+use test_support::memory_store::Disk;
+use test_support::sender;
+use test_support::wait::{PATIENCE, eventually, pass, until};
 use tokio::sync::oneshot;
 
-use super::bridge::OPTIONS;
-use super::media::Disk;
-use super::patience::{PATIENCE, eventually, pass, until};
-use super::sender;
 use super::site::{Running, Site, ordinal, send};
 
 /// All that is to come has come.

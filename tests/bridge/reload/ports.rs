@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::mqqb::wire::Ping;
+use test_support::process;
+use test_support::sender;
+use test_support::wait::{PATIENCE, pass, until};
 use testkit::PortBlock;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::patience::{PATIENCE, pass, until};
-use crate::site::{Running, Site, send};
-use crate::{process, sender};
+use super::site::{Running, Site, send};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
 const PLACE: &str = "[on_failure]\nrefused = \"exchange:refused\"";

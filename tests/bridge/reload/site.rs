@@ -12,11 +12,11 @@ use mqbridge::config::{Contents, InForce, Problem};
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::Dialed;
 use mqbridge::store::Store;
+use test_support::bridge;
+use test_support::sender;
+use test_support::wait::PATIENCE;
 
-use super::bridge;
 use super::gate::{Gate, Gated};
-use super::patience::PATIENCE;
-use super::sender;
 
 pub(crate) struct Site {
     directory: tempfile::TempDir,

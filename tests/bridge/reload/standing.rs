@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use test_support::sender;
+use test_support::wait::{eventually, until};
 use tokio::sync::Barrier;
 
-use super::patience::{eventually, until};
-use super::sender;
 use super::site::{Site, send};
 
 /// A queue keeps what is in it, whoever sends it on.

@@ -8,17 +8,17 @@ use connector_api::memory::Treatment;
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText,
 };
+use test_support::machine::Machine;
+use test_support::relay::relay;
+use test_support::setup::{Running, Site, incoming, inward, route};
 
-use super::machine::Machine;
-use super::relay::relay;
-use super::site::{Running, Site, incoming, inward, route};
 use super::{body, eventually, until};
 
 const EVERYTHING: u8 = 0x0F;
 
 /// A message of another machine for a direct name.
 pub(crate) fn message(direct: &str, ordinal: u32) -> UserMessage {
-    let mut message = super::bridge::message(Guid::from_random([9; 16]), direct, ordinal);
+    let mut message = test_support::bridge::message(Guid::from_random([9; 16]), direct, ordinal);
     message.properties.label = Some(WideText::from_text("label"));
     message.properties.app_specific = 77;
     message.properties.set_body(Bytes::from(format!("body {ordinal}")), 8);
@@ -38,7 +38,7 @@ pub(crate) async fn send(address: SocketAddr, messages: &[UserMessage]) {
 }
 
 pub(crate) async fn send_as(sender: Guid, address: SocketAddr, messages: &[UserMessage]) {
-    super::bridge::send_as(sender, address, messages.iter().cloned()).await;
+    test_support::bridge::send_as(sender, address, messages.iter().cloned()).await;
 }
 
 fn classes(messages: &[UserMessage]) -> Vec<MessageClass> {

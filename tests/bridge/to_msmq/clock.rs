@@ -6,11 +6,11 @@ use std::time::Duration;
 use connector_api::Incoming;
 use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, incoming, route};
 use tokio::time::Instant;
 
 use super::acknowledgments::send_as;
-use super::machine::Machine;
-use super::site::{Running, Site, incoming, route};
 use super::transactional::{final_ack, header, order_ack, put, site};
 use super::{body, eventually, pass, until};
 

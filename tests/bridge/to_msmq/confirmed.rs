@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mqbridge::mqqb::wire::MessageClass;
+use test_support::setup::Running;
 
 use super::acknowledgments::send_as;
-use super::site::Running;
 use super::transactional::{final_ack, order_ack, put};
 use super::{leading_away, leading_to, pass, until};
 

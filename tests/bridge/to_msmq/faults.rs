@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use connector_api::Incoming;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming, route};
 
-use super::machine::Machine;
-use super::site::{Site, incoming, route};
 use super::{PATIENCE, body, eventually, leading_away, leading_to, until};
 
 /// The bodies in the order in which they came first.

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use connector_api::{Headers, Incoming, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming, inward, route};
 
-use super::machine::Machine;
-use super::site::{Site, incoming, inward, route};
 use super::{body, eventually, leading_to, until};
 
 fn with_headers(headers: impl IntoIterator<Item = (&'static str, Value)>) -> Incoming {

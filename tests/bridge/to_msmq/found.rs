@@ -2,12 +2,12 @@
 
 use connector_api::Incoming;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use test_support::machine::Machine;
+use test_support::relay::relay;
+use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::thread_log;
 
 use super::acknowledgments::{message, send_as};
-use super::log;
-use super::machine::Machine;
-use super::relay::relay;
-use super::site::{Running, Site, incoming, inward, route};
 use super::transactional::{final_ack, order_ack, put, site};
 use super::{body, until};
 
@@ -42,7 +42,7 @@ async fn a_reply_finds_a_machine_that_is_in_no_directory_and_has_no_session() {
 /// ... and that it has another address is said when it first sends something from there.
 #[tokio::test]
 async fn a_machine_that_has_moved_is_in_the_log_once() {
-    log::install();
+    thread_log::install();
     let site = Site::new("", &[("in", inward("orders", "x", ""))]);
     let mut bridge = site.start().await;
     let machine = Machine::new("moving");
@@ -50,7 +50,7 @@ async fn a_machine_that_has_moved_is_in_the_log_once() {
         let address = relay([127, 0, 0, host], bridge.address).await;
         send_as(machine.guid, address, &[1, 2].map(|ordinal| message(r"OS:bridge01\private$\orders", ordinal))).await;
         until("its session is over", || bridge.report().sessions.is_empty()).await;
-        let lines = log::take_lines("machine_moved");
+        let lines = thread_log::take_lines("machine_moved");
         assert_eq!(lines.len(), moves, "{host}: {lines:?}");
         assert!(lines.iter().all(|line| line.contains("previous=127.0.0.6") && line.contains("peer=127.0.0.7:")));
         bridge.crash().await;

@@ -1,14 +1,8 @@
 //! What holds for whatever stands in an extension.
 
-#[path = "../support/corpus.rs"]
-mod corpus;
-#[path = "../../fuzz/src/frameworks.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracle;
-
 use proptest::prelude::*;
-
-use self::oracle::frameworks;
+use test_support::corpus;
+use test_support::oracles::frameworks::frameworks;
 
 #[test]
 fn the_corpus_does_no_harm() {

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::acknowledgments::{message, send};
-use super::machine::Machine;
-use super::site::{Running, Site, incoming, inward, route};
-use super::{body, eventually, pass, until};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use mqbridge::store::{Medium, Store, StoreOptions};
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, incoming, inward, route};
+
+use super::acknowledgments::{message, send};
+use super::{body, eventually, pass, until};
 
 const ORDERS: &str = r"OS:bridge01\private$\orders";
 

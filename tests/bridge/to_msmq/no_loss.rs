@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use connector_api::{Incoming, Value};
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming, route};
 
 use super::acknowledgments::send_as;
-use super::machine::Machine;
-use super::site::{Site, incoming, route};
 use super::transactional::{depth, final_ack, order_ack, put};
 use super::{body, leading_away, leading_to, until};
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use connector_api::Incoming;
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming, route};
+use test_support::thread_log;
 
-use super::machine::Machine;
-use super::site::{Site, incoming, route};
-use super::{body, eventually, leading_away, log, pass, until};
+use super::{body, eventually, leading_away, pass, until};
 
 /// RabbitMQ drops a message of a quorum queue that has come back twenty times. So what there is no room for goes back once, and
 /// nothing is taken until there is room.
@@ -40,7 +41,7 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
 
 #[tokio::test]
 async fn deliveries_that_a_blocked_route_cannot_hold_come_again_in_order() {
-    log::install();
+    thread_log::install();
     let (mut machine, site, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
     let large = "x".repeat(2_000_000);
     for number in 0..24 {
@@ -54,6 +55,6 @@ async fn deliveries_that_a_blocked_route_cannot_hold_come_again_in_order() {
     machine.switch_on().await;
     let arrived: Vec<u32> = machine.wait_for(24).await.iter().map(|it| body(it)[..2].parse().unwrap()).collect();
     assert_eq!(arrived, (0..24).collect::<Vec<_>>());
-    assert!(!log::take_lines("deliveries_returned").is_empty());
+    assert!(!thread_log::take_lines("deliveries_returned").is_empty());
     bridge.bridge.stop().await.unwrap();
 }

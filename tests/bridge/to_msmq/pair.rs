@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::{Body, Incoming, Message, Value};
+use test_support::setup::{Running, Site, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use super::site::{Running, Site, incoming, inward, route};
 use super::{eventually, until};
 
 /// A line between two machines that can be cut.

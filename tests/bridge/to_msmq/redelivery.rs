@@ -3,11 +3,13 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming};
+use test_support::thread_log;
+
 use super::acknowledgments::send_as;
-use super::machine::Machine;
-use super::site::{Site, incoming};
 use super::transactional::{depth, header, order_ack, site};
-use super::{body, leading_to, log, until};
+use super::{body, leading_to, until};
 
 fn put(site: &Site, numbers: Range<u32>) {
     numbers.for_each(|number| site.system.put("out", incoming(&number.to_string())));
@@ -82,7 +84,7 @@ async fn a_stop_waits_for_an_order_acknowledgment_that_comes_through_the_port() 
 
 #[tokio::test]
 async fn after_a_crash_messages_that_another_bridge_has_taken_are_not_sent() {
-    log::install();
+    thread_log::install();
     let (mut machine, site) = site("takeover", "", "").await;
     machine.switch_off().await;
     let bridge = site.start().await;
@@ -97,6 +99,7 @@ async fn after_a_crash_messages_that_another_bridge_has_taken_are_not_sent() {
     machine.wait_for(1).await;
     assert_eq!(accepted(&machine), [5]);
     until("they are discarded", || depth(&bridge, "outgoing:") == 1).await;
-    until("that is logged", || log::take_lines("copies_discarded").iter().any(|line| line.contains("takeover"))).await;
+    until("that is logged", || thread_log::take_lines("copies_discarded").iter().any(|line| line.contains("takeover")))
+        .await;
     bridge.crash().await;
 }

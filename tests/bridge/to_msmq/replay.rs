@@ -2,9 +2,9 @@
 
 use mqbridge::bridge::{MoveOrder, Tally};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
+use test_support::setup::Running;
 
 use super::acknowledgments::send_as;
-use super::site::Running;
 use super::transactional::{depth, final_ack, header, order_ack, put, site};
 use super::{body, leading_away, until};
 

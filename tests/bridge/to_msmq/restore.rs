@@ -5,18 +5,19 @@ use std::fs;
 use std::ops::Range;
 
 use connector_api::Incoming;
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::setup::{Running, Site, incoming, route};
+use test_support::thread_log;
 
-use super::receiver::{DESTINATION, OrderAcks, Receiver};
-use super::site::{Running, Site, incoming, route};
 use super::transactional::depth;
-use super::{log, until};
+use super::until;
 
 const STORE: &str = "store.redb";
 const STATE: [&str; 2] = [STORE, "store.watermark"];
 
 /// How often each of these events was logged since the last call.
 fn logged<const N: usize>(events: [&str; N]) -> [usize; N] {
-    let lines = log::take_lines("");
+    let lines = thread_log::take_lines("");
     events.map(|event| lines.iter().filter(|line| line.contains(event)).count())
 }
 
@@ -28,7 +29,7 @@ struct Rig {
 
 impl Rig {
     fn new(delivery: &str, settle_after: &str) -> Self {
-        log::install();
+        thread_log::install();
         let to = format!("delivery = \"{delivery}\"\ndead_letter = false");
         let back = route(DESTINATION, &format!("settle_after = \"{settle_after}\""), &to);
         let (site, windows) =
@@ -184,7 +185,7 @@ async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
 #[tokio::test]
 async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
     let (machine, site) = super::transactional::site("resumed", "", "").await;
-    log::install();
+    thread_log::install();
     let bridge = site.start().await;
     super::transactional::put(&site, 0..1);
     let before = machine.wait_for(1).await.remove(0);
@@ -203,7 +204,7 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
 async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_are_not() {
     for is_restored in [false, true] {
         let mut rig = Rig::new("recoverable", "20m");
-        fs::write(rig.site.path().join("routes/in.toml"), super::site::inward("orders", "orders", "")).unwrap();
+        fs::write(rig.site.path().join("routes/in.toml"), test_support::setup::inward("orders", "orders", "")).unwrap();
         rig.site.system.disconnect("away");
         let bridge = rig.site.start().await;
         let order = super::acknowledgments::message(r"OS:bridge01\private$\orders", 1);
@@ -216,7 +217,7 @@ async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_
         }
         rig.site.system.reconnect();
         let bridge = rig.site.start().await;
-        let arrived = super::bridge::arrived(&rig.site.system, 1).await;
+        let arrived = test_support::bridge::arrived(&rig.site.system, 1).await;
         assert_eq!(arrived[0].headers.get("msmq-redelivered") == Some(&connector_api::Value::Bool(true)), is_restored);
         bridge.bridge.stop().await.unwrap();
     }

@@ -2,8 +2,8 @@
 
 use mqbridge::admin::commands::run_send;
 use mqbridge::cli::{self, Command, Exit, Surroundings};
+use test_support::setup::{Running, Site, inward};
 
-use super::site::{Running, Site, inward};
 use super::until;
 
 /// Runs `mqbridge send` with these arguments: how it ends, and what it says.

@@ -1,11 +1,11 @@
 //! How long a message from RabbitMQ may take to be read in MSMQ.
 
 use connector_api::Incoming;
+use test_support::machine::Machine;
+use test_support::setup::{Site, incoming, route};
 
 use super::body;
 use super::eventually;
-use super::machine::Machine;
-use super::site::{Site, incoming, route};
 
 const EXPIRATION: u64 = 90_000;
 

@@ -9,10 +9,10 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
     UserMessage, WideText,
 };
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, incoming, route};
 
 use super::acknowledgments::send_as;
-use super::machine::Machine;
-use super::site::{Running, Site, incoming, route};
 use super::{body, eventually, pass, until};
 
 const POSITIVE: MessageClass = MessageClass::ACK_RECEIVE;

@@ -2,9 +2,9 @@
 
 use connector_api::{Incoming, Value};
 use mqbridge::mqqb::wire::{MessageId, UserMessage};
+use test_support::setup::{Site, incoming, inward};
 
 use super::acknowledgments::{message, send};
-use super::site::{Site, incoming, inward};
 use super::{body, eventually, leading_to};
 
 const SOURCE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";

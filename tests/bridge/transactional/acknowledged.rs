@@ -5,10 +5,10 @@ use mqbridge::mqqb::wire::{
     BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TxSequenceId,
     UserMessage,
 };
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, inward};
+use test_support::transactional_sender::{SEQUENCE, Sender, final_body, order_body};
 
-use super::machine::Machine;
-use super::sender::{SEQUENCE, Sender, final_body, order_body};
-use super::site::{Running, Site, inward};
 use super::until;
 
 pub(crate) const QUEUE: &str = r"OS:bridge01\private$\orders";

@@ -1,9 +1,9 @@
 //! What senders are told only when they ask for it, and where.
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, QueueField, TransactionHeader, UserHeader, UserMessage};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{arrived, called, numbers, read, site};
-use super::sender::Sender;
 
 /// A message that does not ask for final acknowledgments, unless by these flags.
 fn quiet(sender: &Sender, number: u32, flags: u32) -> UserMessage {

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use test_support::transactional_sender::Sender;
+
 use super::acknowledged::{QUEUE, arrived, called, numbers, read};
-use super::sender::Sender;
 use super::until;
 
 const LAST: u32 = 600;

@@ -10,10 +10,10 @@ use mqbridge::mqqb::wire::{
     AckRequest, BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserKind,
     UserMessage,
 };
+use test_support::setup::{Running, Site, inward};
+use test_support::transactional_sender::{Sender, final_body};
 
 use super::acknowledged::QUEUE;
-use super::sender::{Sender, final_body};
-use super::site::{Running, Site, inward};
 use super::{eventually, until};
 
 /// What brings a class about.

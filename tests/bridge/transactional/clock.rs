@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
 use mqbridge::net::Clock;
+use test_support::setup::{Site, inward};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, arrived, numbers, read};
-use super::sender::Sender;
-use super::site::{Site, inward};
 use super::until;
 
 const DAY: i64 = 86_400;

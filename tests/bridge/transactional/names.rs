@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use mqbridge::bridge::Renewal;
 use mqbridge::mqqb::wire::Guid;
+use test_support::setup::{Running, Site};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
-use super::sender::Sender;
-use super::site::{Running, Site};
 use super::until;
 
 /// As the process does when it reads its configuration anew.

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
-use super::sender::Sender;
 use super::{eventually, until};
 
 /// Whether or not Windows would send the administration acknowledgment: final ones are never held back.

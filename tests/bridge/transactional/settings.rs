@@ -9,13 +9,14 @@ use connector_api::memory::Treatment;
 use mqbridge::bridge::{MoveOrder, Renewal};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use mqbridge::store::Store;
+use test_support::bridge;
+use test_support::machine::Machine;
+use test_support::setup::{Running, Site, inward};
+use test_support::transactional_sender::Sender;
+use test_support::wait::pass;
 
 use super::acknowledged::{arrived, numbers, read};
-use super::machine::Machine;
-use super::patience::pass;
-use super::sender::Sender;
-use super::site::{Running, Site, inward};
-use super::{bridge, until};
+use super::until;
 
 struct Scene {
     site: Site,

@@ -1,9 +1,9 @@
 //! Sequences and acknowledgments outlive the bridge, its sessions and its senders.
 
 use mqbridge::mqqb::wire::{FormatName, QueueField};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
-use super::sender::Sender;
 use super::{eventually, until};
 
 #[tokio::test]

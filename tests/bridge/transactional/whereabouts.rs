@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
+use test_support::relay::relay;
+use test_support::setup::{Running, Site};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, called, read, site};
-use super::relay::relay;
-use super::sender::Sender;
-use super::site::{Running, Site};
 use super::until;
 
 /// The directory knows only an address where nobody answers.

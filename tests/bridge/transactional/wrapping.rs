@@ -3,9 +3,9 @@
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageId};
 use mqbridge::net::{Clock, dial};
+use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, site};
-use super::sender::Sender;
 use super::until;
 
 /// Enough that both counters wrap twice: each message counts, and those that are recoverable count again.

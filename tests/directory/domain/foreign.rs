@@ -1,12 +1,12 @@
 //! Foreign computers in the domain: registered with their own keys, and served under the GUIDs that the domain chose.
 
 use mqbridge::directory::published::read_public_keys;
+use test_support::process::{Bridge, mqbridge, until};
+use test_support::vectors::key;
 use testkit::Domain;
 
-use crate::machine::{Machine, object_guid, value};
-use crate::process::{Bridge, mqbridge, until};
-use crate::security::key;
-use crate::world::{domain, somebody_signs};
+use super::machine::{Machine, object_guid, value};
+use super::world::{domain, somebody_signs};
 
 /// A bridge `NAME` with the foreign computers `NAME-a` and `NAME-b`. All three have a public queue `orders`.
 fn bridge_with_two_computers(domain: &Domain, name: &str) -> Machine {

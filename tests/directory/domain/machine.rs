@@ -5,9 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::mqqb::wire::Guid;
+use test_support::process::{Bridge, mqbridge, until};
 use testkit::Domain;
-
-use crate::process::{Bridge, mqbridge, until};
 
 /// A bridge with a directory of its own.
 pub(crate) struct Machine {
@@ -113,14 +112,6 @@ impl Machine {
 
     pub(crate) fn state(&self) -> PathBuf {
         self.path("state")
-    }
-}
-
-impl Bridge {
-    /// SIGHUP, until the keys are read.
-    pub(crate) fn reload(&self) {
-        self.signal("HUP");
-        self.wait_for(|line| line.to_string().contains("keys_reloaded"));
     }
 }
 

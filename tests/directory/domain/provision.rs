@@ -7,7 +7,7 @@ use std::time::Duration;
 use mqbridge::directory::digest;
 use testkit::{Domain, PrivateDomain, left_out};
 
-use crate::world::{base64, domain, escaped};
+use super::world::{base64, domain, escaped};
 
 #[test]
 fn a_user_is_found_by_the_digest_of_a_registered_certificate() {

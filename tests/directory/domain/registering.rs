@@ -13,8 +13,8 @@ use mqbridge::security::Groups;
 use mqbridge::store::{Store, StoreOptions};
 use testkit::Domain;
 
-use crate::machine::{Machine, fixture, object_guid, value};
-use crate::world::{base64, domain, hexadecimal, somebody_signs};
+use super::machine::{Machine, fixture, object_guid, value};
+use super::world::{base64, domain, hexadecimal, somebody_signs};
 
 fn assert_contains(text: &str, words: &[&str]) {
     for word in words {
@@ -211,7 +211,7 @@ fn the_guid_is_not_adopted_while_a_message_waits() {
     let store = open();
     let queue = store.queue("orders").unwrap();
     let (told, outcome) = std::sync::mpsc::sync_channel(1);
-    let message = crate::world::message(queue);
+    let message = super::world::message(queue);
     store.submit(message, move |result| drop(told.send(result)));
     outcome.recv().unwrap().unwrap();
     // The store is the bridge's while it runs.
@@ -415,7 +415,8 @@ fn a_key_that_the_running_bridge_has_not_read_is_no_key() {
     assert_contains(&verified.out, &[&format!("NO  encrypt with AES: no: {sighup}")]);
     assert!(!verified.out.contains("ok  encrypt"), "{}", verified.out);
 
-    bridge.reload();
+    bridge.signal("HUP");
+    bridge.wait_for_event("keys_reloaded");
     let verified = machine.verify();
     assert_eq!(verified.code, Some(0), "{}", verified.out);
     assert_contains(&verified.out, &["ok  encrypt with AES: yes"]);

@@ -19,13 +19,13 @@ use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{
     Certificate, Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
 };
+use test_support::bridge::{self, Running};
+use test_support::vectors::{key, message};
+use test_support::wait::{PATIENCE, until};
 use testkit::{Domain, PrivateDomain, left_out};
 
-use crate::bridge::{self, Running};
-use crate::machine::{Machine, fixture, object_guid, value};
-use crate::patience::{PATIENCE, until};
-use crate::security::{key, message};
-use crate::world::{base64, domain};
+use super::machine::{Machine, fixture, object_guid, value};
+use super::world::{base64, domain};
 
 const SECRET: &[u8] = b"<order id=\"17\"/>";
 
@@ -69,7 +69,7 @@ impl Sender {
         let hash = HashAlgorithm::Sha256;
         let signer = Signer { key: &key, certificate: &self.certificate, hash, form: SignatureForm::Property };
         signer.sign(&mut message, SignatureVersion::V2, &mut rand::rng()).unwrap();
-        let receiver = crate::security::key("qm-local-2048");
+        let receiver = test_support::vectors::key("qm-local-2048");
         let sealing = SealingKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
         sealing.seal(&mut message).unwrap();
         message
@@ -126,7 +126,7 @@ impl Site {
         let parts = Parts {
             guid,
             connectors: BTreeMap::from([("rabbit".to_owned(), connector)]),
-            keyring: crate::security::keyring(),
+            keyring: test_support::vectors::keyring(),
             directory: Some(Arc::new(directory)),
             clock,
             ..bridge::parts(&home, &system, bridge::store(&home).await)

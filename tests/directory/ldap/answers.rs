@@ -10,9 +10,9 @@ use mqbridge::mqqb::wire::{Guid, SenderId};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
 
-use crate::ber::{self, entry};
-use crate::server::{Answer, FakeServer};
-use crate::world::{
+use super::ber::{self, entry};
+use super::server::{Answer, FakeServer};
+use super::world::{
     ALICE_DN, MANAGER_DN, QUEUE_DN, WIN01_DN, administrators, alice, but, certificate, config, descriptor, domain, key,
     keys, manager, orders, path, pki, queue, queue_that_takes, search_of_domain, senders, user, win01,
 };

@@ -14,12 +14,12 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use test_support::bridge::{self, Running};
+use test_support::wait::until;
 
-use crate::ber::entry;
-use crate::in_process::{self, Running};
-use crate::patience::until;
-use crate::server::{Answer, FakeServer};
-use crate::world::{alice, but, domain, senders};
+use super::ber::entry;
+use super::server::{Answer, FakeServer};
+use super::world::{alice, but, domain, senders};
 
 pub(crate) struct Site {
     pub(crate) system: MemorySystem,
@@ -41,7 +41,7 @@ impl Site {
         let home = tempfile::tempdir().unwrap();
         let directory = "[directory]\nkind = \"ldap\"\nuris = [\"ldaps://dc1.corp.example\"]\nbase_dn = \"DC=corp,DC=example\"\n\
                     bind_dn = \"mqbridge@corp.example\"\nbind_password_file = \"password\"\n";
-        in_process::configure(home.path(), "win01", 0, directory, &[&[("orders", route(""))], routes].concat());
+        bridge::configure(home.path(), "win01", 0, directory, &[&[("orders", route(""))], routes].concat());
         Self::run(server, home, MemorySystem::new()).await
     }
 
@@ -49,11 +49,11 @@ impl Site {
         let behind = server.directory();
         let cache = CachedDirectory::new(Arc::new(behind.clone()), Duration::from_mins(20), Clock::start());
         let parts = Parts {
-            guid: crate::world::win01(),
+            guid: super::world::win01(),
             directory: Some(Arc::new(cache.clone())),
-            ..in_process::parts(home.path(), &system, in_process::store(home.path()).await)
+            ..bridge::parts(home.path(), &system, bridge::store(home.path()).await)
         };
-        let Running { bridge, address } = in_process::start(parts).await;
+        let Running { bridge, address } = bridge::start(parts).await;
         Self { system, bridge, address, behind, cache, home }
     }
 
@@ -79,7 +79,7 @@ impl Site {
 
     pub(crate) async fn send_messages(&self, messages: &[UserMessage]) -> Result<(), DialError> {
         let packets = messages.iter().map(|message| (message.to_packet().unwrap(), true));
-        in_process::send_packets(source(), self.address, packets).await
+        bridge::send_packets(source(), self.address, packets).await
     }
 
     /// What SIGHUP does.
@@ -151,7 +151,7 @@ async fn a_user_with_damaged_certificates_holds_nobody_up() {
         let wire = sid.as_wire();
         let is_asked_for = search.filter.windows(wire.len()).any(|window| window == &wire[..]);
         (search.wants("mSMQSignCertificates") && is_asked_for)
-            .then(|| Answer::Entries(vec![crate::world::user(DN, &sid, &[1])]))
+            .then(|| Answer::Entries(vec![super::world::user(DN, &sid, &[1])]))
     }));
     let site = Site::start(&server).await;
     // Unsigned she is who she says she is, as far as the list of the queue goes: certificates are not asked for.
@@ -190,9 +190,9 @@ async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_
     site.send_all(&both).await.unwrap();
     assert_eq!((site.taken().await, server.searches()), (21, searches));
     // Another list there is another list here, as soon as it is asked for anew.
-    let other = crate::world::descriptor(&stranger);
+    let other = super::world::descriptor(&stranger);
     server.say(but(move |search| {
-        search.is_about("mSMQQueue").then(|| Answer::Entries(vec![crate::world::queue(&other)]))
+        search.is_about("mSMQQueue").then(|| Answer::Entries(vec![super::world::queue(&other)]))
     }));
     site.forget().await;
     site.send(200, &alice).await.unwrap();

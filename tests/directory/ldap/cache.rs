@@ -15,7 +15,7 @@ use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::net::Clock;
 use tokio::time::{advance, sleep};
 
-use crate::world::{alice, path, senders, win01};
+use super::world::{alice, path, senders, win01};
 
 const LIFETIME: Duration = Duration::from_mins(20);
 

@@ -4,10 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
-use crate::json_table;
-use crate::process::{Bridge, mqbridge};
-use crate::server::{Answer, FakeServer};
-use crate::world::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
+use test_support::json_docs;
+use test_support::process::{Bridge, mqbridge};
+
+use super::server::{Answer, FakeServer};
+use super::world::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
 
 pub(crate) struct Site(pub(crate) tempfile::TempDir);
 
@@ -64,9 +65,9 @@ impl Site {
 pub(crate) fn counted() -> FakeServer {
     FakeServer::new(but(|search| {
         if search.base == BASE && search.wants("objectClass") {
-            return Some(Answer::Entries(vec![crate::ber::entry(BASE, &[])]));
+            return Some(Answer::Entries(vec![super::ber::entry(BASE, &[])]));
         }
-        let entry = || crate::ber::entry("CN=x,DC=corp,DC=example", &[]);
+        let entry = || super::ber::entry("CN=x,DC=corp,DC=example", &[]);
         search.wants("1.1").then(|| Answer::Entries(vec![entry(), entry()]))
     }))
 }
@@ -103,15 +104,15 @@ fn what_is_said_in_json_is_what_the_document_says() {
         assert_eq!(code, expected, "{arguments:?}: {err}");
         serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {out}"))
     };
-    json_table::compare("directory check", "Active Directory", &json(&["directory", "check"], 0));
-    json_table::compare("directory show", "Active Directory", &json(&["directory", "show"], 0));
+    json_docs::compare("directory check", "Active Directory", &json(&["directory", "check"], 0));
+    json_docs::compare("directory show", "Active Directory", &json(&["directory", "show"], 0));
     // Nothing is registered: another one has the object.
     assert_eq!(site.run(&["init"]).0, 0);
     let registered = json(&["directory", "register", "--apply"], 1);
-    json_table::compare("directory register", "", &registered);
+    json_docs::compare("directory register", "", &registered);
     assert_eq!(registered["done"], false);
     let verified = json(&["directory", "verify"], 1);
-    json_table::compare("directory verify", "", &verified);
+    json_docs::compare("directory verify", "", &verified);
     assert_eq!(verified["good"], false);
     assert!(verified["findings"].as_array().unwrap().iter().any(|finding| finding["good"] == false), "{verified}");
 }
@@ -141,7 +142,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     server.say(but(|search| {
         search.is_about("computer").then(|| Answer::Entries(Vec::new())).or_else(|| {
             (search.base == BASE && (search.wants("objectClass") || search.wants("1.1")))
-                .then(|| Answer::Entries(vec![crate::ber::entry(BASE, &[])]))
+                .then(|| Answer::Entries(vec![super::ber::entry(BASE, &[])]))
         })
     }));
     let (code, text) = site.run(&["directory", "check"]);

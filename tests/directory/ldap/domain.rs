@@ -16,7 +16,7 @@ use mqbridge::net::Clock;
 use mqbridge::security::Groups;
 use testkit::{Domain, SharedDomain, left_out};
 
-use crate::world::{certificate, descriptor, key, keys, path};
+use super::world::{certificate, descriptor, key, keys, path};
 
 /// An account that nobody has given any rights.
 const READER: &str = "ldapreader";
@@ -297,7 +297,7 @@ async fn start_tls_leads_to_the_same_answers() {
     assert!(reason.contains("invalidCredentials"), "{reason}");
     // Whose certificate is from elsewhere is not asked.
     let mut stranger = config(domain, &domain.plain_uri());
-    stranger.ca_file = Some(crate::world::pki().path("root"));
+    stranger.ca_file = Some(super::world::pki().path("root"));
     let reason = LdapDirectory::new(stranger, Clock::start()).user_by_sid(&sid).await.unwrap_err().reason;
     assert!(reason.contains("UnknownIssuer"), "{reason}");
 }

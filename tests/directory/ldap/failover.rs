@@ -6,10 +6,10 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
+use test_support::wait::{PATIENCE, pass};
 
-use crate::patience::{PATIENCE, pass};
-use crate::server::{Answer, FakeServer, directory};
-use crate::world::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
+use super::server::{Answer, FakeServer, directory};
+use super::world::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
 
 async fn is_found(directory: &LdapDirectory) -> bool {
     directory.user_by_sid(&alice()).await.unwrap().is_some()

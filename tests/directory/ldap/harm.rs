@@ -6,9 +6,9 @@ use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
 
-use crate::ber::{self, element, entry};
-use crate::server::{Answer, Asked, FakeServer, Searched, directory};
-use crate::world::{ALICE_DN, alice, but, config, domain, pki};
+use super::ber::{self, element, entry};
+use super::server::{Answer, Asked, FakeServer, Searched, directory};
+use super::world::{ALICE_DN, alice, but, config, domain, pki};
 
 const TOO_DEEP: &str = "more than 32 elements within one another";
 

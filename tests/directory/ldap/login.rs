@@ -8,8 +8,8 @@ use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
 
-use crate::server::{Answer, Asked, FakeServer};
-use crate::world::{alice, config, domain, pki};
+use super::server::{Answer, Asked, FakeServer};
+use super::world::{alice, config, domain, pki};
 
 async fn failure(config: LdapConfig) -> String {
     let Unavailable { reason } =

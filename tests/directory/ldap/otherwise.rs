@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use mqbridge::directory::ldap::Account;
 use mqbridge::mqqb::wire::Guid;
+use test_support::process::{Bridge, mqbridge, until};
 
-use crate::ber::entry;
-use crate::commands::{Site, counted};
-use crate::process::{Bridge, mqbridge, until};
-use crate::server::{Answer, FakeServer, Searched};
-use crate::world::{BASE, PASSWORD, WIN01_DN, alice, but, descriptor, orders, queue_that_takes, senders, win01};
+use super::ber::entry;
+use super::commands::{Site, counted};
+use super::server::{Answer, FakeServer, Searched};
+use super::world::{BASE, PASSWORD, WIN01_DN, alice, but, descriptor, orders, queue_that_takes, senders, win01};
 
 impl Site {
     fn route(&self, name: &str, from: &str) {
@@ -275,14 +275,6 @@ fn registering_tries_a_refused_login_at_no_other_server() {
     let (code, text) = site.run(&["directory", "register", "--apply"]);
     assert!(code == 1 && text.contains("invalidCredentials"), "{code}: {text}");
     assert_eq!((first.logins(), second.logins()), (1, 0));
-}
-
-impl Bridge {
-    /// The first line, from now or from before, with this event that has all of these words.
-    fn wait_for_words(&self, event: &str, words: &[&str]) -> serde_json::Value {
-        let has_words = |text: String| words.iter().all(|word| text.contains(word));
-        self.wait_for_count(1, |line| line["event"] == event && has_words(line.to_string())).remove(0)
-    }
 }
 
 #[test]

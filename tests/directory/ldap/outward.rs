@@ -8,13 +8,13 @@ use connector_api::{Address, Incoming};
 use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::write_public_keys;
 use mqbridge::mqqb::wire::Guid;
+use test_support::machine::Machine;
 use testkit::left_out;
 
-use crate::ber::entry;
-use crate::bridge::Site;
-use crate::machine::Machine;
-use crate::server::{Answer, FakeServer, Searched};
-use crate::world::{BASE, but, descriptor, key, senders};
+use super::ber::entry;
+use super::bridge::Site;
+use super::server::{Answer, FakeServer, Searched};
+use super::world::{BASE, but, descriptor, key, senders};
 
 /// A loopback address of this process's own; in a domain nobody has another port than 1801.
 fn address() -> SocketAddr {

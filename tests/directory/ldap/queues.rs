@@ -8,9 +8,9 @@ use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 
-use crate::bridge::{Site, message, message_to, route};
-use crate::server::{Answer, Asked, FakeServer};
-use crate::world::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
+use super::bridge::{Site, message, message_to, route};
+use super::server::{Answer, Asked, FakeServer};
+use super::world::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
 
 fn public(guid: Guid, number: u32) -> UserMessage {
     message_to(&format!("PUBLIC={guid}"), number, &alice())
@@ -54,7 +54,7 @@ async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
     let public = format!("PUBLIC={:X}", orders());
     assert!(names(&site).contains(&public), "{}", names(&site));
     // The one by which senders have known it until now, too.
-    let before = Guid::derived(crate::world::win01(), "orders");
+    let before = Guid::derived(super::world::win01(), "orders");
     site.send_messages(&[message_to(&format!("PUBLIC={before}"), 3, &alice()), stranger]).await.unwrap();
     assert_eq!(site.taken().await, 2);
 

@@ -7,12 +7,12 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::Directory as _;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::net::Clock;
+use test_support::process::{mqbridge, until};
+use test_support::projected_volume::Projected;
 
-use crate::commands::{Site, counted};
-use crate::process::{mqbridge, until};
-use crate::projected::Projected;
-use crate::server::FakeServer;
-use crate::world::{PASSWORD, alice, config, domain, pki};
+use super::commands::{Site, counted};
+use super::server::FakeServer;
+use super::world::{PASSWORD, alice, config, domain, pki};
 
 #[tokio::test]
 async fn the_previous_password_is_used_while_the_file_is_unusable() {

@@ -12,9 +12,9 @@ use mqbridge::net::Clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use test_support::pki::Pki;
 
-use crate::ber;
-use crate::pki::Pki;
+use super::ber;
 
 /// What was asked.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl FakeServer {
 /// A directory that asks these servers.
 pub(crate) fn directory(servers: &[&FakeServer]) -> LdapDirectory {
     let uris = servers.iter().map(|server| server.uri()).collect();
-    LdapDirectory::new(crate::world::config(uris, &crate::world::pki().path("root")), Clock::start())
+    LdapDirectory::new(super::world::config(uris, &super::world::pki().path("root")), Clock::start())
 }
 
 impl Drop for FakeServer {
@@ -292,9 +292,9 @@ fn read(message: &[u8]) -> Option<(Vec<u8>, Asked)> {
 }
 
 fn tls(certificate: &str) -> Arc<ServerConfig> {
-    let pki = crate::world::pki();
+    let pki = super::world::pki();
     let certificate = CertificateDer::from_pem_slice(&pki.pem(certificate)).unwrap();
-    let key = format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), crate::pki::LEAF.key);
+    let key = format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), test_support::pki::LEAF.key);
     let key = PrivateKeyDer::from_pem_slice(&std::fs::read(key).unwrap()).unwrap();
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
@@ -303,7 +303,7 @@ fn tls(certificate: &str) -> Arc<ServerConfig> {
 
 /// The authority's, and what it issues.
 pub(crate) fn issue(pki: &Pki) {
-    use crate::pki::{AUTHORITY, LEAF, Request};
+    use test_support::pki::{AUTHORITY, LEAF, Request};
     let server = Request {
         subject: "127.0.0.1",
         extensions: "basicConstraints=CA:FALSE\nkeyUsage=digitalSignature\nextendedKeyUsage=serverAuth\n\

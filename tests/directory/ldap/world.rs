@@ -10,10 +10,10 @@ use mqbridge::directory::published::{write_public_keys, write_sign_certificates}
 use mqbridge::directory::{PathName, PublicKeys};
 use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::security::PublicKey;
+use test_support::pki::Pki;
 
-use crate::ber::entry;
-use crate::pki::Pki;
-use crate::server::{Answer, Asked, Searched, issue};
+use super::ber::entry;
+use super::server::{Answer, Asked, Searched, issue};
 
 pub(crate) const BASE: &str = "DC=corp,DC=example";
 pub(crate) const BIND_DN: &str = "mqbridge@corp.example";

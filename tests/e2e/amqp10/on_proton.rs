@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use mqbridge::mqqb::wire::DeliveryMode;
 use serde_json::{Value, json};
+use test_support::process::{eventually, return_route, until};
+use test_support::sender::{deliver, message, source};
 use testkit::{ProtonBroker, Proxy};
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, site};
 use crate::machine::Machine;
-use crate::process::{eventually, return_route, until};
 use crate::round_trip::{assert_same, assorted, full};
-use crate::sender::{deliver, message, source};
 
 fn broker_with(queue: &Value) -> ProtonBroker {
     let broker = ProtonBroker::running().unwrap();

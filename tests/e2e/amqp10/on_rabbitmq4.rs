@@ -1,14 +1,14 @@
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::wire::{DeliveryMode, WideText};
+use test_support::process::{Site, return_route, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, site};
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::machine::Machine;
-use crate::process::{Site, return_route, route};
 use crate::round_trip::{assert_same, assorted, full};
-use crate::sender::{deliver, message, runtime};
 
 #[test]
 fn a_reader_of_0_9_1_sees_the_same_message() {

@@ -10,13 +10,13 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
+use test_support::process::{Bridge, RETURNING, Site, mqbridge, return_route, route, status};
+use test_support::sender::runtime;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
 use super::{number, pause};
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::copies::Copies;
-use crate::process::{Bridge, RETURNING, Site, mqbridge, return_route, route, status};
-use crate::sender::runtime;
 
 /// RabbitMQ counts the messages of its queues every five seconds.
 const OLDEST_COUNT: Duration = Duration::from_secs(6);

@@ -8,12 +8,12 @@ use std::process::{Command, Stdio};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::process::{Bridge, RETURNING, route, until};
 use testkit::PortBlock;
 
 use super::senders::Senders;
 use super::sink::Sink;
 use crate::broker::unique;
-use crate::process::{Bridge, RETURNING, route, until};
 
 /// The name that senders use for all hosts.
 pub(super) const SHARED_NAME: &str = "orders";

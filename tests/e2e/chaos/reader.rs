@@ -4,7 +4,7 @@
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-use crate::process::PATIENCE;
+use test_support::process::PATIENCE;
 
 /// A class and a method of AMQP 0-9-1.
 type Method = [u8; 4];

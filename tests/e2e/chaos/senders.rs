@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mqbridge::net::Listener;
+use test_support::process::PATIENCE;
 use testkit::PortBlock;
 use tokio::runtime::Runtime;
 
 use super::host::SHARED_NAME;
-use crate::process::PATIENCE;
 use crate::source::{Manner, Source, Told};
 
 /// With or without the dead-letter option. Each half has every manner.

@@ -3,11 +3,11 @@
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, ExchangeKind};
+use test_support::sender::runtime;
 use testkit::{PrivateBroker, Release};
 
 use super::reader::{Delivery, Reader};
 use crate::broker::{Publisher, unique};
-use crate::sender::runtime;
 
 /// The body of a message behind all others. The broker's own counts lag.
 const END: &[u8] = b"end";

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use test_support::process::{NO_BROKER, Site, mqbridge, return_route, route};
 use testkit::{PortBlock, SharedBroker};
 
-use crate::declare::declaring;
-use crate::process::{NO_BROKER, Site, mqbridge, return_route, route};
-use crate::terminal::{Terminal, finish, operate, receiver, send};
+use super::declare::declaring;
+use super::terminal::{Terminal, finish, operate, receiver, send};
 
 const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 /// A retry that is due to the timer would come too late for the test.

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
+use test_support::process::mqbridge;
 
-use crate::process::mqbridge;
-use crate::terminal::finish;
+use super::terminal::finish;
 
 #[test]
 fn the_flag_comes_before_the_variable_and_that_before_the_current_folder() {

@@ -5,10 +5,10 @@ use std::fs;
 use lapin::options::{BasicGetOptions, BasicRejectOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
+use test_support::process::{NO_BROKER, Site, eventually, mqbridge, return_route, route, status, until};
 use testkit::{BrokerOptions, PrivateBroker, Release};
 
-use crate::process::{NO_BROKER, Site, eventually, mqbridge, return_route, route, status, until};
-use crate::terminal::{finish, operate, send};
+use super::terminal::{finish, operate, send};
 
 /// Nobody listens there, and no message is sent.
 const MACHINE: &str = r"DIRECT=OS:win01\private$\q";

@@ -6,11 +6,11 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
+use test_support::process::mqbridge;
+use test_support::shell;
 use testkit::Certificates;
 
-use crate::process::mqbridge;
-use crate::shell;
-use crate::terminal::finish;
+use super::terminal::finish;
 
 fn run_in(folder: &Path, arguments: &[&str]) -> (i32, String) {
     let passwords = ["RABBIT", "BUS", "SALES", "AUDIT"].map(|name| (format!("{name}_PASSWORD"), "s3cret"));

@@ -5,8 +5,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::NamedTempFile;
-
-use crate::process::{PATIENCE, Site, mqbridge};
+use test_support::process::{PATIENCE, Site, mqbridge};
 
 /// A command in a terminal of its own. It is killed when this is dropped.
 pub(crate) struct Terminal {

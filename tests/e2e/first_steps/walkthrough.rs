@@ -29,11 +29,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use test_support::process::PATIENCE;
+use test_support::shell;
 use testkit::{PortBlock, PrivateBroker};
 
-use crate::process::PATIENCE;
-use crate::shell;
-use crate::terminal::{Terminal, finish};
+use super::terminal::{Terminal, finish};
 
 /// Commands that keep running, and what they print when they are ready.
 const LONG_RUNNING: [(&str, &str); 3] =

@@ -6,10 +6,9 @@ use std::net::{SocketAddr, TcpStream};
 
 use mqbridge::mqqb::wire::{UserMessage, WideText};
 use serde_json::json;
+use test_support::process::{PATIENCE, Site, mqbridge, route, until};
+use test_support::sender::{deliver, message};
 use testkit::{PortBlock, ProtonBroker, SharedBroker};
-
-use crate::process::{PATIENCE, Site, mqbridge, route, until};
-use crate::sender::{deliver, message};
 
 const SECRET: &str = "Salary";
 const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];

@@ -5,13 +5,13 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
+use test_support::process::{Bridge, PATIENCE, Site, eventually, mqbridge, route};
+use test_support::sender::{deliver, message, runtime};
 use testkit::{PortBlock, SharedBroker};
 
 use super::stage::HOSTILE;
 use super::{DESK, browser, text, wait};
 use crate::broker::{Application, unique};
-use crate::process::{Bridge, PATIENCE, Site, eventually, mqbridge, route};
-use crate::sender::{deliver, message, runtime};
 
 /// A bridge with the routes `orders`, behind which there is a queue, and `aside`, behind which there is none.
 struct Running {

@@ -2,10 +2,10 @@
 
 use mqbridge::config::{self, Accepts, Authenticate, Privacy, Senders};
 use serde_json::json;
+use test_support::process::{NO_BROKER, RETURNING, Site, mqbridge};
 
 use super::message::USER;
 use super::powershell::{PowerShell, error, value};
-use crate::process::{NO_BROKER, RETURNING, Site, mqbridge};
 
 #[test]
 fn the_inventory_becomes_routes_with_the_settings_of_the_queues() {

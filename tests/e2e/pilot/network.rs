@@ -13,10 +13,9 @@ use mqbridge::net::{
     Arrival, Clock, Consignment, Intake, Lanes, LanesParts, LinkSettings, Listener, Located, Places, Reception,
     RetrySchedule, Sessions, StopSwitch, Verdict,
 };
+use test_support::process::PATIENCE;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-
-use crate::process::PATIENCE;
 
 const RETRY: Duration = Duration::from_millis(50);
 

@@ -9,8 +9,7 @@ use std::sync::Once;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-
-use crate::process::{PATIENCE, eventually};
+use test_support::process::{PATIENCE, eventually};
 
 pub(super) struct PowerShell {
     program: PathBuf,

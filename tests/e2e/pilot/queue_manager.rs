@@ -10,12 +10,12 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use serde_json::{Value, json};
+use test_support::process::PATIENCE;
 
 use super::fault::Fault;
 use super::message;
 use super::network::Network;
 use super::powershell::{error, value};
-use crate::process::PATIENCE;
 
 const JOURNAL: &str = "SYSTEM$;JOURNAL";
 const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";

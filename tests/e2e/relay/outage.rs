@@ -2,13 +2,13 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
+use test_support::process::{RETURNING, Site, eventually, return_route};
+use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use super::standby::declare;
 use crate::broker::{Publisher, unique};
 use crate::machine::Machine;
-use crate::process::{RETURNING, Site, eventually, return_route};
-use crate::sender::runtime;
 
 #[test]
 fn a_route_without_room_stops_consuming_so_that_no_delivery_can_time_out() {

@@ -6,12 +6,12 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
+use test_support::process::{Bridge, RETURNING, Site, eventually, return_route, status};
+use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
 use crate::machine::Machine;
-use crate::process::{Bridge, RETURNING, Site, eventually, return_route, status};
-use crate::sender::runtime;
 
 const MESSAGES: u32 = 300;
 

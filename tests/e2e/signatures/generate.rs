@@ -6,9 +6,9 @@ use mqbridge::mqqb::wire::{
     QueueField, UserMessage, WideText,
 };
 use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
+use test_support::sender::{now, source};
 
 use super::specification::{Form, Signer, Version, fixture};
-use crate::sender::{now, source};
 
 pub(super) const PRIVATE_ID: u32 = 0x2A;
 

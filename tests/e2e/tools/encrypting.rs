@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::follower::{Follower, ORDERS, done, key_file, run, send};
-use crate::process::{NO_BROKER, Site, route};
+use test_support::process::{NO_BROKER, Site, route};
+
+use super::follower::{Follower, ORDERS, done, key_file, run, send};
 
 /// As `>` of Windows PowerShell 5.1 saves it.
 fn as_powershell_saves(text: &str) -> Vec<u8> {

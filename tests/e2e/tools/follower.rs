@@ -8,8 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use serde_json::Value;
-
-use crate::process::{PATIENCE, eventually, mqbridge};
+use test_support::process::{PATIENCE, eventually, mqbridge};
 
 pub(crate) struct Follower {
     pub(crate) child: Child,

@@ -6,10 +6,10 @@ use mqbridge::mqqb::wire::{
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use msmq::{Sender, SenderError};
 use serde_json::{Value, json};
+use test_support::json_docs;
+use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
 
-use crate::follower::{Follower, ORDERS, key_file, run, send, signer};
-use crate::json_table;
-use crate::sender::{connect, deliver, encoded, message, runtime, send_all};
+use super::follower::{Follower, ORDERS, key_file, run, send, signer};
 
 const MACHINE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
@@ -134,7 +134,7 @@ fn signatures_are_checked_and_bodies_decrypted() {
 
     let objects = receiver.wait().objects();
     for object in &objects {
-        json_table::compare("receive", "", object);
+        json_docs::compare("receive", "", object);
     }
     let inner = |name: &str, field: &str| column(column(&objects, name).as_array().unwrap(), field);
     assert_eq!(column(&objects, "body"), json!(["secret", null, "changed"]));

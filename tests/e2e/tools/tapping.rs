@@ -3,13 +3,13 @@
 use base64ct::{Base64, Encoding};
 use lapin::BasicProperties;
 use serde_json::{Value, json};
+use test_support::json_docs;
+use test_support::process::{NO_BROKER, RETURNING, Site, return_route, route, status, until};
+use test_support::sender::{runtime, source};
 use testkit::SharedBroker;
 
+use super::follower::{Follower, ORDERS, done, key_file, run, send, signer};
 use crate::broker::{Application, Publisher, unique};
-use crate::follower::{Follower, ORDERS, done, key_file, run, send, signer};
-use crate::json_table;
-use crate::process::{NO_BROKER, RETURNING, Site, return_route, route, status, until};
-use crate::sender::{runtime, source};
 
 fn command(site: &Site, words: &[&str]) -> Vec<String> {
     let config = ["--config", site.config().to_str().unwrap()].map(str::to_owned);
@@ -70,12 +70,12 @@ fn messages_to_rabbitmq_are_shown_as_they_are_published() {
         ])
     );
     for (object, published) in objects.iter().zip(&published) {
-        json_table::compare("tap", "--body", object);
+        json_docs::compare("tap", "--body", object);
         assert_eq!(fields(object, &["message_id", "exchange"]), json!([published.id(), sink]));
         assert_eq!(object["body_base64"], Base64::encode_string(published.body()));
     }
     let only = one_route.wait().objects();
-    json_table::compare("tap", "", &only[0]);
+    json_docs::compare("tap", "", &only[0]);
     assert_eq!(only[0]["message_id"], published[1].id());
 
     let text = plain.wait().out;

@@ -5,8 +5,6 @@ mod demands;
 mod faults;
 mod files;
 mod options;
-#[path = "../../support/pki.rs"]
-mod pki;
 mod queues;
 mod secrets;
 mod shipped;

@@ -3,8 +3,8 @@
 use std::fs;
 
 use mqbridge::config::Summary;
+use test_support::pki::{AUTHORITY, Pki, Request};
 
-use super::pki::{AUTHORITY, Pki, Request};
 use super::{Files, MAIN, NOTHING, route_from, wrong_in_route};
 
 #[test]

@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use base64ct::{Base64, Encoding};
+use test_support::process::Bridge;
 
-use super::process::Bridge;
 use super::{done, site, state};
 
 /// A part of the private exponent, as the memory of a little-endian machine has it, and some lines of the file.

@@ -1,30 +1,17 @@
 //! The private keys of a queue manager change without a message being lost: the process as it is run, its commands, and
 //! SIGHUP. The broker is away all the time: what is admitted waits in the store.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    clippy::disallowed_methods,
-    missing_docs,
-    reason = "tests fail by panicking, run in real time and report what they saw"
-)]
 
 mod commands;
 mod memory;
 mod overlap;
-#[path = "../support/process.rs"]
-mod process;
 mod reload;
-#[path = "../support/dialed_sender.rs"]
-mod sender;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::security::PrivateKey;
-use process::{NO_BROKER, Site, mqbridge, route};
+use test_support::process::{NO_BROKER, Site, mqbridge, route};
 
 /// A bridge that takes encrypted messages for `private$\orders`.
 fn site(process: &str) -> Site {

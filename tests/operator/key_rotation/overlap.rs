@@ -4,9 +4,9 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
 use serde_json::Value;
+use test_support::process::{Bridge, status};
+use test_support::sender::{deliver, message};
 
-use super::process::{Bridge, status};
-use super::sender::{deliver, message};
 use super::{done, key, site, state};
 
 fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> SealingKey {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use mqbridge::identity::Identity;
+use test_support::process::Site;
 
-use super::process::Site;
 use super::{done, key, site, state};
 
 const DIRECTORY: &str = "[directory]\nkind = \"file\"";
@@ -44,7 +44,7 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "reloading");
     // The bridge keeps the file open while it waits for the lock.
-    crate::process::until("it waits for the lock", || {
+    test_support::process::until("it waits for the lock", || {
         let mut open = fs::read_dir(format!("/proc/{}/fd", bridge.pid())).unwrap().flatten();
         open.any(|file| fs::read_link(file.path()).is_ok_and(|path| path.ends_with("state/identity")))
     });

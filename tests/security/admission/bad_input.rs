@@ -5,8 +5,8 @@ use bytes::{Bytes, BytesMut};
 use connector_api::{Body, Value};
 use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
+use test_support::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
-use super::security::{certificate_der, file, key, message, sign, sign_with, tagged};
 use super::site::{Site, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};

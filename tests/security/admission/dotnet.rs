@@ -2,9 +2,9 @@
 
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer};
+use test_support::vectors::{certificate, key, message, signed};
+use test_support::wait::eventually;
 
-use super::patience::eventually;
-use super::security::{certificate, key, message, signed};
 use super::site::Site;
 use super::{log, numbered, sealed, sealing_key};
 

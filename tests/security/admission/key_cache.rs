@@ -1,8 +1,8 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
 use mqbridge::security::{CacheFigures, Cipher};
+use test_support::vectors::message;
 
-use super::security::message;
 use super::site::Site;
 use super::{numbered, sealed, sealing_key};
 
@@ -43,7 +43,7 @@ async fn a_message_in_memory_is_decrypted_once() {
         .map(|ordinal| numbered(sealed(message(b"order"), &sealing_key("qm-local-2048", Cipher::Aes256)), ordinal));
     let messages: Vec<_> = messages.collect();
     let reconnect = async {
-        super::patience::until("all five are decrypted", || site.figures().bodies.contains(&("opened", 5))).await;
+        test_support::wait::until("all five are decrypted", || site.figures().bodies.contains(&("opened", 5))).await;
         site.system.reconnect();
     };
     tokio::join!(site.send(&messages), reconnect);

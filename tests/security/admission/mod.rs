@@ -1,32 +1,12 @@
 //! The whole way of signed, private and restricted messages: from a session to the foreign system, or back to the sender
 //! with the class of its refusal. The foreign system is in memory; the keys and certificates are those of the vectors.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::disallowed_methods,
-    missing_docs,
-    reason = "tests fail by panicking and run in real time"
-)]
 
 mod bad_input;
-#[path = "../support/bridge.rs"]
-mod bridge;
 mod by_hand;
 mod dotnet;
-#[path = "../support/flaky.rs"]
-mod flaky;
 mod key_cache;
 mod log;
-#[path = "../support/machine.rs"]
-mod machine;
 mod oracle;
-#[path = "../support/patience.rs"]
-mod patience;
-#[path = "../support/pki.rs"]
-mod pki;
-#[path = "../support/material.rs"]
-mod security;
 mod site;
 mod trust;
 mod unread;
@@ -35,10 +15,11 @@ use bytes::Bytes;
 use connector_api::{Body, Value};
 use mqbridge::mqqb::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer};
+use test_support::flaky_directory::Outage;
+use test_support::vectors;
+use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
+use test_support::wait::{eventually, until};
 
-use flaky::Outage;
-use patience::{eventually, until};
-use security::{certificate, key, message, sign, sign_with, signed};
 use site::{Site, asking, text};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
@@ -238,12 +219,8 @@ async fn what_can_t_be_opened_is_refused_in_one_way() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_says_what_it_takes() {
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
-    let old = SealingKey::generate(
-        Provider::Enhanced,
-        Cipher::Rc4,
-        security::key("qm-local-1024").public(),
-        &mut rand::rng(),
-    );
+    let old =
+        SealingKey::generate(Provider::Enhanced, Cipher::Rc4, vectors::key("qm-local-1024").public(), &mut rand::rng());
     let old = old.unwrap();
     let plain = || asking(message(b"x"));
     let nobody = || without_sender(plain());

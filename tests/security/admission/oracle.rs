@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{Cipher, SealingKey, SignatureForm, SignatureVersion};
+use test_support::vectors::{certificate, key, message, sign, sign_with};
 
-use super::security::{certificate, key, message, sign, sign_with};
 use super::site::Site;
 use super::{log, numbered, sealed, sealing_key, without_sender};
 

@@ -10,10 +10,9 @@ use connector_api::{Message, Value};
 use mqbridge::bridge::{Figures, Parts, Renewal};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use mqbridge::net::DialError;
-
-use super::bridge::{self, Running};
-use super::flaky::Flaky;
-use super::machine::Machine;
+use test_support::bridge::{self, Running};
+use test_support::flaky_directory::Flaky;
+use test_support::machine::Machine;
 
 pub(crate) struct Site {
     home: tempfile::TempDir,
@@ -153,7 +152,7 @@ pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
 async fn start(home: &tempfile::TempDir, system: &MemorySystem, directory: &Flaky) -> Running {
     let parts = Parts {
         guid: "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap(),
-        keyring: super::security::keyring(),
+        keyring: test_support::vectors::keyring(),
         directory: Some(Arc::new(directory.clone())),
         ..bridge::parts(home.path(), system, bridge::store(home.path()).await)
     };

@@ -1,13 +1,13 @@
 //! `from.trust`: whose certificates count.
 
+use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Certificate, SignatureForm};
+use test_support::pki::{AUTHORITY, LEAF, Pki, Request};
+use test_support::vectors::{certificate, key, message, sign_with};
 
-use super::pki::{AUTHORITY, LEAF, Pki, Request};
-use super::security::{certificate, key, message, sign_with};
 use super::site::{Site, asking};
 use super::{numbered, without_sender};
-use connector_api::{Message, Value};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
 

@@ -3,8 +3,8 @@
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
 use mqbridge::security::SignatureVersion;
+use test_support::vectors::{certificate, sign, signed};
 
-use super::security::{certificate, sign, signed};
 use super::site::{Site, asking, text};
 use super::{log, numbered};
 

@@ -1,7 +1,5 @@
 //! Keys, certificates and access lists as MSMQ keeps them in Active Directory.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 mod access_lists;
 mod certificates;
 mod keys;

@@ -1,11 +1,5 @@
 //! What holds for whatever a directory has for a key, for certificates or for an access list.
 
-#[path = "../support/corpus.rs"]
-mod corpus;
-#[path = "../../fuzz/src/published.rs"]
-#[expect(unreachable_pub, reason = "the fuzz crate shares this file")]
-mod oracle;
-
 use std::fs;
 
 use bytes::Bytes;
@@ -16,6 +10,8 @@ use mqbridge::directory::published::{
 use mqbridge::mqqb::wire::{SenderId, Sid};
 use mqbridge::security::{Groups, PublicKey};
 use proptest::prelude::*;
+use test_support::corpus;
+use test_support::oracles::published;
 
 fn config(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
@@ -71,13 +67,13 @@ proptest! {
 
     #[test]
     fn arbitrary_values_do_no_harm(input in prop::collection::vec(any::<u8>(), 0..400)) {
-        oracle::published(&input);
+        published::published(&input);
     }
 
     /// Bytes of the corpus with a few of them changed get further.
     #[test]
     fn no_change_does_harm(input in corpus::damaged("published")) {
-        oracle::published(&input);
+        published::published(&input);
     }
 
     /// In whatever order the entries are, they mean what the access check makes of them.
@@ -113,7 +109,7 @@ fn the_corpus_does_no_harm() {
     let corpus = corpus::read("published");
     assert!(corpus.len() > 15);
     for input in corpus {
-        oracle::published(&input);
+        published::published(&input);
     }
 }
 

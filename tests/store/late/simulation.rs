@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use mqbridge::store::{Position, QueueId, Reader, Store, Writing};
+use test_support::memory_store::{Disk, NOW, Random, block_on, memory, options};
 
 use super::{Session, TRANSACTIONAL, catch_up, number};
-use crate::media::{Disk, NOW, Random, block_on, memory, options};
 
 const MESSAGES: u32 = 30;
 const WRITINGS: [Writing; 3] = [Writing::AtOnce, Writing::Late, Writing::Never];

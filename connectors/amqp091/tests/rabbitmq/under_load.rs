@@ -4,10 +4,10 @@ use std::sync::mpsc;
 
 use connector_api::{BrokerConfig, Connector};
 use lapin::types::AMQPValue;
+use test_support::inlet_load::{HEARTBEAT, TIMEOUT, check_byte_limit, check_handover, expect, publish, subscribe};
 use testkit::{Proxy, Release, ScriptedBroker};
 use tokio::time::timeout;
 
-use crate::load::{HEARTBEAT, TIMEOUT, check_byte_limit, check_handover, expect, publish, subscribe};
 use crate::peer::{Peer, config, connector, make};
 
 async fn handover(kind: &str) {

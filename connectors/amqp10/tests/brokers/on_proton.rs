@@ -5,10 +5,10 @@ use std::time::Duration;
 use connector_api::conformance::numbered;
 use connector_api::{Body, BrokerConfig, Connector, Message, Place, Value, conformance_tests};
 use serde_json::json;
+use test_support::inlet_load::{TIMEOUT, expect, publish, subscribe};
 use testkit::ProtonBroker;
 
 use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, inlet, make, receive};
-use crate::load::{TIMEOUT, expect, publish, subscribe};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);

@@ -7,11 +7,11 @@ use connector_api::{BrokerConfig, ClientCertificate, Connector, Message, Place, 
 use lapin::options::{QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties};
+use test_support::inlet_load::{HEARTBEAT, check_byte_limit, check_handover};
 use testkit::{BrokerOptions, PrivateBroker, Proxy, Release, SharedBroker, Tls};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, fresh_name, inlet, make, receive};
-use crate::load::{HEARTBEAT, check_byte_limit, check_handover};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);
@@ -187,7 +187,6 @@ async fn a_message_from_a_delay_queue_is_no_repeat() {
 }
 
 #[tokio::test]
-#[expect(clippy::print_stdout, reason = "a failure shows its case")]
 async fn closing_keeps_settlements_and_order() {
     let rabbit = Rabbit::shared().await;
     for (kind, limit) in [("quorum", Some("20")), ("quorum", Some("-1")), ("classic", None)] {

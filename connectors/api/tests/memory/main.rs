@@ -1,5 +1,5 @@
 //! The system in memory keeps the contract, so that what is tested with it is tested with a fair peer.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed expectation is a failed test")]
+#![cfg(test)]
 
 mod crooked;
 

@@ -40,7 +40,7 @@ mod tests {
     };
 
     use super::Audit;
-    use crate::receiver::state::State;
+    use test_support::receiver::state::State;
 
     fn message(ordinal: u32, queue: &str, number: u32) -> UserMessage {
         let queue = QueueField::direct(&FormatName::parse_direct(&format!(r"OS:win01\private$\{queue}")).unwrap());

@@ -5,10 +5,10 @@ use futures_util::stream::FuturesOrdered;
 use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation};
+use test_support::process::PATIENCE;
+use test_support::sender::runtime;
 
 use crate::broker::{Publisher, unique};
-use crate::process::PATIENCE;
-use crate::sender::runtime;
 
 pub(super) struct Queue {
     pub(super) name: String,

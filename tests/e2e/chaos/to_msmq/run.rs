@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
+use test_support::process::{PATIENCE, eventually, until};
+use test_support::receiver::OrderAcks;
+use test_support::receiver::state::State;
 
 use super::audit::{Audit, ranges};
 use super::world::{Fault, World};
 use crate::chaos::host::Host;
 use crate::chaos::report;
-use crate::process::{PATIENCE, eventually, until};
-use crate::receiver::OrderAcks;
-use crate::receiver::state::State;
 
 /// The duplicates that a crash or cut at a random moment may cause. An orderly stop or reload may cause none.
 #[derive(Clone, Copy, PartialEq, Eq)]

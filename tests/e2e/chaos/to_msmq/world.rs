@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
+use test_support::process::return_route;
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
 use testkit::{PrivateBroker, PrivateCluster, Proxy};
 
 use super::is_long;
 use super::queue::Queue;
 use crate::chaos::host::Host;
 use crate::chaos::pause;
-use crate::process::return_route;
-use crate::receiver::{DESTINATION, OrderAcks, Receiver};
 
 /// Faults of a bridge hit the active consumer.
 #[derive(Clone, Copy, Debug)]

@@ -1,0 +1,11 @@
+//! A bridge in the test process, between an in-memory broker and fake MSMQ machines.
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
+
+mod encryption;
+mod metrics;
+mod queues;
+mod reload;
+mod to_amqp;
+mod to_msmq;
+mod transactional;

@@ -1,0 +1,3 @@
+//! Moved to the crate `test-support`.
+
+pub(crate) use test_support::receiver::*;
