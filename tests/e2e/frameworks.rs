@@ -154,7 +154,10 @@ fn headers_in_the_extension_become_headers_and_nothing_that_is_wrong_with_them_s
         assert_eq!(ordered.header(UNPARSED), None);
     }
     assert_eq!(arrived[8].flag("msmq-encrypted"), Some(true));
-    for (unparsed, why) in [(&arrived[1], "nservicebus: it is cut off"), (&arrived[4], "rebus: it is cut off")] {
+    for (unparsed, why) in [
+        (&arrived[1], "nservicebus: the header list is truncated"),
+        (&arrived[4], "rebus: the header list is truncated"),
+    ] {
         assert_eq!(unparsed.text(UNPARSED).as_deref(), Some(why));
         assert!(names(unparsed).is_empty());
         let line = bridge.wait_for(|line| line["event"] == "headers_unparsed" && line["message_id"] == unparsed.id());

@@ -62,7 +62,7 @@ fn a_certificate_that_can_verify_nothing_says_why() {
     for junk in [&b"no certificate"[..], &vec![0x30; 0xFFFF], &vec![0; 0xFFFF], &[0x30, 0x84, 0xFF, 0xFF, 0xFF, 0xFF]] {
         let bad = bad(Bytes::copy_from_slice(junk));
         assert_eq!(bad, BadSignature::Certificate(CertificateError::NotX509));
-        assert_eq!(bad.to_string(), "the certificate is not X.509");
+        assert_eq!(bad.to_string(), "the certificate is not valid X.509");
     }
     let elliptic = bad(file("keys/user-a-p256-external.der"));
     assert_eq!(elliptic, BadSignature::Certificate(CertificateError::NotRsa));

@@ -173,7 +173,7 @@ async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
     const OLD_KEYS: &str = "key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }";
-    const NO_MACHINE: &str = "the directory has no machine of";
+    const NO_MACHINE: &str = "the directory has no machine for";
     for (destination, keys, missing) in [
         (HERE, "", "machine win-a has no key for aes256 in the directory"),
         (HERE, OLD_KEYS, "machine win-a has no key for aes256 in the directory"),
@@ -271,7 +271,7 @@ async fn messages_wait_while_there_is_nothing_to_sign_with() {
         site.machine.switch_on().await;
         site.bridge.keys().replace(keyring(), None);
         site.put_with("1", |message| message.reply_to = Some(HERE.to_owned()));
-        site.wait_for_failure("there is no certificate to sign with").await;
+        site.wait_for_failure("the bridge has no signing certificate").await;
         site.bridge.keys().replace(keyring(), Some(site.credentials.clone()));
         let message = site.machine.wait_for(1).await.pop().unwrap();
         assert_signed_by_the_bridge(&site, &message);

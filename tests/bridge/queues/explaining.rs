@@ -279,7 +279,7 @@ async fn queues_of_other_machines_are_led_to_and_found() {
     assert_eq!(element.verdict, Verdict::Refused);
     assert!(element.because.contains("add it to queue_manager.accept_as"), "{}", element.because);
     for (name, why) in [
-        (r"DIRECT=OS:private$\orders", r"; the machine is missing, as in DIRECT=OS:MACHINE\private$\NAME"),
+        (r"DIRECT=OS:private$\orders", r"; the machine name is missing; use DIRECT=OS:MACHINE\private$\NAME"),
         (r"DIRECT=HTTP://bridge01/msmq/private$/orders", "; MSMQ over HTTP is not supported;"),
     ] {
         let element = explain(name).await;

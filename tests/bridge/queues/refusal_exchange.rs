@@ -100,7 +100,7 @@ async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reason
         running.wait_for_depth(FAILED, 40).await;
         assert_eq!(running.ordinals(FAILED), (1..=40).collect::<Vec<_>>());
         let reason = running.peek(FAILED).remove(0).reason.unwrap();
-        assert!(reason.contains("NO_ROUTE; exchange \"nowhere\" did not take it"), "{reason}");
+        assert!(reason.contains("NO_ROUTE; exchange \"nowhere\" did not accept it"), "{reason}");
         running.bridge.stop().await.unwrap();
     }
 }

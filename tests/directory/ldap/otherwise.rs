@@ -114,7 +114,7 @@ fn explaining_a_public_name_asks_the_domain_whose_it_is() {
     assert!(text.contains("route orders") && text.contains(&format!("PUBLIC={:X}", orders())), "{text}");
     server.set_down(true);
     let text = explain();
-    assert!(text.contains("the directory has not said so yet") && text.contains("stays with its sender"), "{text}");
+    assert!(text.contains("the directory has not answered") && text.contains("stays with its sender"), "{text}");
     assert!(text.starts_with(&format!("PUBLIC={:X}: undecided\n", orders())), "{text}");
 }
 
@@ -144,7 +144,7 @@ fn explaining_knows_the_public_names_that_the_bridge_remembers() {
     server.set_down(false);
     server.say(but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new()))));
     let (code, text) = site.run(&["route", "explain", "orders"]);
-    assert!(code == 1 && text.contains("has shown an object of queue"), "{text}");
+    assert!(code == 1 && text.contains("was visible before and is now missing"), "{text}");
     assert!(bridge.stop().success());
 }
 
@@ -289,7 +289,7 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
     running.wait_for_words("guid_differs", &["--id", &win01().to_string()]);
     let differs = running.wait_for_words("guid_differs", &["orders", &orders().to_string()]);
     assert_eq!((&differs["route"], &differs["level"]), (&"orders".into(), &"warn".into()), "{differs}");
-    running.wait_for_words("queue_not_in_directory", &["nothing", "may send"]);
+    running.wait_for_words("queue_not_in_directory", &["nothing", "no directory access list"]);
     // Who looked the queue up is refused, and whoever reads the log learns why. Nobody is asked for that.
     let searches = server.searches();
     let send = |to: &str| {
@@ -298,14 +298,14 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
         assert!(command.args(body).current_dir(site.0.path()).output().unwrap().status.success());
     };
     send(&format!("PUBLIC={}", orders()));
-    let words = [r"the directory has it as WIN01\\orders: write guid", "into [from] of its route"];
+    let words = [r"the directory lists it as WIN01\\orders: set guid", "in [from] of its route"];
     assert_eq!(running.wait_for_words("message_refused", &words[1..])["outcome"], "unknown-queue");
     let reason = running.wait_for_words("message_refused", &words[1..])["reason"].as_str().unwrap().to_owned();
-    assert!(reason.contains(r"the directory has it as WIN01\orders: write guid = "), "{reason}");
+    assert!(reason.contains(r"the directory lists it as WIN01\orders: set guid = "), "{reason}");
     let stranger = Guid::derived(Guid::NULL, "nobody's").to_string().to_uppercase();
     send(&format!("PUBLIC={stranger}"));
     let refused = running.wait_for_words("message_refused", &[&stranger]);
-    assert!(!refused.to_string().contains("the directory has"), "{refused}");
+    assert!(!refused.to_string().contains("the directory lists"), "{refused}");
     assert_eq!(server.searches(), searches);
     // Messages repeat none of the lines.
     send(r"DIRECT=OS:WIN01\nothing");

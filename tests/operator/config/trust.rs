@@ -30,7 +30,7 @@ fn authorities_that_are_trusted_have_to_be_some() {
     assert_eq!(
         files.inspected(),
         [
-            "routes/orders.toml:3: from.trust: ca.pem holds no certificate in PEM (BEGIN CERTIFICATE); convert DER: openssl \
+            "routes/orders.toml:3: from.trust: ca.pem contains no PEM certificate (BEGIN CERTIFICATE); convert DER: openssl \
              x509 -inform DER -in OLD -out NEW",
         ]
     );
@@ -38,8 +38,8 @@ fn authorities_that_are_trusted_have_to_be_some() {
     assert_eq!(
         files.inspected(),
         [
-            "routes/orders.toml:3: from.trust: ca.pem holds a private key; write the certificate of its authority (BEGIN \
-             CERTIFICATE), and keep the key from everybody",
+            "routes/orders.toml:3: from.trust: ca.pem contains a private key; use the authority's certificate instead (BEGIN \
+             CERTIFICATE), and keep the key secret",
         ]
     );
     write("ca.pem", &pki.pem("between"));

@@ -290,7 +290,10 @@ fn a_key_in_der_is_told_how_to_be_converted() {
         .unwrap();
     fs::set_permissions(site.path().join("own.der"), fs::Permissions::from_mode(0o600)).unwrap();
     let (code, _, err) = run(&site, &["check"]);
-    assert!(code == 78 && err.contains("it is in DER; convert it: openssl pkey -inform DER -in OLD -out NEW"), "{err}");
+    assert!(
+        code == 78 && err.contains("the key is in DER format; convert it: openssl pkey -inform DER -in OLD -out NEW"),
+        "{err}"
+    );
 }
 
 /// Each state that the power can leave behind is one with a published key and the former one, and the next rotation goes

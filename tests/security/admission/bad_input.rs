@@ -153,22 +153,34 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
     let machine = Guid::from_random([0xB1; 16]);
     let clerks = "senders = [\"order-clerks\"]";
     let of_directory =
-        "access of the [[queue]] in the directory: neither the sender nor a group that the directory has";
+        "access of the [[queue]] in the directory: neither the sender nor any of its groups in the directory";
     let of_route = "from.senders of the route: ";
     let cases = [
-        ("senders = [\"accountants\"]", from_source(b"x"), format!("{of_route}neither the sender nor a group that")),
+        (
+            "senders = [\"accountants\"]",
+            from_source(b"x"),
+            format!("{of_route}neither the sender nor any of its groups"),
+        ),
         ("[[queue]]access = [\"S-1-5-32-545\"]", from_source(b"x"), of_directory.to_owned()),
         (
             "senders = [\"order-clerks\"]\n[[queue]]access = [\"S-1-5-32-545\"]",
             from_source(b"x"),
             of_directory.to_owned(),
         ),
-        (clerks, without_sender(from_source(b"x")), format!("{of_route}the message has no sender id, and the list")),
-        (clerks, of_machine(machine), format!("{of_route}a queue manager as sender counts as everyone, and the list")),
+        (
+            clerks,
+            without_sender(from_source(b"x")),
+            format!("{of_route}the message has no sender id, and the access list"),
+        ),
+        (
+            clerks,
+            of_machine(machine),
+            format!("{of_route}a queue manager as sender counts as everyone, and the access list"),
+        ),
         (
             "authenticate = \"required\"",
             signed_by_nobody(),
-            "the message is signed and names no sender whose certificate the directory could have".to_owned(),
+            "the message is signed but has no sender ID to look up in the directory".to_owned(),
         ),
     ];
     for (ordinal, (from, message, reason)) in (5000..).zip(cases) {
@@ -189,9 +201,9 @@ async fn a_refused_certificate_is_named_and_harmless() {
     let made = |name: &str| Certificate::internal(&key, name, "office", 0, 365, &mut rand::rng()).unwrap();
     let long = "a".repeat(60);
     let named = [
-        ("mallory", "that of \"CN=mallory,OU=office,O=MSMQ\", its own issuer, MD5 ".to_owned()),
-        ("x\u{1b}[2J\u{202e}\"y", r#"that of "CN=x\1b[2J\u{202e}"#.to_owned()),
-        (long.as_str(), format!("that of \"CN={long}")),
+        ("mallory", "belongs to \"CN=mallory,OU=office,O=MSMQ\", self-signed, MD5 ".to_owned()),
+        ("x\u{1b}[2J\u{202e}\"y", r#"belongs to "CN=x\1b[2J\u{202e}"#.to_owned()),
+        (long.as_str(), format!("belongs to \"CN={long}")),
     ];
     for (ordinal, (name, expected)) in (6000..).zip(named) {
         let certificate = made(name);

@@ -18,7 +18,7 @@ async fn refusal(site: &Site, message: UserMessage, ordinal: u32) -> String {
 
 /// The `from.KEY = VALUE` in a log line, as it stands in the section.
 fn advised_line(logged: &str) -> &str {
-    logged.split_once("write from.").and_then(|(_, rest)| rest.split_once(" in route orders")).unwrap().0
+    logged.split_once("set from.").and_then(|(_, rest)| rest.split_once(" in route orders")).unwrap().0
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
     let site = site.restart().await;
     let arrived = site.wait_for(5).await;
     for (message, length) in arrived.iter().zip([127, 129, 256, 0xFFFF, 4]) {
-        let why = format!("the signature has {length} octets, the certificate's key 128");
+        let why = format!("the signature has {length} octets, but the certificate's key has 128");
         assert_eq!(unread(message), Some(why.clone()));
         assert_eq!(message.headers.get("msmq-authenticated"), Some(&Value::Bool(false)));
         assert_eq!(message.headers.get("msmq-certificate-verified"), None);
@@ -50,7 +50,7 @@ async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
     for message in &messages {
         let lines = lines("signature_unread", message);
         let [line] = &lines[..] else { panic!("{lines:?}") };
-        assert!(line.contains(" WARN ") && line.contains("octets, the certificate's key 128"), "{line}");
+        assert!(line.contains(" WARN ") && line.contains("octets, but the certificate's key has 128"), "{line}");
     }
 }
 

@@ -265,7 +265,7 @@ fn what_cannot_be_judged_lets_nobody_in_and_says_so() {
     let denied = list.permit(&SenderId::None, Groups::default()).unwrap_err();
     assert_eq!(
         denied.to_string(),
-        "the list can't be judged, so that nobody may send: the security descriptor has an entry of type 0x13, which \
+        "cannot evaluate the access list, so all senders are denied: the security descriptor has an entry of type 0x13, which \
          can't be judged"
     );
 }
