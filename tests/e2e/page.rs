@@ -67,7 +67,7 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
     ] {
         assert!(aside.contains(command), "{aside}");
     }
-    assert!(text(&mut browser, "#figures").contains(" in all"));
+    assert!(text(&mut browser, "#figures").contains(" total"));
     assert_eq!(browser.complaints(), [""; 0]);
     if let Some(path) = std::env::var_os("MQBRIDGE_SCREENSHOT") {
         browser.resize(DESK).unwrap();

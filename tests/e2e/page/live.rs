@@ -92,7 +92,7 @@ fn it_shows_what_happens() {
     let curves = browser
         .evaluate("[...document.querySelectorAll('#routes svg')].map(it => it.getAttribute('aria-label')).join()")
         .unwrap();
-    assert!(curves.as_str().unwrap().contains("messages in and out a second, last hour: "), "{curves}");
+    assert!(curves.as_str().unwrap().contains("messages in and out per second, last hour: "), "{curves}");
 
     let elsewhere: Vec<_> = browser.requests().into_iter().filter(|url| !url.starts_with(&base)).collect();
     assert_eq!(elsewhere, [""; 0]);
