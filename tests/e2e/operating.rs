@@ -107,7 +107,7 @@ fn what_is_explained_of_this_machines_queues_needs_no_machine_and_tells_of_what_
     let (code, told) = explain("orders");
     assert_eq!((code, &told["example"]["outcome"]), (1, &"unknown-queue".into()), "{told}");
     let failures = told_failures(&explain(r"private$\orders").1);
-    assert!(failures.iter().any(|line| line.contains("full") && line.contains("the route waits")), "{failures:?}");
+    assert!(failures.iter().any(|line| line.contains("full") && line.contains("the route retries")), "{failures:?}");
 
     let bridge = site.start();
     let port = bridge.address.port().to_string();

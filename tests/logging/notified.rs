@@ -20,7 +20,7 @@ fn systemd_is_told_of_the_whole_life_of_the_process() {
     let (systemd, path) = systemd_at(&site);
     let mut process = site.start(&[("NOTIFY_SOCKET", &path)]);
     let ready = systemd.word();
-    assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forward; 0 messages wait, 0 are set aside"]);
+    assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forwarding; 0 messages waiting, 0 set aside"]);
     // When it says that it is ready, it is.
     let listening = process.wait_for_event("listening");
     std::net::TcpStream::connect(listening["address"].as_str().unwrap()).unwrap();

@@ -95,7 +95,7 @@ async fn signing_and_encrypting_are_independent() {
 /// The other machine would refuse it, and it would be gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
-    for (security, why) in [("sign = true", "it is signed"), ("encrypt = \"aes256\"", "it is encrypted")] {
+    for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
         let mut site = Site::start(&route_out(HERE, security), ALL_KEYS).await;
         site.put(SECRET);
         site.wait_for_stored(1).await;

@@ -301,10 +301,10 @@ async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
     let name = r"DIRECT=OS:bridge01\private$\orders".parse().unwrap();
     let element = explainer.explain(&name, &Example::default()).await.unwrap();
     let said = |of: &str| &element.failures.iter().find(|line| line.what.contains(of)).unwrap().is;
-    assert!(said("on_failure.refused").contains(r"into private$\orders;failed"), "{:?}", element.failures);
-    assert!(said("on_failure.unroutable").contains("the route waits"), "{:?}", element.failures);
-    assert!(said("a right is missing").contains("the route waits"), "{:?}", element.failures);
-    assert!(said("to.extension_limit").contains("it becomes a dead letter"), "{:?}", element.failures);
+    assert!(said("on_failure.refused").contains(r"moved to private$\orders;failed"), "{:?}", element.failures);
+    assert!(said("on_failure.unroutable").contains("the route retries"), "{:?}", element.failures);
+    assert!(said("a permission is missing").contains("the route retries"), "{:?}", element.failures);
+    assert!(said("to.extension_limit").contains("it is dead-lettered"), "{:?}", element.failures);
 
     let running = site.start().await;
     let mut long = orders_route::message(1);

@@ -29,7 +29,7 @@ async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
     assert_eq!(marked(&site)[before..], [true; 3], "their consumers have had them");
     running.wait_for_depth(JOURNAL, 100).await;
     let refused = running.shift(ORDERS, JOURNAL, &[]).await.unwrap_err().to_string();
-    assert!(refused.contains("takes copies of what was forwarded"), "{refused}");
+    assert!(refused.contains("holds only copies of forwarded messages"), "{refused}");
     running.bridge.stop().await.unwrap();
 }
 

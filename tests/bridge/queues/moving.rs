@@ -180,7 +180,7 @@ async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() 
     send(&running, [message(1), message(2)]).await;
     until("both are on their way", || arrived(&site) == [1, 2]).await;
     let error = running.shift(ORDERS, LATER, &[]).await.unwrap_err().to_string();
-    assert!(error.contains("on their way to the broker") && error.contains("20 s"), "{error}");
+    assert!(error.contains("in flight to the broker") && error.contains("20 s"), "{error}");
     assert_eq!((running.depth(ORDERS), running.depth(LATER)), (2, 0));
     // The forwarder goes on as if nobody had asked.
     site.system.confirm_after(Duration::ZERO);
@@ -221,18 +221,18 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
     let outgoing = r"outgoing:DIRECT=OS:gone.invalid\private$\q";
     running.wait_for_depth(outgoing, 1).await;
     for (from, to, why) in [
-        (ORDERS, r"PRIVATE$\ORDERS", "is the queue that they are in"),
+        (ORDERS, r"PRIVATE$\ORDERS", "is both the source and the target"),
         (ORDERS, r"private$\nothing", r"there is no queue private$\nothing"),
-        (r"private$\order", LATER, r"is private$\orders meant"),
+        (r"private$\order", LATER, r"did you mean private$\orders"),
         (ORDERS, r"private$\nothing;later", "there is no queue"),
         (ORDERS, r"private$\orders;a;b", "can't be a sub-queue: it can't hold"),
-        (outgoing, ORDERS, "goes to another machine"),
-        (outgoing, LATER, "goes to another machine"),
-        (ORDERS, outgoing, "is for this machine"),
+        (outgoing, ORDERS, "are for another machine"),
+        (outgoing, LATER, "are for another machine"),
+        (ORDERS, outgoing, "are for this machine"),
         (
             ORDERS,
             r"DIRECT=OS:win01\private$\q",
-            "is not a queue of this machine; what waits to be sent there is in outgoing:",
+            "is not a queue of this machine; messages waiting to be sent to it are in outgoing:",
         ),
         (outgoing, r"outgoing:DIRECT=OS:bridge01\private$\orders", "is a queue of this machine"),
         (outgoing, "outgoing:nonsense", "is not a format name"),

@@ -95,7 +95,7 @@ fn a_directory_of_routes_that_is_away_removes_none() {
     fs::rename(&routes, &away).unwrap();
     let (code, _, err) = reload(&site, &[]);
     assert_eq!(code, 78, "{err}");
-    assert!(err.contains("routes_dir: is not there, and routes are in force; to remove all of them"), "{err}");
+    assert!(err.contains("routes_dir: does not exist, but routes are running; to remove all of them"), "{err}");
     // Something that can't be read as a directory.
     fs::write(&routes, "").unwrap();
     let (code, _, err) = reload(&site, &[]);
@@ -104,7 +104,7 @@ fn a_directory_of_routes_that_is_away_removes_none() {
     fs::rename(&away, &routes).unwrap();
     let (code, out, err) = reload(&site, &[]);
     assert_eq!(code, 0, "{err}");
-    assert!(out.contains("no route has changed; 2 routes go on untouched\n"), "{out}");
+    assert!(out.contains("no route has changed; 2 routes are unchanged\n"), "{out}");
     assert_eq!(count(&bridge, "route_removed"), 0);
 }
 
@@ -114,7 +114,10 @@ fn it_says_what_has_changed() {
     let bridge = site.start();
     let (code, out, err) = reload(&site, &[]);
     assert_eq!((code, err.as_str()), (0, ""));
-    assert!(out.contains("is in force; the log shows info\nno route has changed; 2 routes go on untouched\n"), "{out}");
+    assert!(
+        out.contains("is in effect; the log level is info\nno route has changed; 2 routes are unchanged\n"),
+        "{out}"
+    );
 
     write(&site, "orders", &route("orders", "elsewhere", "orders", "", ""));
     write(&site, "more", &route("more", "more", "more", "", ""));
@@ -125,9 +128,9 @@ fn it_says_what_has_changed() {
     for line in [
         "route orders: changed",
         "route more: added",
-        "1 route goes on untouched",
-        "queue_manager.max_sessions is different and takes effect at the next start",
-        "store.quota is different and takes effect at the next start",
+        "1 route is unchanged",
+        "queue_manager.max_sessions has changed and takes effect at the next start",
+        "store.quota has changed and takes effect at the next start",
     ] {
         assert!(out.lines().any(|said| said == line), "{line}: {out}");
     }
@@ -164,7 +167,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
         for part in expected {
             assert!(err.contains(part), "{part}: {err}");
         }
-        assert!(err.contains("nothing was taken, and the former configuration stays in force"), "{err}");
+        assert!(err.contains("nothing was applied, and the previous configuration stays in effect"), "{err}");
         let lines = bridge.wait_for_count(times, |line| line["event"] == "config_not_reloaded");
         for part in expected {
             let is_it = |line: &&Value| line["reason"].as_str().unwrap().contains(part);
@@ -201,7 +204,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
     // Put right, it is taken as a whole.
     let (code, out, err) = reload(&site, &[]);
     assert_eq!(code, 0, "{err}");
-    assert!(out.contains("route right: added") && out.contains("the log shows debug"), "{out}");
+    assert!(out.contains("route right: added") && out.contains("the log level is debug"), "{out}");
     assert!(bridge.stop().success());
 }
 
@@ -240,7 +243,7 @@ fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
     fs::write(site.config(), text.clone() + "[[[\n").unwrap();
     let (code, out, err) = reload(&site, &[]);
     assert_eq!((code, out.as_str()), (78, ""));
-    assert!(err.contains("mqbridge.toml:") && err.contains("nothing was taken"), "{err}");
+    assert!(err.contains("mqbridge.toml:") && err.contains("nothing was applied"), "{err}");
     // SIGHUP has the bridge say it, too.
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "config_not_reloaded");

@@ -74,7 +74,7 @@ fn many_signals_are_few_readings_and_the_last_change_counts() {
     bridge.wait_for(|line| line["event"] == "route_added" && line["route"] == "last");
     // One at the end changes nothing more: the last one was seen.
     let (_, out, _) = reload(&site, &[]);
-    assert!(out.contains("no route has changed; 3 routes go on untouched"), "{out}");
+    assert!(out.contains("no route has changed; 3 routes are unchanged"), "{out}");
     // That one, two, and one more for each place where the last signal may have been on its way when the second began: with the
     // system, and with whoever hears signals in the bridge.
     let readings = bridge.wait_for_count(3, |line| line["event"] == "reloading").len();
@@ -111,7 +111,7 @@ fn a_name_is_added_without_a_restart() {
     replace(&site, "old.example", "shop.example");
     let (code, out, err) = reload(&site, &[]);
     assert_eq!(code, 0, "{err}");
-    assert!(out.contains("queue_manager.accept_as: changed, and shop.example now"), "{out}");
+    assert!(out.contains("queue_manager.accept_as: changed to shop.example"), "{out}");
     bridge.wait_for(|line| line["event"] == "own_names_changed" && line["level"] == "info");
     assert!(bridge.stop().success());
 }
@@ -164,15 +164,15 @@ fn certificates_that_are_others_now_count_as_changes_of_what_names_them() {
         assert_eq!(code, 0, "{err}");
         out.lines().skip(1).map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(said(), ["no route has changed; 2 routes go on untouched"]);
+    assert_eq!(said(), ["no route has changed; 2 routes are unchanged"]);
     put("trusted.pem", "new");
-    assert_eq!(said(), ["route orders: changed", "1 route goes on untouched"]);
+    assert_eq!(said(), ["route orders: changed", "1 route is unchanged"]);
     put("broker.pem", "new");
     assert_eq!(
         said(),
-        ["route orders: changed", "route steady: changed", "connector rabbit: changed", "0 routes go on untouched"]
+        ["route orders: changed", "route steady: changed", "connector rabbit: changed", "0 routes are unchanged"]
     );
-    assert_eq!(said(), ["no route has changed; 2 routes go on untouched"]);
+    assert_eq!(said(), ["no route has changed; 2 routes are unchanged"]);
     assert!(bridge.stop().success());
 }
 
@@ -202,7 +202,7 @@ fn who_may_send_by_the_directory_is_read_anew() {
     directory(&site, "S-1-5-21-1-2-3-1105");
     let (code, out, err) = reload(&site, &[]);
     assert_eq!(code, 0, "{err}");
-    assert!(out.contains("no route has changed; 2 routes go on untouched"), "{out}");
+    assert!(out.contains("no route has changed; 2 routes are unchanged"), "{out}");
     deliver(bridge.address, &[from(first, 3), from(second, 4)]);
     assert_eq!(waiting(), 2);
     bridge.wait_for_exactly(2, |line| line["event"] == "message_refused");

@@ -206,7 +206,7 @@ async fn a_route_that_needs_a_directory_is_not_taken_by_a_bridge_without_one() {
     let problems = running.reload(&site).await.unwrap_err();
     assert_eq!(problems[0].key.as_deref(), Some("from.senders"));
     assert!(problems[0].file.ends_with("routes/guarded.toml"), "{}", problems[0]);
-    assert!(problems[0].text.contains("at the next start"), "{}", problems[0]);
+    assert!(problems[0].text.contains("only at startup"), "{}", problems[0]);
     running.bridge.stop().await.unwrap();
 }
 

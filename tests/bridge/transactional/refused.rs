@@ -213,7 +213,7 @@ async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
         outgoing.reason
     })
     .await;
-    assert!(reason.contains("nobody knows where queue manager"), "{reason}");
+    assert!(reason.contains("cannot find queue manager"), "{reason}");
     assert_eq!(other.finals(), []);
     bridge.crash().await;
     let bridge = site.start().await;
@@ -222,6 +222,6 @@ async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
         outgoing.reason
     })
     .await;
-    assert!(reason.contains("nobody knows where queue manager"), "{reason}");
+    assert!(reason.contains("cannot find queue manager"), "{reason}");
     bridge.bridge.stop().await.unwrap();
 }

@@ -48,7 +48,7 @@ fn a_reload_redirects_waiting_messages_and_an_open_session() {
     assert!(operate(&site, &["check"]).contains(&format!("  calls win01 at 127.0.0.1:{second}\n")));
     let explained = operate(&site, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
     assert!(
-        explained.contains("[addresses] has") && explained.contains(&format!("at 127.0.0.1:{second}")),
+        explained.contains("[addresses] lists") && explained.contains(&format!("at 127.0.0.1:{second}")),
         "{explained}"
     );
 }
