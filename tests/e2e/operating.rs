@@ -117,7 +117,7 @@ fn what_is_explained_of_this_machines_queues_needs_no_machine_and_tells_of_what_
     assert_eq!(json(&["reload", "--json", "--config", config]).0, 0);
     let (code, told) = explain(r"DIRECT=OS:bridge01\PRIVATE$\Later");
     let because = told["because"].as_str().unwrap();
-    assert!(code == 1 && because.contains("waits in it (messages: 3)"), "{told}");
+    assert!(code == 1 && because.contains("wait in it (messages: 3)"), "{told}");
     assert_eq!(told["example"]["why"], because, "in words, too");
     assert!(bridge.stop().success());
 }
@@ -348,7 +348,10 @@ fn who_does_not_say_yes_at_a_terminal_removes_nothing() {
     let terminal = Terminal::new();
     for answer in ["n\n", "\n", "yeah\n"] {
         let (shown, code) = terminal.types(&["purge", ORDERS], "", answer);
-        assert!(shown.contains(r"remove 20 messages from private$\orders for good? [y/N] "), "{answer:?}: {shown:?}");
+        assert!(
+            shown.contains(r"permanently remove 20 messages from private$\orders? [y/N] "),
+            "{answer:?}: {shown:?}"
+        );
         assert!(code == 1 && shown.contains("nothing was removed"), "{answer:?}: {shown:?}");
         assert_eq!(waiting(&terminal.site), 20, "{answer:?}");
     }

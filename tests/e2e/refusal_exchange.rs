@@ -78,9 +78,9 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     let bodies: Vec<_> = packets.iter().map(Received::body).collect();
     let raw = bodies.concat();
     for (file, why) in [
-        (&raw[..raw.len() - 1], "message 100 is not a whole"),
+        (&raw[..raw.len() - 1], "message 100 is not a complete"),
         (&json.as_bytes()[..500], "is not a list of messages"),
-        (br#"[{"payload": "hello", "payload_encoding": "string"}]"#, "message 1 is not a whole"),
+        (br#"[{"payload": "hello", "payload_encoding": "string"}]"#, "message 1 is not a complete"),
         (b"\xFF\xFE[\0", "UTF-16"),
     ] {
         let (is_done, said) = import(&site, file);

@@ -303,7 +303,7 @@ fn a_damaged_file_shows_what_comes_before_and_says_where() {
         file.extend([0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0x7F, 0xFF, 0xFF, 0xFF, 0x7F]);
         file.extend(vec![0; there]);
         let (_, error) = read_capture(&file[..], Ports::STANDARD, &mut |_| ()).unwrap_err();
-        assert!(error.to_string().contains("damaged at byte 24: a block there claims more than"), "{error}");
+        assert!(error.to_string().contains("damaged at byte 24: a block declares more than"), "{error}");
     }
 }
 
@@ -408,7 +408,7 @@ fn a_signature_is_checked_with_the_certificate_in_the_message() {
     // What is signed is what is in the body.
     let closed = look("sig-encrypted-2-aes256", &Looking::default());
     assert_eq!(closed["signature_check"]["genuine"], serde_json::Value::Null);
-    assert!(in_words(&closed).contains("the body is encrypted; --key opens it"));
+    assert!(in_words(&closed).contains("the body is encrypted; use --key to decrypt it"));
     let key = |name: &str| {
         let pem = std::fs::read(format!("tests/fixtures/vectors/keys/{name}.pem")).unwrap();
         Some(Keyring::new(&PrivateKey::from_file(&pem).unwrap()))

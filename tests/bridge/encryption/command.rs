@@ -68,7 +68,7 @@ async fn keys_that_are_none_are_named() {
     let other = pair(&private, &vector("user-b-1024-internal.der"));
     let certificate_for_key = format!("aes256,{}", vector("user-a-1024-internal.der").display());
     for (more, expected) in [
-        (["--sign", &other], "user-b-1024-internal.der is the certificate of another key than "),
+        (["--sign", &other], "user-b-1024-internal.der does not match the key "),
         (["--sign", "absent.pem,absent.der"], "absent.pem can't be read: "),
         (["--encrypt", &certificate_for_key], "user-a-1024-internal.der is not an RSA public key"),
     ] {

@@ -84,7 +84,7 @@ fn an_operator_sees_moves_exports_purges_and_imports() {
     assert!(bridge.ok(&["queue", "peek", ORDERS]).lines().count() == 20);
     for (limit, left) in [(&["--limit", "301"][..], "1 message more"), (&["--json"], "282 messages more")] {
         let (_, _, said) = bridge.run(&[&["queue", "peek", ORDERS], limit].concat());
-        assert_eq!(said, format!("mqbridge: {left} in {ORDERS}; --limit says how many are shown\n"));
+        assert_eq!(said, format!("mqbridge: {left} in {ORDERS}; use --limit to show more\n"));
     }
     assert_eq!(bridge.run(&["queue", "peek", ORDERS, "--limit", "302"]).2, "", "all are shown");
     assert_eq!(bridge.json(&["queue", "peek", r"system$;deadletter", "--json"]), Value::Array(Vec::new()));
@@ -111,7 +111,7 @@ fn an_operator_sees_moves_exports_purges_and_imports() {
     assert_eq!(bridge.depth(ORDERS), 300, "they stay");
     let (code, _, errors) = bridge.run(&["queue", "export", ORDERS, file]);
     assert_eq!(code, 1);
-    assert!(errors.contains("is there already"), "{errors}");
+    assert!(errors.contains("already exists"), "{errors}");
 
     let (code, _, errors) = bridge.run(&["queue", "purge", ORDERS]);
     assert_eq!(code, 1);

@@ -225,7 +225,7 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
         (ORDERS, r"private$\nothing", r"there is no queue private$\nothing"),
         (r"private$\order", LATER, r"did you mean private$\orders"),
         (ORDERS, r"private$\nothing;later", "there is no queue"),
-        (ORDERS, r"private$\orders;a;b", "can't be a sub-queue: it can't hold"),
+        (ORDERS, r"private$\orders;a;b", "can't be a sub-queue: it can't contain"),
         (outgoing, ORDERS, "are for another machine"),
         (outgoing, LATER, "are for another machine"),
         (ORDERS, outgoing, "are for this machine"),

@@ -174,7 +174,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
             assert!(lines.iter().any(|line| is_it(&line) && line["level"] == "error"), "{part}: {lines:?}");
         }
     };
-    said(&["directory.toml:1: ", "usr", "keys.former_key_files: ", "former.pem is of no use"], 2);
+    said(&["directory.toml:1: ", "usr", "keys.former_key_files: ", "former.pem is not usable"], 2);
     // What is wrong with the text of files is said before the files that they name are looked at.
     write(&site, "wrong", "[from]\nqueue = 'private$\\wrong'\nquoto = 1\n[to]\nconnector = \"rabit\"\n");
     said(
@@ -261,7 +261,7 @@ fn the_log_shows_more_until_the_next_reload() {
     // That its broker is away is said once, and must not come when all is to be quiet.
     bridge.wait_for(|line| line["event"] == "connector_retry");
     let (code, out, _) = reload(&site, &["--log-level", "debug"]);
-    assert_eq!((code, out.as_str()), (0, "the log shows debug until the next reload\n"));
+    assert_eq!((code, out.as_str()), (0, "the log level is debug until the next reload\n"));
     let line = bridge.wait_for(|line| line["event"] == "log_level_changed");
     assert_eq!((line["from"].as_str(), line["to"].as_str()), (Some("info"), Some("debug")));
     bridge.wait_for(|line| line["level"] == "debug");

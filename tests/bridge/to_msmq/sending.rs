@@ -45,7 +45,7 @@ async fn it_says_what_became_of_its_messages() {
     // Long enough for the machine to take the message, whatever else it does.
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --timeout 10s").await;
     assert_eq!(exit, Exit::Failed, "{text}");
-    assert!(text.contains("not all order and final acknowledgments came in 10s"), "{text}");
+    assert!(text.contains("not all order and final acknowledgments arrived within 10s"), "{text}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --admin-queue DIRECT=OS:a\\b").await;
     assert_eq!(exit, Exit::Usage, "{text}");

@@ -146,7 +146,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
         })
     }));
     let (code, text) = site.run(&["directory", "check"]);
-    assert!(code == 0 && text.contains("has no object there"), "{text}");
+    assert!(code == 0 && text.contains("is not registered"), "{text}");
     server.say(domain);
 }
 

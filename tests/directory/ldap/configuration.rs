@@ -64,14 +64,14 @@ fn no_password_goes_out_in_clear_or_is_none() {
         (
             "ldaps://dc1",
             "ldap://dc1",
-            "directory.uris: ldap://dc1.corp.example would send the password in clear; write ldaps:// or tls.starttls = true",
+            "directory.uris: ldap://dc1.corp.example would send the password unencrypted; write ldaps:// or tls.starttls = true",
         ),
         (
             "ldaps://dc1.corp.example",
             "ldapi://%2frun%2fldapi",
             "directory.uris: \"ldapi://%2frun%2fldapi\" has no TLS; ldaps://dc1.corp.example is expected",
         ),
-        ("${SECRET}", "${EMPTY}", "directory.bind_password: is empty; a login without a password proves nothing"),
+        ("${SECRET}", "${EMPTY}", "directory.bind_password: is empty; a password is required"),
         ("${SECRET}", "${NOBODY}", "directory.bind_password: the environment variable NOBODY is not set"),
         (
             "bind_password =",
@@ -81,7 +81,7 @@ fn no_password_goes_out_in_clear_or_is_none() {
         (
             "bind_password =",
             "bind_password_file = \"p\"\nbind_password =",
-            "directory.bind_password_file: there is bind_password as well; write only one of them",
+            "directory.bind_password_file: conflicts with bind_password; write only one of them",
         ),
     ] {
         let found = wrong(&GOOD.replacen(from, to, 1));
@@ -104,8 +104,12 @@ fn what_is_missing_or_makes_no_sense_is_told_at_once() {
     for (from, to, start) in [
         ("DC=corp,DC=example", "corp.example", "directory.base_dn: \"corp.example\" is not a distinguished name"),
         ("mqbridge@corp.example", " ", "directory.bind_dn: is empty"),
-        ("[\"ldaps://dc1.corp.example\", \"ldaps://dc2.corp.example:3269\"]", "[]", "directory.uris: an empty list"),
-        ("dc2.corp.example:3269", "DC1.corp.example", "directory.uris: \"ldaps://DC1.corp.example\" is there twice"),
+        (
+            "[\"ldaps://dc1.corp.example\", \"ldaps://dc2.corp.example:3269\"]",
+            "[]",
+            "directory.uris: the list is empty",
+        ),
+        ("dc2.corp.example:3269", "DC1.corp.example", "directory.uris: \"ldaps://DC1.corp.example\" is listed twice"),
         ("kind = \"ldap\"", "kind = \"ldap\"\npath = \"x\"", "directory.path: belongs to kind = \"file\""),
         ("kind = \"ldap\"", "kind = \"ldap\"\ntimeout = \"5\"", "directory.timeout: \"5\" is not a time"),
         ("kind = \"ldap\"", "kind = \"file\"", "directory.uris: belongs to kind = \"ldap\""),

@@ -130,7 +130,7 @@ fn explaining_knows_the_public_names_that_the_bridge_remembers() {
     server.set_down(true);
     let assert_known = || {
         let (_, text) = site.run(&["route", "explain", &name]);
-        assert!(text.starts_with(&format!("{name}: taken\n")) && text.contains("route orders"), "{text}");
+        assert!(text.starts_with(&format!("{name}: accepted\n")) && text.contains("route orders"), "{text}");
         // Its access list can't be read.
         assert!(text.contains("stays with its sender") && !text.contains("note: "), "{text}");
     };

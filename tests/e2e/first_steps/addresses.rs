@@ -45,7 +45,7 @@ fn a_reload_redirects_waiting_messages_and_an_open_session() {
     at_second.wait_for("has-moved");
     assert!(!at_first.text().contains("has-moved"));
 
-    assert!(operate(&site, &["check"]).contains(&format!("  calls win01 at 127.0.0.1:{second}\n")));
+    assert!(operate(&site, &["check"]).contains(&format!("  connects to win01 at 127.0.0.1:{second}\n")));
     let explained = operate(&site, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
     assert!(
         explained.contains("[addresses] lists") && explained.contains(&format!("at 127.0.0.1:{second}")),
@@ -74,13 +74,13 @@ fn an_entry_overrides_the_address_in_the_directory() {
 fn a_wrong_entry_is_named_with_its_remedy() {
     let site = Site::new(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
     for (lines, expected) in [
-        ("win01 = '10.1.2.3:0'", "addresses.win01: \"10.1.2.3:0\" is no address"),
+        ("win01 = '10.1.2.3:0'", "addresses.win01: \"10.1.2.3:0\" is not a valid address"),
         ("win01 = 1802", "a string or a list of strings is expected, not an integer"),
         ("win01 = []", "has no address"),
         ("win01.corp.example = '10.1.2.3'", "put a name that contains dots in quotes"),
         ("'10.1.2.3' = 'win01'", "is not a computer name"),
         ("bridge01 = '10.1.2.3'", "is a name of this bridge"),
-        ("win01 = '10.1.2.3'\nWIN01 = '10.1.2.4'", "is there twice"),
+        ("win01 = '10.1.2.3'\nWIN01 = '10.1.2.4'", "is listed twice"),
     ] {
         set_addresses(&site, lines);
         let (code, said) = finish(mqbridge(&["check", "--config"]).arg(site.config()));

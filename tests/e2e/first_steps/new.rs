@@ -125,7 +125,7 @@ fn flags_replace_the_editor() {
     assert!(!said.contains("warning"), "the password is readable: {said}");
 
     for (flags, expected) in [
-        (&["--broker", "http://me:s3cret@x"][..], "--broker is no URI"),
+        (&["--broker", "http://me:s3cret@x"][..], "--broker is not a valid broker URI"),
         (&["--broker", uri, "--template", "several-routes"], "several brokers"),
         (&["--template", "pilto"], "pilot"),
     ] {

@@ -47,7 +47,7 @@ fn authorities_that_are_trusted_have_to_be_some() {
     assert_eq!(
         files.inspected(),
         [
-            "routes/orders.toml:3: from.trust: these files hold no root, which is signed with its own key; chains have to end in \
+            "routes/orders.toml:3: from.trust: these files hold no self-signed root certificate; certificate chains must end in \
              one"
         ]
     );
@@ -59,11 +59,14 @@ fn authorities_that_are_trusted_have_to_be_some() {
     assert_eq!(config.routes[0].from.trust.len(), 2);
     let prefix = format!("{}/", files.dir.path().display());
     let shown = Summary(&config).to_string().replace(&prefix, "");
-    let line = "  takes signatures with external certificates only from the authorities in ca.pem, more.pem\n";
+    let line = "  accepts signatures with external certificates only from the authorities in ca.pem, more.pem\n";
     assert!(shown.contains(line), "{shown}");
     for (trust, expected) in [
-        ("[]", "nobody is trusted; name files with certificates of authorities, or remove it to trust whoever signs"),
-        ("[\"\"]", "an empty path"),
+        (
+            "[]",
+            "the list is empty, so no signer is trusted; list files with CA certificates, or remove the key to accept any issuer",
+        ),
+        ("[\"\"]", "the path is empty"),
         ("\"ca.pem\"", "a list of strings is expected, not a string"),
     ] {
         let found = wrong_in_route(&route_from(&format!("trust = {trust}")));

@@ -127,7 +127,7 @@ fn a_former_key_behind_a_link_is_left_to_the_operator() {
     fs::rename(&elsewhere, &place).unwrap();
     std::os::unix::fs::symlink("qm-key.former-1.pem", state(&site, "qm-key.former-2.pem")).unwrap();
     let said = done(&site, &["key", "retire", "--former", "1"]);
-    assert!(said.contains("can't be opened any more"), "{said}");
+    assert!(said.contains("can no longer be decrypted"), "{said}");
     fs::remove_file(state(&site, "qm-key.former-2.pem")).unwrap();
     done(&site, &["key", "rotate"]);
     fs::copy(state(&site, "qm-key.former-1.pem"), state(&site, "qm-key.former-7.pem")).unwrap();
@@ -239,7 +239,7 @@ fn check_looks_at_the_keys_that_are_there() {
         "mqbridge.toml: queue_manager.state_dir: ",
         "/state/qm.pem holds a secret and has mode 0644",
         "/state/qm-key.former-1.pem holds a secret and has mode 0604",
-        "/state/qm-key.former-2.pem is of no use: ",
+        "/state/qm-key.former-2.pem is not usable: ",
         "\n3 errors, 0 warnings\n",
     ]);
     set_mode("qm.pem", 0o600);

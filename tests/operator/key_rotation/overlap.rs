@@ -67,7 +67,7 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
     assert_eq!(after["hits"].as_u64(), before["hits"].as_u64().map(|hits| hits + 1));
 
     let said = done(&site, &["key", "retire", "--former", "1"]);
-    assert!(said.contains("can't be opened any more"), "{said}");
+    assert!(said.contains("can no longer be decrypted"), "{said}");
     assert!(!state(&site, "qm-key.former-1.pem").exists());
     reload(&bridge, 2);
     // One that needs RSA, and one whose key was in the cache.
@@ -98,7 +98,7 @@ fn a_faulty_key_file_changes_nothing_in_a_running_bridge() {
     let line = bridge.wait_for(|line| line["event"] == "config_not_reloaded");
     assert_eq!(line["level"], "error");
     let reason = line["reason"].as_str().unwrap();
-    assert!(reason.contains("former.pem is of no use: it is not an RSA private key"), "{reason}");
+    assert!(reason.contains("former.pem is not usable: it is not an RSA private key"), "{reason}");
     assert!(is_stored(&bridge, &to(&own, 3)) && is_stored(&bridge, &to(&former, 4)));
     assert!(!bridge.log().iter().any(|line| line["event"] == "keys_reloaded"));
     assert!(bridge.stop().success());

@@ -90,6 +90,6 @@ fn a_pipe_in_the_directory_is_a_fault_and_nothing_waits_for_it() {
     fs::write(site.path().join("directory.toml"), user).unwrap();
     bridge.signal("HUP");
     let line = bridge.wait_for(|line| line["event"] == "config_not_reloaded");
-    assert!(line["reason"].as_str().unwrap().contains("pipe is no regular file"), "{line}");
+    assert!(line["reason"].as_str().unwrap().contains("pipe is a pipe or a device, not a regular file"), "{line}");
     assert!(bridge.stop().success());
 }
