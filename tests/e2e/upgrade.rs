@@ -129,7 +129,10 @@ fn a_bridge_does_not_touch_what_a_later_version_has_left() {
     let output = mqbridge(&["run", "--config"]).arg(site.config()).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("written by a later version of mqbridge, in format 4; this one reads format 3"), "{said}");
+    assert!(
+        said.contains("written by a later version of mqbridge, in format 4; this version reads format 3"),
+        "{said}"
+    );
     assert_eq!(version(3), 4);
     assert!(site.start().stop().success());
 }

@@ -167,7 +167,9 @@ fn a_store_of_a_later_version_keeps_its_messages_and_its_version() {
     for _ in 0..2 {
         let error = Store::open(&path, options()).unwrap_err().to_string();
         assert!(
-            error.contains("it was written by a later version of mqbridge, in format 4; this one reads format 3"),
+            error.contains(
+                "the file was written by a later version of mqbridge, in format 4; this version reads format 3"
+            ),
             "{error}"
         );
     }

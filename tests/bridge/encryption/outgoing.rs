@@ -177,7 +177,7 @@ async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
     for (destination, keys, missing) in [
         (HERE, "", "machine win-a has no key for aes256 in the directory"),
         (HERE, OLD_KEYS, "machine win-a has no key for aes256 in the directory"),
-        (HERE, "key_files = { aes = \"short.pem\" }", "has 512 bits, and 1024 is the least"),
+        (HERE, "key_files = { aes = \"short.pem\" }", "has 512 bits; the minimum is 1024"),
         (r"DIRECT=OS:nobody\private$\q", ALL_KEYS, NO_MACHINE),
         (r"DIRECT=TCP:192.0.2.1\private$\q", ALL_KEYS, NO_MACHINE),
         ("PUBLIC=b0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", ALL_KEYS, NO_MACHINE),
@@ -299,7 +299,7 @@ async fn messages_wait_while_the_directory_can_t_be_asked() {
     for body in ["2", "3", "4"] {
         site.put(body);
     }
-    site.wait_for_failure("the directory can't be asked").await;
+    site.wait_for_failure("the directory is unavailable").await;
     assert_eq!(site.machine.inbox.messages().len(), 1);
     assert!(site.system.refused("out").is_empty());
     site.directory.set(Outage::None);
@@ -315,7 +315,7 @@ async fn a_bridge_that_stops_meanwhile_leaves_its_messages_where_they_were() {
     let site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     site.directory.set(Outage::Down);
     site.put(SECRET);
-    site.wait_for_failure("the directory can't be asked").await;
+    site.wait_for_failure("the directory is unavailable").await;
     let Site { bridge, system, .. } = site;
     bridge.stop().await.unwrap();
     assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0));

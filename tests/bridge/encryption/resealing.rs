@@ -166,7 +166,7 @@ async fn a_route_waits_for_the_receiver_s_key() {
         site.arrived(1).await;
         site.directory.set(Outage::Down);
         site.send(&(2..20).map(|ordinal| to_the_bridge(SECRET, ordinal)).collect::<Vec<_>>()).await;
-        site.wait_for_failure("the directory can't be asked").await;
+        site.wait_for_failure("the directory is unavailable").await;
         assert_eq!(site.system.arrived().len(), 1);
         site.directory.set(Outage::None);
         let arrived = site.arrived(19).await;

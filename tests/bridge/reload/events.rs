@@ -209,11 +209,11 @@ fn who_may_send_by_the_directory_is_read_anew() {
     // Without the file there would be no list, and everybody could send.
     fs::remove_file(site.path().join("directory.toml")).unwrap();
     let (code, _, err) = reload(&site, &[]);
-    assert!(code == 78 && err.contains("directory.toml: does not exist, and had entries"), "{err}");
+    assert!(code == 78 && err.contains("directory.toml: does not exist, but had entries"), "{err}");
     assert!(bridge.stop().success());
     let again = mqbridge(&["run", "--config", site.config().to_str().unwrap()]).output().unwrap();
     let err = String::from_utf8_lossy(&again.stderr);
-    assert!(again.status.code() == Some(1) && err.contains("does not exist, and had entries"), "{err}");
+    assert!(again.status.code() == Some(1) && err.contains("does not exist, but had entries"), "{err}");
     // Somebody who wants none of it says so.
     fs::write(site.path().join("directory.toml"), "").unwrap();
     assert!(site.start().stop().success());

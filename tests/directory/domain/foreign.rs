@@ -102,7 +102,7 @@ fn the_ldif_registers_them_too_and_another_key_is_replaced_only_on_request() {
     machine.write("b.pub", &key("qm-local-1024").public().to_pem().unwrap());
     let verified = machine.verify();
     assert!(
-        verified.code == Some(1) && verified.out.contains("NO  byldif-b: encrypt with AES: with another key"),
+        verified.code == Some(1) && verified.out.contains("NO  byldif-b: encrypt with AES: with a different key"),
         "{}",
         verified.out
     );

@@ -58,7 +58,7 @@ fn what_is_printed_is_accepted_unchanged_and_reads_back_equal() {
     assert_contains(
         &verified.out,
         &[
-            &format!("know the bridge by its GUID {manager_guid}"),
+            &format!("identify the bridge by its GUID {manager_guid}"),
             "encrypt with AES: yes, RSA key of 2048 bits",
             &format!("send to brldif\\orders: yes, as PUBLIC={queue_guid:X}"),
             "the name brldif.test.lan",
@@ -126,7 +126,7 @@ fn applying_twice_changes_nothing_the_second_time() {
     machine.route("orders", "orders", "transactional = true\nguid = \"11111111-2222-4333-8444-555555555555\"");
     machine.register(&[]);
     let next =
-        format!("NEXT: write guid = \"{queue}\" into [from] of route orders, or no guid, and reload the bridge\n");
+        format!("NEXT: write guid = \"{queue}\" into [from] of route orders, or remove guid, and reload the bridge\n");
     assert_eq!(machine.register(&[]).out, format!("nothing to change in the directory\n{next}"));
     // Nothing is left that the directory knows of.
     machine.route("orders", "orders", &format!("transactional = true\nguid = \"{queue}\""));
@@ -172,7 +172,7 @@ fn verify_finds_what_is_wrong() {
     assert_eq!(machine.run(&["key", "rotate"]).code, Some(0));
     let verified = machine.verify();
     assert_eq!(verified.code, Some(1));
-    assert_contains(&verified.out, &["encrypt with AES: with another key than the bridge's"]);
+    assert_contains(&verified.out, &["encrypt with AES: with a key other than the bridge's"]);
     assert_contains(&machine.register(&[]).out, &["changed queue manager brwrong: mSMQEncryptKey of "]);
     assert_eq!(machine.verify().code, Some(0));
 
@@ -180,7 +180,7 @@ fn verify_finds_what_is_wrong() {
     let flag = format!("dn: {queue}\nchangetype: modify\nreplace: mSMQTransactional\nmSMQTransactional: FALSE\n-\n");
     domain.ldapmodify(&flag).unwrap();
     let verified = machine.verify();
-    assert_contains(&verified.out, &["mSMQTransactional is FALSE in the directory and TRUE by route orders"]);
+    assert_contains(&verified.out, &["mSMQTransactional is FALSE in the directory, but TRUE in route orders"]);
     assert_eq!(verified.code, Some(1));
 
     // No queue, and one that no route has.
@@ -189,14 +189,18 @@ fn verify_finds_what_is_wrong() {
     let verified = machine.verify();
     assert_contains(
         &verified.out,
-        &["send to brwrong\\orders: no, the queue of route orders is not registered", "CN=stray,", "no route has it"],
+        &[
+            "send to brwrong\\orders: no, the queue of route orders is not registered",
+            "CN=stray,",
+            "is registered but has no route",
+        ],
     );
 
     // Another machine's identity.
     let foreign = "5cff30e1-fc29-49fc-846a-f484b016890a";
     assert_contains(&machine.run(&["init", "--id", foreign]).out, &["adopted identity 5cff30e1"]);
     let verified = machine.verify();
-    assert_contains(&verified.out, &[&format!("and the bridge {foreign}"), "mqbridge init --id "]);
+    assert_contains(&verified.out, &[&format!("but the bridge has {foreign}"), "mqbridge init --id "]);
     assert_eq!(verified.code, Some(1));
 }
 
@@ -374,7 +378,7 @@ fn a_foreign_computer_is_published_with_the_keys_of_whoever_opens() {
     // Nor is anybody told to do what is refused.
     let forgotten = machine.verify();
     assert_contains(&forgotten.out, &["NO  ", "is registered as a foreign computer", "--foreign and --key-file FILE"]);
-    assert!(!forgotten.out.contains("mSMQOSType") && !forgotten.out.contains("another key"), "{}", forgotten.out);
+    assert!(!forgotten.out.contains("mSMQOSType") && !forgotten.out.contains("The directory has"), "{}", forgotten.out);
     let verified = machine.run(&[&["directory", "verify"], &options[..]].concat());
     assert_contains(&verified.out, &["encrypt with AES: yes, RSA key of 1024 bits"]);
     let published = value(&domain, &machine.manager_dn(), "mSMQEncryptKey");
@@ -399,13 +403,13 @@ fn a_key_that_the_running_bridge_has_not_read_is_no_key() {
 
     assert_eq!(machine.run(&["key", "rotate"]).code, Some(0));
     let sighup = format!(
-        "the running bridge has not read the key from {} and refuses what is encrypted for it: run mqbridge reload, or \
+        "the running bridge has not read the key from {} and refuses messages encrypted for it: run mqbridge reload, or \
          kill -HUP {}",
         machine.state().join("qm.pem").display(),
         bridge.pid()
     );
     let verified = machine.verify();
-    assert_contains(&verified.out, &["with another key than the bridge's", &format!("first, {sighup}; run")]);
+    assert_contains(&verified.out, &["with a key other than the bridge's", &format!("first, {sighup}; run")]);
     let registered = machine.register(&[]);
     assert_eq!((registered.code, registered.err.as_str()), (Some(0), ""));
     assert!(registered.out.ends_with(&format!("NEXT: {sighup}\n")), "{}", registered.out);
@@ -457,11 +461,11 @@ fn names_that_lead_to_a_refusal_are_found() {
         machine.run(&["directory", "register", "--ldif", "--create-computer"]),
     ] {
         assert_eq!((refused.code, refused.out.as_str()), (Some(1), ""));
-        assert_contains(&refused.err, &["bridge-longer-16 has more than 15 letters"]);
+        assert_contains(&refused.err, &["bridge-longer-16 has more than 15 characters"]);
     }
     let checked = machine.run(&["check"]);
     assert_eq!(checked.code, Some(0));
-    assert_contains(&checked.err, &["warning: ", "queue_manager.name", "more than 15 letters"]);
+    assert_contains(&checked.err, &["warning: ", "queue_manager.name", "more than 15 characters"]);
 }
 
 #[test]
@@ -477,7 +481,7 @@ fn what_is_missing_is_told_from_what_is_wrong() {
         for command in ["check", "verify"] {
             let outcome = machine.run(&["directory", command]);
             assert_eq!(outcome.code, Some(1));
-            assert_contains(&outcome.err, &[&format!("base_dn {base}"), " is not there: it answered "]);
+            assert_contains(&outcome.err, &[&format!("base_dn {base}"), " does not exist: the server returned "]);
         }
     }
     with_base("CN=Builtin,");

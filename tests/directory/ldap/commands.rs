@@ -136,7 +136,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     }));
     site.write("password", PASSWORD);
     let (code, text) = site.run(&["directory", "check"]);
-    assert!(code == 1 && text.contains(&format!("base_dn {BASE} is not there: it answered")), "{text}");
+    assert!(code == 1 && text.contains(&format!("base_dn {BASE} does not exist: the server returned")), "{text}");
     assert!(text.contains("noSuchObject"), "{text}");
     // Nobody has registered this queue manager.
     server.say(but(|search| {

@@ -10,7 +10,7 @@ use super::ber::{self, element, entry};
 use super::server::{Answer, Asked, FakeServer, Searched, directory};
 use super::world::{ALICE_DN, alice, but, config, domain, pki};
 
-const TOO_DEEP: &str = "more than 32 elements within one another";
+const TOO_DEEP: &str = "nested more than 32 levels deep";
 
 /// Sequences within one another: far more than a stack has room for.
 fn nested() -> Vec<u8> {
@@ -82,7 +82,7 @@ async fn elements_within_one_another_in_a_control_do_no_harm() {
     let answer = message(&[ber::result(0x65, 0, "", None), element(0xA0, &control)].concat());
     let server = FakeServer::new(to_search(answer));
     let reason = reason(&server.directory()).await;
-    assert!(reason.contains("the end of a page came that can't be read"), "{reason}");
+    assert!(reason.contains("the server sent a malformed paging control"), "{reason}");
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn what_is_too_large_is_refused_as_soon_as_it_is_announced() {
         for server in [FakeServer::new(to_login(announced.clone())), FakeServer::new(to_search(announced.clone()))] {
             // Nothing comes after it; who waits for the rest waits in vain.
             let reason = reason(&server.directory()).await;
-            assert!(reason.contains(&format!("it sent a message of {size} bytes")), "{reason}");
+            assert!(reason.contains(&format!("the server sent a message of {size} bytes")), "{reason}");
         }
     }
     assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
@@ -104,7 +104,7 @@ async fn what_is_no_ldap_is_refused_at_once() {
     for other in [b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec(), vec![0x30, 0x80], vec![0x30, 0], vec![0xFF; 64]] {
         for server in [FakeServer::new(to_login(other.clone())), FakeServer::new(to_search(other.clone()))] {
             let reason = reason(&server.directory()).await;
-            assert!(reason.contains("it sent something that is no LDAP"), "{reason}");
+            assert!(reason.contains("the server sent data that is not LDAP"), "{reason}");
         }
     }
 }
@@ -116,7 +116,7 @@ async fn an_answer_that_is_too_large_as_a_whole_is_not_collected() {
     let server = FakeServer::new(but(move |_| Some(Answer::Page(vec![large.clone()], vec![1]))));
     let directory = LdapDirectory::new(config(vec![server.uri()], &pki().path("root")), Clock::start());
     let reason = reason(&directory).await;
-    assert!(reason.contains("its answer has more than"), "{reason}");
+    assert!(reason.contains("the search result has more than"), "{reason}");
     // The question is at fault for all that is known, and not the connection.
     server.say(domain);
     assert!(is_found(&directory).await);

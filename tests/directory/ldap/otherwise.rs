@@ -259,10 +259,10 @@ fn check_online_tries_each_server() {
     first.set_down(true);
     let text = online(&site);
     assert!(text.contains(&bad(&first)) && text.contains(&good(&second)), "{text}");
-    assert!(text.contains("2 queues") && !text.contains("can't be asked"), "{text}");
+    assert!(text.contains("2 queues") && !text.contains("is unavailable"), "{text}");
     second.set_down(true);
     let text = online(&site);
-    assert!(text.contains(&bad(&second)) && text.contains("mqbridge: the directory can't be asked"), "{text}");
+    assert!(text.contains(&bad(&second)) && text.contains("mqbridge: the directory is unavailable"), "{text}");
 }
 
 /// Accounts are locked after a few wrong passwords, and each server knows the same ones.

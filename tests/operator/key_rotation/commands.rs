@@ -20,7 +20,7 @@ fn a_new_key_is_its_owner_s_alone_and_overwrites_nothing() {
     let before = fs::read(&path).unwrap();
     let (code, _, err) = run(&site, &["key", "new", "fresh.pem"]);
     assert_eq!(code, 1);
-    assert!(err.contains("fresh.pem exists already and was not touched"), "{err}");
+    assert!(err.contains("fresh.pem exists already and was not changed"), "{err}");
     assert_eq!(fs::read(&path).unwrap(), before);
     std::os::unix::fs::symlink("nowhere.pem", site.path().join("link.pem")).unwrap();
     assert_eq!(run(&site, &["key", "new", "link.pem"]).0, 1);
@@ -33,7 +33,7 @@ fn a_new_key_is_its_owner_s_alone_and_overwrites_nothing() {
 fn former_keys_are_numbered_shown_limited_and_retired() {
     let site = site("");
     let (code, _, err) = run(&site, &["key", "rotate"]);
-    assert!(code == 1 && err.contains("holds no identity yet; make it with: mqbridge init"), "{err}");
+    assert!(code == 1 && err.contains("holds no identity yet; create it with: mqbridge init"), "{err}");
     done(&site, &["init"]);
     let mut keys = vec![key(&state(&site, "qm.pem"))];
     for number in 1..=3 {
@@ -63,11 +63,11 @@ fn former_keys_are_numbered_shown_limited_and_retired() {
     assert_eq!(card["public_keys"][0]["fingerprint"], fingerprint(3));
 
     for (arguments, why) in [
-        (&["--former", "9"][..], "number 9 is no former key of"),
-        (&["--former", "9"], "there are: --former 3, --former 2, --former 1"),
-        (&["state/qm.pem"], "is the key that is published; replace it first"),
-        (&["qm.pem"], "is the key that is published"),
-        (&["state/identity"], "is no former key of"),
+        (&["--former", "9"][..], "number 9 is not a former key in"),
+        (&["--former", "9"], "available: --former 3, --former 2, --former 1"),
+        (&["state/qm.pem"], "is the published key; replace it first"),
+        (&["qm.pem"], "is the published key"),
+        (&["state/identity"], "is not a former key in"),
     ] {
         let (code, _, err) = run(&site, &[&["key", "retire"], arguments].concat());
         assert!(code == 1 && err.contains(why), "{arguments:?}: {err}");
@@ -89,10 +89,10 @@ fn a_former_key_that_is_in_use_is_not_retired_by_its_number_either() {
     use std::os::unix::fs::symlink;
 
     for (keys, why) in [
-        ("private_key_file = \"state/qm-key.former-1.pem\"", "is the key that is published"),
-        ("base = { private_key_file = \"state/qm-key.former-1.pem\" }", "is the key that is published"),
-        ("private_key_file = \"link.pem\"", "is the key that is published"),
-        ("former_key_files = [\"state/qm-key.former-1.pem\"]", "stands in keys.former_key_files"),
+        ("private_key_file = \"state/qm-key.former-1.pem\"", "is the published key"),
+        ("base = { private_key_file = \"state/qm-key.former-1.pem\" }", "is the published key"),
+        ("private_key_file = \"link.pem\"", "is the published key"),
+        ("former_key_files = [\"state/qm-key.former-1.pem\"]", "is listed in keys.former_key_files"),
     ] {
         let site = site("");
         done(&site, &["init"]);
@@ -120,7 +120,7 @@ fn a_former_key_behind_a_link_is_left_to_the_operator() {
     std::os::unix::fs::symlink("../elsewhere.pem", &place).unwrap();
     let (code, out, err) = run(&site, &["key", "retire", "--former", "1"]);
     assert!(code == 1 && out.is_empty(), "{out}{err}");
-    assert!(err.contains("qm-key.former-1.pem is a link, and the key is in ../elsewhere.pem"), "{err}");
+    assert!(err.contains("qm-key.former-1.pem is a link to ../elsewhere.pem"), "{err}");
     assert!(place.is_symlink() && elsewhere.exists());
     // A link to the key is no other copy of it; a file with the same key is.
     fs::remove_file(&place).unwrap();
@@ -146,7 +146,7 @@ fn a_key_that_the_configuration_names_is_left_to_the_operator() {
     assert_eq!(code, 1);
     // Paths in the file are beside it, wherever the command was run.
     let former = format!("former_key_files = [\"{}\"]", site.path().join("own.pem").display());
-    for part in ["own.pem, which keys.private_key_file names", "mqbridge key new NEW.pem", &former, "key new-cert"] {
+    for part in ["own.pem, and only keys in the state directory", "mqbridge key new NEW.pem", &former, "key new-cert"] {
         assert!(err.contains(part), "{err}");
     }
     // As it is named from beside it.
@@ -155,7 +155,7 @@ fn a_key_that_the_configuration_names_is_left_to_the_operator() {
     assert!(err.contains(&former), "{err}");
     assert!(key(&site.path().join("own.pem")) == own && !state(&site, "qm.pem").exists());
     let (code, _, err) = run(&site, &["key", "retire", "former.pem"]);
-    assert!(code == 1 && err.contains("former.pem stands in keys.former_key_files: remove it there"), "{err}");
+    assert!(code == 1 && err.contains("former.pem is listed in keys.former_key_files: remove it there"), "{err}");
     assert!(site.path().join("former.pem").exists());
     let shown = done(&site, &["key", "show"]);
     assert!(
@@ -261,15 +261,15 @@ fn check_looks_at_the_keys_that_are_there() {
         .unwrap();
     };
     with_keys("former_key_files = [\"a.pem\", \"b.pem\", \"c.pem\"]");
-    faulty(&["there are 4 former keys, those in "]);
+    faulty(&["there are 4 former keys in "]);
     with_keys("former_key_files = [\"state/qm.pem\"]");
-    faulty(&["mqbridge.toml: keys.former_key_files: ", "state/qm.pem is the key that is published, and no former one"]);
+    faulty(&["mqbridge.toml: keys.former_key_files: ", "state/qm.pem is the published key, not a former one"]);
 
     // What nothing opens with any more.
     with_keys("private_key_file = \"a.pem\"");
     let (code, _, err) = run(&site, &["check"]);
-    assert!(code == 0 && err.contains("warning: keys.private_key_file: takes the place of "), "{err}");
-    assert!(err.contains("state/qm.pem, which opens nothing any more"), "{err}");
+    assert!(code == 0 && err.contains("warning: keys.private_key_file: replaces "), "{err}");
+    assert!(err.contains("state/qm.pem, which is no longer used for decryption"), "{err}");
     with_keys("private_key_file = \"a.pem\"\nformer_key_files = [\"state/qm.pem\"]");
     let (code, _, err) = run(&site, &["check"]);
     assert_eq!((code, err.as_str()), (0, ""));
@@ -280,7 +280,7 @@ fn check_looks_at_the_keys_that_are_there() {
     done(&site, &["key", "new-cert"]);
     done(&site, &["check"]);
     with_keys("private_key_file = \"b.pem\"\nformer_key_files = [\"state/qm.pem\"]");
-    faulty(&["it is for another key than the one of this queue manager; make another with: mqbridge key new-cert"]);
+    faulty(&["it does not match this queue manager's key; create a new one with: mqbridge key new-cert"]);
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn only_one_rotates_at_a_time() {
     identity.lock().unwrap();
     for arguments in [&["key", "rotate"][..], &["key", "new-cert"], &["key", "retire", "--former", "1"]] {
         let (code, _, err) = run(&site, arguments);
-        assert!(code == 1 && err.contains("just now; try again"), "{err}");
+        assert!(code == 1 && err.contains("is using the keys in "), "{err}");
     }
     identity.unlock().unwrap();
     done(&site, &["key", "rotate"]);

@@ -255,7 +255,7 @@ fn the_directorys_own_rights_are_not_taken_for_those_of_queues() {
 fn what_cannot_be_judged_lets_nobody_in_and_says_so() {
     for code in [0x02, 0x03, 0x04, 0x07, 0x08, 0x0D, 0x0E, 0x0F, 0x10, 0x11, 0x12, 0x13, 0x14, 0xFF] {
         let list = access_list(&descriptor(&[allow(WRITE, EVERYONE), ace_with(code, 0, &[])])).unwrap();
-        let reason = format!("the security descriptor has an entry of type 0x{code:02X}, which can't be judged");
+        let reason = format!("the security descriptor has an entry of type 0x{code:02X}, which is not supported");
         assert_eq!(list, AccessList::unreadable(reason.clone()));
         assert_eq!(who_may(&list), "");
         let denied = list.permit(&SenderId::Sid(sid(ANNA)), Groups::default()).unwrap_err();
@@ -266,7 +266,7 @@ fn what_cannot_be_judged_lets_nobody_in_and_says_so() {
     assert_eq!(
         denied.to_string(),
         "cannot evaluate the access list, so all senders are denied: the security descriptor has an entry of type 0x13, which \
-         can't be judged"
+         is not supported"
     );
 }
 
@@ -282,7 +282,7 @@ fn conditions_are_not_evaluated() {
     for (code, types) in [(0x09, &[][..]), (0x0A, &[]), (0x0B, &whole), (0x0C, &whole)] {
         let of_sending =
             access_list(&descriptor(&[with_condition(code, WRITE, types), allow(WRITE, EVERYONE)])).unwrap();
-        let reason = format!("the security descriptor has an entry of type 0x{code:02X}, which can't be judged");
+        let reason = format!("the security descriptor has an entry of type 0x{code:02X}, which is not supported");
         assert_eq!(of_sending.why_unreadable(), Some(reason.as_str()));
         let of_reading = with_condition(code, QUEUE_READ, types);
         check(&[("of reading", &[of_reading, allow(WRITE, EVERYONE)], ALL)]);
@@ -325,7 +325,10 @@ fn a_damaged_descriptor_is_refused_as_a_whole() {
     ] {
         assert_eq!(changed(at, bytes), error, "{what}");
     }
-    assert_eq!(changed(dacl + 8 + 2, &[8, 0]).to_string(), "entry 1 of the access list is cut off, or names nobody");
+    assert_eq!(
+        changed(dacl + 8 + 2, &[8, 0]).to_string(),
+        "entry 1 of the access list is truncated or has no valid SID"
+    );
     let mut object = object_ace(ALLOW_OBJECT, 0, CONTROL_ACCESS, [SEND, RECEIVE], ANNA);
     object[8] = 1;
     assert_eq!(access_list(&descriptor(&[object])), Err(BadDescriptor::Entry { number: 1 }), "a GUID for a SID");

@@ -87,7 +87,7 @@ fn a_bad_entry_loses_only_itself() {
         let error = read_sign_certificates(&[0; 4][..size]).unwrap_err();
         assert_eq!(error, Malformed::TooShort { value: "MQUSERSIGNCERTS", size, least: 4 });
     }
-    assert_eq!(read_sign_certificates(&[]).unwrap_err().to_string(), "MQUSERSIGNCERTS has 0 bytes, and 4 is the least");
+    assert_eq!(read_sign_certificates(&[]).unwrap_err().to_string(), "MQUSERSIGNCERTS has 0 bytes; the minimum is 4");
 }
 
 /// What others have registered stays as it is, be it damaged, and what is added can be found.

@@ -87,5 +87,5 @@ fn what_has_no_header_is_refused() {
         assert_eq!(error, Malformed::TooShort { value: "MQDSPUBLICKEYS", size, least: 8 });
     }
     let error = read_public_keys(&[7, 0, 0, 0, 0, 0, 0, 0]).unwrap_err();
-    assert_eq!(error.to_string(), "MQDSPUBLICKEYS says that it has 7 bytes, and 8 is the least");
+    assert_eq!(error.to_string(), "MQDSPUBLICKEYS declares a length of 7 bytes; the minimum is 8");
 }
