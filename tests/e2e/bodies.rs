@@ -126,9 +126,11 @@ fn commands_write_and_show_bodies() {
 
     let peek = |options: &[&str]| ask(&site, &[&["queue", "peek", r"private$\q;failed"], options].concat());
     let text = peek(&["--body"]);
-    for part in
-        ["body (dotnet-binary):\n      \"hi\"", "one whole element\n      <a>", "body (activex):\n      ë\\u{1b}"]
-    {
+    for part in [
+        "body (dotnet-binary):\n      \"hi\"",
+        "one complete root element\n      <a>",
+        "body (activex):\n      ë\\u{1b}",
+    ] {
         assert!(text.contains(part), "{text}");
     }
     assert_eq!(

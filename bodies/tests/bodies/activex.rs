@@ -47,11 +47,11 @@ fn texts_dates_and_guids_are_strings() {
 
 #[test]
 fn a_body_that_contradicts_its_type_is_unread() {
-    assert_unread(b"abc", 3, "its type has 4 bytes, but the body has 3");
+    assert_unread(b"abc", 3, "its type requires 4 bytes, but the body has 3");
     assert_unread(b"abc", 8, "not UTF-16");
     assert_unread(&1e9f64.to_le_bytes(), 7, "out of range");
     assert_unread(b"abc", 68, "COM object");
-    assert_unread(&[0xff, 0], 0, "none of the forms");
+    assert_unread(&[0xff, 0], 0, "format is not recognized");
 }
 
 #[test]
@@ -77,6 +77,6 @@ fn text_is_written_from_the_charset_that_it_declares() {
         let written = write_declared(body, content_type, Target::ActiveXString).unwrap();
         assert_eq!((written.body.as_slice(), written.body_type), (b"Z\0o\0\xeb\0".as_slice(), 8));
     }
-    assert_eq!(write(b"Zo\xeb", Target::XmlString).unwrap_err().to_string(), "it is not text in UTF-8");
+    assert_eq!(write(b"Zo\xeb", Target::XmlString).unwrap_err().to_string(), "it is not valid UTF-8 text");
     assert!(write_declared(b"a", "text/plain; charset=klingon", Target::XmlString).is_err());
 }

@@ -12,7 +12,7 @@ const HUGE: u32 = 0x7fff_ffff;
 fn sizes_that_lie_are_refused() {
     for (records, because) in [
         (vec![record(15, &[1, HUGE]), vec![9]], "middle of a record"),
-        (vec![record(16, &[1, HUGE])], "record 11"),
+        (vec![record(16, &[1, HUGE])], "record of type 11"),
         (vec![record(16, &[1, u32::MAX])], "negative"),
         (vec![record(16, &[1, 2]), record(14, &[3])], "more or fewer"),
         (vec![record(16, &[1, HUGE]), record(14, &[HUGE])], "larger than"),
@@ -21,7 +21,7 @@ fn sizes_that_lie_are_refused() {
         (vec![record(2, &[1]), record(0, &[HUGE])], "more members than"),
         (vec![class(1, "A", &vec![""; 200_000])], "more than 200000"),
         (vec![record(16, &[1, 1]), record(9, &[2])], "object 2"),
-        (vec![record(16, &[1, 0]), record(16, &[1, 0])], "same number"),
+        (vec![record(16, &[1, 0]), record(16, &[1, 0])], "same id"),
     ] {
         assert_unread(&nrbf(&records), 768, because);
     }
@@ -64,5 +64,5 @@ fn a_long_text_cannot_be_referred_to_without_end() {
     assert_unread(&nrbf(&[uses(1)]), 768, "larger than");
     // Nothing is written here: the queue's head is behind all of them.
     let queue = class(1, "System.Collections.Queue", &["_array", "_size", "_head"]);
-    assert_unread(&nrbf(&[queue, record(9, &[2]), boxed(0), boxed(50_000), uses(2)]), 768, "too often");
+    assert_unread(&nrbf(&[queue, record(9, &[2]), boxed(0), boxed(50_000), uses(2)]), 768, "too many references");
 }

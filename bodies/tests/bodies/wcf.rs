@@ -76,14 +76,14 @@ fn damaged_and_forged_records_are_unread() {
         (b"\x42\x0c", "middle of an element"),
         (b"\x9c\xff\xff\xff\x7f", "middle of a record"),
         (b"\x03\x42\x0c\x01\x8d\xff\xff\xff\xff\x07", "middle of a record"),
-        (b"\x03\x42\x0c\x01\x81\xff\xff\xff\xff\x07", "impossible array"),
-        (b"\xa4\xa4\xa6\xa6", "record 0xa4"),
+        (b"\x03\x42\x0c\x01\x81\xff\xff\xff\xff\x07", "invalid array"),
+        (b"\xa4\xa4\xa6\xa6", "record of type 0xa4"),
     ];
     for (records, because) in cases {
         assert_unread(&datagram(7, &envelope(records)), 0, because);
     }
     assert_unread(&datagram(6, b"--"), 0, "MTOM");
-    assert_unread(&datagram(3, b"<a/>"), 0, "no SOAP envelope");
+    assert_unread(&datagram(3, b"<a/>"), 0, "not a SOAP envelope");
     assert_unread(&session(&[]), 0, "no envelope");
     assert_unread(&frame(2, &[3, 8]), 0, "mode 2");
 }

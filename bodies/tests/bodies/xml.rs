@@ -46,10 +46,10 @@ fn reasons_quote_nothing_of_the_body() {
 fn json_without_a_form_in_xml_is_refused_briefly() {
     for (json, because) in [
         ("{", "not JSON"),
-        ("[1]", "an array has no name"),
+        ("[1]", "the JSON is an array"),
         (r#"{"a":1,"b":2}"#, "has 2 members"),
-        (r#"{"a><b":1}"#, "can't be a name"),
-        (r#"{"a":{"b":[[1]]}}"#, "an array in an array"),
+        (r#"{"a><b":1}"#, "not a valid XML name"),
+        (r#"{"a":{"b":[[1]]}}"#, "a nested array"),
         (&format!("{{\"{}\":1}}", "1".repeat(10_000)), "111…"),
         (&("[".repeat(100_000) + &"]".repeat(100_000)), "deep"),
         (&format!("{{\"a\":{{\"{}\":[{}1]}}}}", "b".repeat(10_000), "1,".repeat(10_000)), "larger than"),

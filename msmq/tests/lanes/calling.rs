@@ -35,7 +35,7 @@ async fn the_request_names_whom_it_is_for_and_says_that_no_ping_was_sent() {
         };
         let ((), outcome) = tokio::join!(script, caller.open_for(place.address(), server));
         let reason = outcome.unwrap_err().reason;
-        assert_eq!(reason, format!("{}: the other side closed the connection", place.address()));
+        assert_eq!(reason, format!("{}: the peer closed the connection", place.address()));
     }
 }
 
@@ -72,7 +72,7 @@ async fn an_answer_for_another_caller_a_refusal_and_silence_are_told_apart() {
     let mut attempt = 0;
     for (kind, expected) in [
         ("stranger", format!("the answer is for queue manager {STRANGER}, this is {OURS}")),
-        ("refusal", "the other side refused the session".to_owned()),
+        ("refusal", "the peer refused the session".to_owned()),
         ("silence", "the handshake took longer than 60s".to_owned()),
         ("noise", "BaseHeader".to_owned()),
     ] {

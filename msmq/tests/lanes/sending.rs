@@ -53,7 +53,7 @@ async fn a_lane_whose_session_ends_gives_back_what_it_has_not_taken_over() {
     drop(peer);
     lane.closed().await;
     assert!(!lane.is_open());
-    assert_eq!(lane.reason(), "the other side closed the connection");
+    assert_eq!(lane.reason(), "the peer closed the connection");
     let mut given_back = Vec::new();
     for task in waiting {
         given_back.extend(task.await.unwrap().err().map(|consignment| consignment.token));
@@ -70,8 +70,8 @@ async fn a_lane_whose_session_ends_gives_back_what_it_has_not_taken_over() {
 #[tokio::test(start_paused = true)]
 async fn an_acknowledgment_of_what_was_never_sent_ends_the_session_with_one_line() {
     for (number, stored, expected) in [
-        (2, 1, "the other side acknowledges message 2, which was never sent"),
-        (1, 2, "the other side acknowledges recoverable message 2, which was never sent"),
+        (2, 1, "the peer acknowledged message 2, which was never sent"),
+        (1, 2, "the peer acknowledged recoverable message 2, which was never sent"),
     ] {
         let (_caller, lane, mut peer) = lane(64).await;
         let sender = Sender::new();
@@ -147,7 +147,7 @@ async fn a_peer_that_falls_silent_loses_the_session_after_twice_the_ack_timeout(
     sender.send(&lane, 1).await;
     assert_eq!(peer.ordinal().await, 1);
     lane.closed().await;
-    assert_eq!(lane.reason(), "1 messages stayed unacknowledged and nothing came for 40s");
+    assert_eq!(lane.reason(), "1 messages stayed unacknowledged and the peer was silent for 40s");
     assert!(sender.has_no_more());
 }
 

@@ -98,7 +98,7 @@ fn nothing_is_lost_when_the_broker_is_killed_and_frozen_under_load() {
         proxy.stall();
     });
     deliver(address, &sent[2900..]);
-    bridge.wait_for(|line| line["event"] == "connector_down" && line["reason"].to_string().contains("silent"));
+    bridge.wait_for(|line| line["event"] == "connector_down" && line["reason"].to_string().contains("no heartbeat"));
     // What is stuck in the proxy would arrive beside its repeats.
     proxy.drop_connections();
     proxy.heal().unwrap();

@@ -157,7 +157,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     send(bridge.address.port(), "old", "");
     assert_eq!(reject_next(&broker, "old", false), "key");
     let failed = bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "fresh");
-    assert!(failed["reason"].as_str().unwrap().contains("permissions configure"), "{failed}");
+    assert!(failed["reason"].as_str().unwrap().contains("configure, write and read permissions"), "{failed}");
     assert!(status(&site).to_string().contains(r#"route fresh: queue \"fresh.dead\" can't be created"#));
     assert_eq!(objects(), before);
 

@@ -44,9 +44,9 @@ impl Broker for ProtonBroker {
 async fn each_outcome_has_its_meaning() {
     let broker = ProtonBroker::running().unwrap();
     for (answer, seconds, words) in [
-        ("release", 60, ["Retry", "back"]),
-        ("modify", 60, ["Retry", "back"]),
-        ("com.microsoft:server-busy", 60, ["Retry", "throttles"]),
+        ("release", 60, ["Retry", "released"]),
+        ("modify", 60, ["Retry", "released"]),
+        ("com.microsoft:server-busy", 60, ["Retry", "throttling"]),
         ("amqp:not-allowed", 60, ["Refused", "amqp:not-allowed (said by Proton)"]),
         ("silence", 1, ["Retry", "confirm_timeout"]),
     ] {
@@ -95,7 +95,7 @@ async fn logins_and_rights_are_checked() {
     assert_eq!((unwritable.len(), unreadable.len()), (1, 1));
     assert_says(&unwritable, &["listen", "unauthorized-access"]);
     assert_says(&unreadable, &["send", "unauthorized-access"]);
-    assert_says(&deliver(&connector, vec![numbered(&at("listen"), 0)]).await, &["Retry", "rights"]);
+    assert_says(&deliver(&connector, vec![numbered(&at("listen"), 0)]).await, &["Retry", "permissions"]);
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn forms_of_other_clients_are_read_and_a_redirect_is_told() {
     assert_eq!(messages[0].headers.get("msmq-label"), Some(&Value::Text("s".to_owned())));
     assert_eq!(messages[2].kind.as_deref(), Some("amqp-1.0"));
     broker.order(&json!({ "close": "amqp:connection:redirect" })).unwrap();
-    assert_says(&inlet.receive().await, &["network-host localhost", "follows no redirect"]);
+    assert_says(&inlet.receive().await, &["network-host localhost", "does not follow redirects"]);
 }
 
 #[tokio::test]
