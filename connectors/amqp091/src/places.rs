@@ -43,8 +43,8 @@ pub(crate) async fn missing(link: Arc<Link>, wanted: &[Place]) -> Result<Vec<Str
 }
 
 /// The hint appended when the broker refuses a passive declaration.
-const NO_RIGHT: &str = "; the user has no permission for it, or RabbitMQ is 4.2.6 or 4.3.0, which require the configure permission \
-     for this check";
+const NO_RIGHT: &str = "; the user has no permission for it, or RabbitMQ is 4.2.6 or 4.3.0, which require the \
+     configure permission for this check";
 
 pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
     let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };

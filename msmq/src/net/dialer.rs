@@ -239,7 +239,10 @@ impl Dialed {
                         self.session.settle(self.clock.now(), receipt, Settled::Stored);
                     } else {
                         // Receiving is not enabled. The message is left unsettled, so its sender keeps it.
-                        tracing::debug!(event = "message_ignored", message_id = %message.id(), "ignoring a message received on a send-only session");
+                        tracing::debug!(
+                            event = "message_ignored", message_id = %message.id(),
+                            "ignoring a message received on a send-only session"
+                        );
                         drop(receipt);
                     }
                 }

@@ -499,11 +499,17 @@ impl Link {
             }
             // The caller reports why an outgoing session failed to open.
             _ if self.called && self.progress != Progress::Open => {
-                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "connection closed before a session was established");
+                tracing::debug!(
+                    event = "connection_closed", peer = %peer, reason = %ended,
+                    "connection closed before a session was established"
+                );
             }
             // Port scans and health checks connect and disconnect without a handshake.
             Ended::PeerClosed(false) => {
-                tracing::debug!(event = "connection_closed", peer = %peer, reason = %ended, "connection closed before a session was established");
+                tracing::debug!(
+                    event = "connection_closed", peer = %peer, reason = %ended,
+                    "connection closed before a session was established"
+                );
             }
             _ => {
                 self.count(ended);
