@@ -391,7 +391,7 @@ struct Batch<'t, 'r> {
 }
 
 impl<'r> Batch<'_, 'r> {
-    /// Stores the acknowledgments that accompany a message or its removal. A failure is only logged: a lost
+    /// Stores the acknowledgments that go with a message or its removal. A failure is only logged: a lost
     /// acknowledgment is no reason to refuse the message.
     fn accompany(&mut self, companions: &'r [NewMessage], room: Room) {
         for companion in companions {

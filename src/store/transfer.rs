@@ -60,7 +60,7 @@ pub struct TransferItem {
 pub enum Reason {
     /// Clear the reason: the message waits for delivery in its new queue.
     None,
-    /// Keep the existing reason, or use this one if there is none.
+    /// Retain the existing reason, or use this one if there is none.
     KeepOr(SetAside),
     /// Replace the reason with this one.
     Set(SetAside),

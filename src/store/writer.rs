@@ -423,7 +423,7 @@ impl Writer<'_> {
             books.history = read_history(&transaction.open_table(schema::HISTORY)?, &self.options)?;
             books.foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
             books.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
-            // Ordinals of a failed commit were never returned to a caller; committed ones must not be reused.
+            // A failed commit's ordinals were never returned to a caller; committed ones must not be reused.
             let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(books.ordinals.next);
             books.lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
             // Uncommitted history and sequence state is lost, as in a crash, so reload the reservations as in doubt.

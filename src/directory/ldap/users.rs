@@ -43,7 +43,7 @@ impl LdapDirectory {
     }
 }
 
-/// Returns the registered certificates of a user or computer, and whether any part was damaged. Damaged entries are
+/// Returns the registered certificates of a user or computer, and whether any part was damaged. Invalid entries are
 /// skipped.
 ///
 /// Damage does not fail the lookup: users and computers write this attribute themselves, and a failed lookup would hold

@@ -14,7 +14,7 @@ pub(in crate::store) type Lane = (Option<usize>, QueueId);
 
 #[derive(Default)]
 pub(in crate::store) struct Parked {
-    /// Parked requests, each with a serial number.
+    /// The waiting requests, each with a serial number.
     lanes: BTreeMap<Lane, VecDeque<(u64, Request)>>,
     parked: u64,
     bytes: u64,

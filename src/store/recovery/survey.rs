@@ -18,7 +18,7 @@ pub(super) struct Survey<'a> {
     pub(super) file: PageFile<'a>,
     pub(super) root: Root,
     pub(super) report: Report,
-    /// Damage found, by table name.
+    /// The damage found, by table name.
     damage: BTreeMap<String, Damage>,
     pub(super) meta: BTreeMap<String, u64>,
     /// The queues of the chosen commit.
