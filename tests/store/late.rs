@@ -1,4 +1,20 @@
-//! Messages whose rows are written late or never. The numbers are those of the rules in docs/acknowledging.md.
+//! Messages whose rows are written late or never.
+//!
+//! A message is *safe* once the broker has confirmed it or it is on disk. Tests named `rule_N_…` check these rules:
+//!
+//! 1. No acknowledgment is sent for a message before it is safe.
+//! 2. An order acknowledgment covers only safe or refused messages, without a gap.
+//! 3. A duplicate is not published while the original is known. It is acknowledged when the original is safe.
+//! 4. A session may begin anywhere in a sequence. With `"confirmed"`, a later gap closes the session.
+//! 5. Writing a message to disk does not publish it again.
+//! 6. Messages in memory and on disk share one order.
+//! 7. Requested acknowledgment messages are on disk or delivered before the sender may delete the message.
+//! 8. Every message that this bridge may have published before is marked as redelivered; some new ones are too.
+//! 9. Quotas, time limits and operator commands do not affect a message that awaits its confirm.
+//! 10. All routes share one memory limit, and each `"confirmed"` route has a reserved share.
+//! 11. A session stays open while its messages wait.
+//! 12. Journals and sub-queues are on disk.
+//! 13. With `"confirmed"`, the sender waits until its acknowledgment messages are delivered, for at most 5 seconds.
 
 mod simulation;
 

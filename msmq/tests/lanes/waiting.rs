@@ -1,4 +1,6 @@
 //! A link that has stopped reading, because its messages get no verdicts.
+//!
+//! Rule 11: a session stays open while its messages wait.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};

@@ -280,6 +280,7 @@ fn a_message_that_the_window_has_no_room_for_takes_no_acknowledgment_along() {
     assert_eq!(script.acks(), [SessionHeader { window_size: 2, ..header(1, 1, 1, 2, 2) }]);
 }
 
+/// Rule 2: an order acknowledgment covers only settled messages, without a gap.
 #[test]
 fn rule_2_an_order_acknowledgment_follows_the_session_acknowledgment_of_all_that_is_settled() {
     let mut script = Script::open_acceptor();

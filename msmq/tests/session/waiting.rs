@@ -1,4 +1,6 @@
 //! Messages whose receipts stay out for long, as when they wait for a broker.
+//!
+//! Rule 11: a session stays open while its messages wait.
 
 use msmq::session::CloseCause;
 

@@ -1,4 +1,4 @@
-//! When a sender is told, with each `from.acknowledge`. The numbers are those of the rules in docs/acknowledging.md.
+//! When a message is acknowledged, for each `from.acknowledge`. The numbered rules are in `tests/store/late.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
