@@ -47,10 +47,10 @@ tests:
               instance: 'bridge01:9180'
               job: 'mqbridge'
             exp_annotations:
-              summary: 'mqbridge on bridge01:9180 restarts again and again'
+              summary: 'mqbridge on bridge01:9180 restarts repeatedly'
               description: >-
-                It started more than twice within half an hour. The last lines of the log before each start say why it
-                ended: the event failed, or something that ended it from outside.
+                It started more than twice within half an hour. Read the last log lines before each start. Without the
+                event failed, the process was killed from outside.
               runbook_url: docs/monitoring.md#mqbridgerestarts
 
   - name: 'MqbridgeRestarts is quiet'
@@ -107,9 +107,9 @@ tests:
               job: 'mqbridge'
               route: 'orders'
             exp_annotations:
-              summary: 'Route orders on bridge01:9180 does not work'
+              summary: 'Route orders on bridge01:9180 is not ready'
               description: >-
-                Its connector is not connected or is blocked, or a message can't go on. mqbridge status shows the
+                Its connector is not connected or is blocked, or a message can't be forwarded. mqbridge status shows the
                 reason. Messages wait in order; nothing is lost.
               runbook_url: docs/monitoring.md#mqbridgeroutenotready
 
@@ -171,7 +171,7 @@ tests:
             exp_annotations:
               summary: 'The broker behind connector rabbit on bridge01:9180 accepts no messages'
               description: >-
-                The broker has blocked its publishers because it lacks memory or disk. Make room on the broker.
+                The broker has blocked its publishers because it lacks memory or disk space. Free some on the broker.
               runbook_url: docs/monitoring.md#mqbridgeconnectorblocked
 
   - name: 'MqbridgeConnectorBlocked is quiet'
@@ -202,8 +202,8 @@ tests:
               summary: 'A message in private$\orders on bridge01:9180 has been waiting for 19m 0s'
               description: >-
                 If it is the queue of a route, mqbridge status shows what is wrong with the route. If the name begins
-                with outgoing, the machine can't be reached or takes no messages; mqbridge status gives the reason under
-                destinations.
+                with outgoing, the machine can't be reached or accepts no messages; mqbridge status gives the reason
+                under destinations.
               runbook_url: docs/monitoring.md#mqbridgemessageswait
 
   - name: 'MqbridgeMessagesWait is quiet'
@@ -364,7 +364,7 @@ tests:
               summary: 'Messages for route orders on bridge01:9180 are refused: expired'
               description: >-
                 message_refused in the log (delivery_refused for messages from the broker) names the message and the
-                reason. Senders learn of it only if they asked for acknowledgments.
+                reason. Senders are notified only if they requested acknowledgments.
               runbook_url: docs/monitoring.md#mqbridgemessagesrefused
 
   - name: 'MqbridgeMessagesRefused is quiet'
@@ -402,11 +402,11 @@ tests:
               job: 'mqbridge'
               reason: 'unknown-queue'
             exp_annotations:
-              summary: 'Messages without a route come to bridge01:9180 and are refused: unknown-queue'
+              summary: 'Messages without a route arrive at bridge01:9180 and are refused: unknown-queue'
               description: >-
-                message_refused in the log names the queue, the sending machine and the nearest queue that exists. The
-                cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders learn
-                of it only if they asked for acknowledgments.
+                message_refused in the log names the queue, the sending machine and the closest existing queue name. The
+                cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders are
+                notified only if they requested acknowledgments.
               runbook_url: docs/monitoring.md#mqbridgemessagesfornoroute
 
   - name: 'MqbridgeMessagesForNoRoute is quiet'
@@ -447,7 +447,7 @@ tests:
               summary: 'Signatures of messages to bridge01:9180 are rejected: bad-signature'
               description: >-
                 message_refused with this outcome names peer and sender. The sender's certificate is not registered, or
-                somebody forges messages. The messages were refused.
+                the messages are forged. The messages were refused.
               runbook_url: docs/monitoring.md#mqbridgesignaturefailures
 
   - name: 'MqbridgeSignatureFailures is quiet'
@@ -484,10 +484,10 @@ tests:
               instance: 'bridge01:9180'
               job: 'mqbridge'
             exp_annotations:
-              summary: 'More and more acknowledgments for senders wait on bridge01:9180'
+              summary: 'Undelivered acknowledgments are accumulating on bridge01:9180'
               description: >-
-                The bridge can't tell machines what became of their transactional messages. They keep the messages, and
-                their disks fill. mqbridge status shows these machines under destinations, with PRIVATE=...\00000004.
+                The bridge can't deliver order and final acknowledgments. The senders keep the messages, and their disks
+                fill. mqbridge status shows these machines under destinations, with PRIVATE=...\00000004.
               runbook_url: docs/monitoring.md#mqbridgefinalacksowedrising
 
   - name: 'MqbridgeFinalAcksOwedRising is quiet'
@@ -525,10 +525,10 @@ tests:
               job: 'mqbridge'
               route: 'orders'
             exp_annotations:
-              summary: 'Messages for route orders on bridge01:9180 are not taken'
+              summary: 'Messages for route orders on bridge01:9180 are not accepted'
               description: >-
-                They stay where they came from. message_held in the log gives the reason: a quota is reached, the disk
-                is full or fails, or the directory can't be asked.
+                They stay with their senders. message_held in the log gives the reason: a quota is reached, the disk is
+                full or fails, or the directory is unreachable.
               runbook_url: docs/monitoring.md#mqbridgemessagesheld
 
   - name: 'MqbridgeMessagesHeld is quiet'
@@ -617,7 +617,7 @@ tests:
               instance: 'bridge01:9180'
               job: 'mqbridge'
             exp_annotations:
-              summary: 'Two machines that send to bridge01:9180 have one queue manager GUID'
+              summary: 'Two machines that send to bridge01:9180 share a queue manager GUID'
               description: >-
                 One machine is a clone of the other; duplicate_queue_manager in the log names both addresses. Reinstall
                 Message Queuing on the clone. Until then messages of one can be lost as duplicates of the other's.
@@ -648,7 +648,7 @@ tests:
               job: 'mqbridge'
               reason: 'gap'
             exp_annotations:
-              summary: 'Transactional messages come to bridge01:9180 out of turn: gap'
+              summary: 'Transactional messages arrive at bridge01:9180 out of sequence: gap'
               description: >-
                 sequence_gap or sequence_stale in the log names the machine. The cause is two machines with one GUID, a
                 clock that was set back, or a machine that was restored from a backup.
@@ -751,7 +751,7 @@ tests:
             exp_annotations:
               summary: 'The volume of the state directory of bridge01:9180 is nearly full: 150B are free'
               description: >-
-                Make room now. When less than the reserve is free, the bridge takes no messages; nothing is lost.
+                Free space now. When less than the reserve is free, the bridge accepts no messages; nothing is lost.
               runbook_url: docs/monitoring.md#mqbridgestatevolumenearlyfull
 
   - name: 'MqbridgeStateVolumeNearlyFull is quiet'
@@ -784,7 +784,7 @@ tests:
             exp_annotations:
               summary: 'The store of bridge01:9180 is 81% full'
               description: >-
-                At [store] quota the bridge takes no messages. mqbridge queue list shows what waits. Remove the cause,
+                At [store] quota the bridge accepts no messages. mqbridge queue list shows what waits. Remove the cause,
                 or raise the quota.
               runbook_url: docs/monitoring.md#mqbridgestorenearlyfull
 
@@ -903,10 +903,10 @@ tests:
               job: 'mqbridge'
               result: 'failed'
             exp_annotations:
-              summary: 'The new configuration of bridge01:9180 is faulty'
+              summary: 'The new configuration of bridge01:9180 has errors'
               description: >-
-                A reload was rejected, and the previous configuration stays in force. The log has a line for each fault,
-                and mqbridge check shows the present ones. Correct them: until then a restart would fail.
+                A reload was rejected, and the previous configuration stays in force. The log has a line for each error,
+                and mqbridge check shows the current ones. Correct them: until then a restart would fail.
               runbook_url: docs/monitoring.md#mqbridgereloadfailed
 
   - name: 'MqbridgeReloadFailed is quiet'
@@ -933,10 +933,10 @@ tests:
               instance: 'bridge01:9180'
               job: 'mqbridge'
             exp_annotations:
-              summary: 'The directory can''t be asked from bridge01:9180'
+              summary: 'The directory is unreachable from bridge01:9180'
               description: >-
-                directory_unreachable in the log names each server and the reason. Messages that need a look-up stay
-                with their senders.
+                directory_unreachable in the log names each server and the reason. Messages that need a lookup stay with
+                their senders.
               runbook_url: docs/monitoring.md#mqbridgedirectorydown
 
   - name: 'MqbridgeDirectoryDown is quiet'

@@ -1,5 +1,5 @@
-# Alerts for mqbridge. docs/monitoring.md, "Alerts", says what to do about each. runbook_url points there; put the address of your
-# copy of the documents before it.
+# Alerts for mqbridge. docs/monitoring.md, "Alerts", says what to do about each. runbook_url points there; prefix it with the
+# address of your copy of the manual.
 #
 # Adjust the thresholds to your site. To test them: promtool test rules alerts.test.yml
 groups:
@@ -22,10 +22,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'mqbridge on {{ $labels.instance }} restarts again and again'
+          summary: 'mqbridge on {{ $labels.instance }} restarts repeatedly'
           description: >-
-            It started more than twice within half an hour. The last lines of the log before each start say why it
-            ended: the event failed, or something that ended it from outside.
+            It started more than twice within half an hour. Read the last log lines before each start. Without the event
+            failed, the process was killed from outside.
           runbook_url: docs/monitoring.md#mqbridgerestarts
 
       - alert: MqbridgeNotReady
@@ -45,10 +45,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Route {{ $labels.route }} on {{ $labels.instance }} does not work'
+          summary: 'Route {{ $labels.route }} on {{ $labels.instance }} is not ready'
           description: >-
-            Its connector is not connected or is blocked, or a message can't go on. mqbridge status shows the reason.
-            Messages wait in order; nothing is lost.
+            Its connector is not connected or is blocked, or a message can't be forwarded. mqbridge status shows the
+            reason. Messages wait in order; nothing is lost.
           runbook_url: docs/monitoring.md#mqbridgeroutenotready
 
       - alert: MqbridgeConnectorDown
@@ -71,7 +71,7 @@ groups:
         annotations:
           summary: 'The broker behind connector {{ $labels.connector }} on {{ $labels.instance }} accepts no messages'
           description: >-
-            The broker has blocked its publishers because it lacks memory or disk. Make room on the broker.
+            The broker has blocked its publishers because it lacks memory or disk space. Free some on the broker.
           runbook_url: docs/monitoring.md#mqbridgeconnectorblocked
 
       - alert: MqbridgeMessagesWait
@@ -83,7 +83,7 @@ groups:
           summary: 'A message in {{ $labels.queue }} on {{ $labels.instance }} has been waiting for {{ $value | humanizeDuration }}'
           description: >-
             If it is the queue of a route, mqbridge status shows what is wrong with the route. If the name begins with
-            outgoing, the machine can't be reached or takes no messages; mqbridge status gives the reason under
+            outgoing, the machine can't be reached or accepts no messages; mqbridge status gives the reason under
             destinations.
           runbook_url: docs/monitoring.md#mqbridgemessageswait
 
@@ -129,7 +129,7 @@ groups:
           summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} are refused: {{ $labels.reason }}'
           description: >-
             message_refused in the log (delivery_refused for messages from the broker) names the message and the reason.
-            Senders learn of it only if they asked for acknowledgments.
+            Senders are notified only if they requested acknowledgments.
           runbook_url: docs/monitoring.md#mqbridgemessagesrefused
 
       - alert: MqbridgeMessagesForNoRoute
@@ -137,11 +137,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Messages without a route come to {{ $labels.instance }} and are refused: {{ $labels.reason }}'
+          summary: 'Messages without a route arrive at {{ $labels.instance }} and are refused: {{ $labels.reason }}'
           description: >-
-            message_refused in the log names the queue, the sending machine and the nearest queue that exists. The cause
-            is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders learn of it
-            only if they asked for acknowledgments.
+            message_refused in the log names the queue, the sending machine and the closest existing queue name. The
+            cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders are
+            notified only if they requested acknowledgments.
           runbook_url: docs/monitoring.md#mqbridgemessagesfornoroute
 
       - alert: MqbridgeSignatureFailures
@@ -151,8 +151,8 @@ groups:
         annotations:
           summary: 'Signatures of messages to {{ $labels.instance }} are rejected: {{ $labels.result }}'
           description: >-
-            message_refused with this outcome names peer and sender. The sender's certificate is not registered, or
-            somebody forges messages. The messages were refused.
+            message_refused with this outcome names peer and sender. The sender's certificate is not registered, or the
+            messages are forged. The messages were refused.
           runbook_url: docs/monitoring.md#mqbridgesignaturefailures
 
       - alert: MqbridgeFinalAcksOwedRising
@@ -161,10 +161,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'More and more acknowledgments for senders wait on {{ $labels.instance }}'
+          summary: 'Undelivered acknowledgments are accumulating on {{ $labels.instance }}'
           description: >-
-            The bridge can't tell machines what became of their transactional messages. They keep the messages, and
-            their disks fill. mqbridge status shows these machines under destinations, with PRIVATE=...\00000004.
+            The bridge can't deliver order and final acknowledgments. The senders keep the messages, and their disks
+            fill. mqbridge status shows these machines under destinations, with PRIVATE=...\00000004.
           runbook_url: docs/monitoring.md#mqbridgefinalacksowedrising
 
       - alert: MqbridgeMessagesHeld
@@ -173,10 +173,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} are not taken'
+          summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} are not accepted'
           description: >-
-            They stay where they came from. message_held in the log gives the reason: a quota is reached, the disk is
-            full or fails, or the directory can't be asked.
+            They stay with their senders. message_held in the log gives the reason: a quota is reached, the disk is full
+            or fails, or the directory is unreachable.
           runbook_url: docs/monitoring.md#mqbridgemessagesheld
 
       - alert: MqbridgeClockSkew
@@ -196,7 +196,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Two machines that send to {{ $labels.instance }} have one queue manager GUID'
+          summary: 'Two machines that send to {{ $labels.instance }} share a queue manager GUID'
           description: >-
             One machine is a clone of the other; duplicate_queue_manager in the log names both addresses. Reinstall
             Message Queuing on the clone. Until then messages of one can be lost as duplicates of the other's.
@@ -207,7 +207,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Transactional messages come to {{ $labels.instance }} out of turn: {{ $labels.reason }}'
+          summary: 'Transactional messages arrive at {{ $labels.instance }} out of sequence: {{ $labels.reason }}'
           description: >-
             sequence_gap or sequence_stale in the log names the machine. The cause is two machines with one GUID, a
             clock that was set back, or a machine that was restored from a backup.
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: 'The volume of the state directory of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B are free'
           description: >-
-            Make room now. When less than the reserve is free, the bridge takes no messages; nothing is lost.
+            Free space now. When less than the reserve is free, the bridge accepts no messages; nothing is lost.
           runbook_url: docs/monitoring.md#mqbridgestatevolumenearlyfull
 
       - alert: MqbridgeStoreNearlyFull
@@ -255,7 +255,7 @@ groups:
         annotations:
           summary: 'The store of {{ $labels.instance }} is {{ $value | humanizePercentage }} full'
           description: >-
-            At [store] quota the bridge takes no messages. mqbridge queue list shows what waits. Remove the cause, or
+            At [store] quota the bridge accepts no messages. mqbridge queue list shows what waits. Remove the cause, or
             raise the quota.
           runbook_url: docs/monitoring.md#mqbridgestorenearlyfull
 
@@ -286,10 +286,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The new configuration of {{ $labels.instance }} is faulty'
+          summary: 'The new configuration of {{ $labels.instance }} has errors'
           description: >-
-            A reload was rejected, and the previous configuration stays in force. The log has a line for each fault, and
-            mqbridge check shows the present ones. Correct them: until then a restart would fail.
+            A reload was rejected, and the previous configuration stays in force. The log has a line for each error, and
+            mqbridge check shows the current ones. Correct them: until then a restart would fail.
           runbook_url: docs/monitoring.md#mqbridgereloadfailed
 
       - alert: MqbridgeDirectoryDown
@@ -298,8 +298,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The directory can''t be asked from {{ $labels.instance }}'
+          summary: 'The directory is unreachable from {{ $labels.instance }}'
           description: >-
-            directory_unreachable in the log names each server and the reason. Messages that need a look-up stay with
+            directory_unreachable in the log names each server and the reason. Messages that need a lookup stay with
             their senders.
           runbook_url: docs/monitoring.md#mqbridgedirectorydown
