@@ -1,5 +1,6 @@
 //! From a queue of RabbitMQ to an MSMQ machine, beside what a program of one's own would do between two queues.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::FuturesOrdered;
@@ -11,6 +12,7 @@ use lapin::{BasicProperties, Confirmation};
 use super::daemon::Bridge;
 use super::figures::{Figures, Table, measure, own_cpu};
 use super::flow::Flow;
+use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
 use super::receiver::{DESTINATION, OrderAcks, Receiver};
@@ -19,24 +21,27 @@ use super::{BURST, PATIENCE, WINDOW};
 /// Deliveries that are open at a time, of the relay and of the recoverable route. Transactional routes have their default.
 const PREFETCH: u16 = 256;
 
-pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {
+pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     fill(queue, messages).await;
     let bare = relay(queue, messages, PREFETCH).await;
     table.add("relay", bare.beside(bare));
     let prefetch = format!("prefetch = {PREFETCH}");
-    let recoverable = Case { from: &prefetch, to: "", order_acks: OrderAcks::AtOnce, has_final_acks: false };
-    table.add("recoverable", bridge(queue, messages, recoverable).await.beside(bare));
-    // The default prefetch of transactional routes, which are compared with this relay.
+    let case = Case { from: &prefetch, to: "", order_acks: OrderAcks::AtOnce, has_final_acks: false };
+    for program in Program::all() {
+        table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case).await.beside(bare));
+    }
+}
+
+/// With the default prefetch of transactional routes.
+pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     fill(queue, messages).await;
-    let bare = relay(queue, messages, 2048).await;
-    table.add("relay, prefetch 2048", bare.beside(bare));
-    let wide = Case { from: "prefetch = 2048", ..recoverable };
-    table.add("recoverable, prefetch 2048", bridge(queue, messages, wide).await.beside(bare));
+    let (bare, program) = (relay(queue, messages, 2048).await, Program::under_test());
+    table.add("relay", bare.beside(bare));
     for (timing, order_acks) in [("at once", OrderAcks::AtOnce), ("500 ms", OrderAcks::Timer)] {
         for (name, setting) in [("transactional", ""), ("  dead_letter = false", "dead_letter = false")] {
             let to = format!("delivery = 'transactional'\n{setting}");
             let case = Case { from: "", to: &to, order_acks, has_final_acks: setting.is_empty() };
-            table.add(format!("{name}, acks {timing}"), bridge(queue, messages / 2, case).await.beside(bare));
+            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, messages / 2, case).await.beside(bare));
         }
     }
 }
@@ -51,31 +56,41 @@ struct Case<'a> {
 }
 
 async fn fill(queue: &Queue<'_>, messages: usize) {
-    let properties = |number| {
+    publish_numbered(queue, 0, messages).await;
+    queue.wait_for(messages).await;
+}
+
+pub(super) async fn publish_numbered(queue: &Queue<'_>, first: usize, messages: usize) {
+    let properties = |index| {
         BasicProperties::default()
-            .with_message_id(format!("bench {number}").into())
+            .with_message_id(format!("bench {}", first + index).into())
             .with_content_type("application/octet-stream".into())
             .with_delivery_mode(2)
     };
     publish(&queue.channel, &queue.name, messages, Flow::window(WINDOW), properties).await;
-    queue.wait_for(messages).await;
+}
+
+/// Configures a route from `queue` to `receiver`. `from` and `to` are added to its two sections.
+pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &Receiver, from: &str, to: &str) {
+    let Queue { broker, name, .. } = queue;
+    std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
+    let route =
+        format!("[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n");
+    Bridge::configure(directory, &broker.uri(), &[("bench", route)], "[directory]\nkind = \"file\"\n");
 }
 
 /// Measures until the receiver has every message and has sent every final acknowledgment.
-async fn bridge(queue: &Queue<'_>, messages: usize, case: Case<'_>) -> Figures {
-    let (Queue { broker, name, .. }, Case { from, to, .. }) = (queue, case);
+async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> Figures {
     fill(queue, messages).await;
     let receiver = Receiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("directory.toml"), receiver.directory()).unwrap();
-    let route =
-        format!("[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n");
-    let bridge = Bridge::with_route(directory.path(), &broker.uri(), &route, "[directory]\nkind = \"file\"\n");
+    configure(directory.path(), queue, &receiver, case.from, case.to);
+    let bridge = Bridge::start(program, directory.path());
     let done = || {
         let state = receiver.state();
         if case.has_final_acks { state.final_acks_sent } else { state.accepted.len() }
     };
-    let figures = measure(broker, messages, || bridge.cpu(), async {
+    let figures = measure(queue.broker, messages, || bridge.cpu(), async {
         let started = Instant::now();
         while done() < messages {
             assert!(started.elapsed() < PATIENCE, "{} of {messages} are done", done());

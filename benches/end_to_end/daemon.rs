@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use mqbridge::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::program::Program;
 use super::queues::REFUSED;
 use super::{PATIENCE, WINDOW};
 
@@ -37,8 +38,13 @@ impl Bridge {
         Self::with_routes(directory, uri, &[("bench", route.to_owned())], process)
     }
 
-    /// `process` is what the main file has besides.
     pub(super) fn with_routes(directory: &Path, uri: &str, routes: &[(&str, String)], process: &str) -> Self {
+        Self::configure(directory, uri, routes, process);
+        Self::run(directory)
+    }
+
+    /// Writes the configuration. `process` is added to the main file.
+    pub(super) fn configure(directory: &Path, uri: &str, routes: &[(&str, String)], process: &str) {
         let folder = directory.join("routes");
         std::fs::create_dir(&folder).unwrap();
         let config = format!(
@@ -49,7 +55,6 @@ impl Bridge {
         for (name, route) in routes {
             std::fs::write(folder.join(format!("{name}.toml")), route).unwrap();
         }
-        Self::run(directory)
     }
 
     pub(super) fn reload(directory: &Path) {
@@ -57,10 +62,14 @@ impl Bridge {
         assert!(output.status.success(), "{output:?}");
     }
 
-    /// Starts the bridge that is configured there, and waits until it listens.
     pub(super) fn run(directory: &Path) -> Self {
+        Self::start(&Program::under_test(), directory)
+    }
+
+    /// Starts the bridge that is configured in `directory`, and waits until it listens.
+    pub(super) fn start(program: &Program, directory: &Path) -> Self {
         let (started, mut said) = (Instant::now(), Vec::new());
-        let mut child = command(&["run"], directory).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = program.command(&["run"], directory).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let address = lines
             .by_ref()
@@ -74,6 +83,10 @@ impl Bridge {
         std::thread::spawn(move || lines.for_each(drop));
         let [socket, key] = ["admin.sock", "state/qm.pem"].map(|name| directory.join(name));
         Self { child, started, address, socket, key }
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// Sends SIGTERM and waits for the exit.
@@ -112,9 +125,7 @@ impl Bridge {
 }
 
 pub(super) fn command(words: &[&str], directory: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-    command.args(words).arg("--config").arg(directory.join("mqbridge.toml")).stdin(Stdio::null());
-    command
+    Program::under_test().command(words, directory)
 }
 
 impl Drop for Bridge {

@@ -17,9 +17,10 @@ impl Figures {
         vec![("messages/s", self.rate), ("CPU µs", self.client_cpu), ("broker CPU µs", self.broker_cpu)]
     }
 
-    /// With the ratio to another rate of the same round.
+    /// With the ratios to another measurement of the same round.
     pub(super) fn beside(self, other: Self) -> Cells {
-        [self.cells(), vec![("ratio", self.rate / other.rate)]].concat()
+        let ratios = vec![("rate ratio", self.rate / other.rate), ("CPU ratio", self.client_cpu / other.client_cpu)];
+        [self.cells(), ratios].concat()
     }
 }
 

@@ -19,7 +19,9 @@ mod daemon;
 mod figures;
 mod flood;
 mod flow;
+mod instructions;
 mod latency;
+mod program;
 mod protocols;
 mod publisher;
 mod queues;
@@ -51,14 +53,17 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Each with the types of queue that it runs on by default.
-const SECTIONS: [(&str, &str); 16] = [
+const SECTIONS: [(&str, &str); 19] = [
     ("there", "quorum,classic"),
+    ("instructions", "quorum"),
+    ("shovel", "quorum,classic"),
     ("windows", "quorum"),
     ("transactional", "quorum,classic"),
     ("sealed", "quorum,classic"),
     ("amqp10", "quorum,classic"),
     ("latency", "quorum"),
     ("back", "quorum,classic"),
+    ("back-transactional", "quorum,classic"),
     ("flood", "quorum"),
     ("slow", "quorum"),
     ("backlog", "quorum"),
@@ -102,12 +107,15 @@ fn main() {
 async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Table) {
     match section {
         "there" => there::full_speed(queue, messages, table).await,
+        "instructions" => instructions::count(queue, table).await,
+        "shovel" => there::beside_shovel(queue, messages, table).await,
         "windows" => there::windows(queue, table).await,
         "transactional" => transactional::compare(queue, messages, table).await,
         "sealed" => there::sealed(queue, messages, table).await,
         "amqp10" => protocols::compare(queue, messages, table).await,
         "latency" => latency::compare(queue, table).await,
-        "back" => back::compare(queue, messages, table).await,
+        "back" => back::recoverable(queue, messages, table).await,
+        "back-transactional" => back::transactional(queue, messages, table).await,
         "flood" => flood::compare(queue, messages, table).await,
         "slow" => slow::compare(queue, messages, table).await,
         "backlog" => backlog::compare(queue, table).await,

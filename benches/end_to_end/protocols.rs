@@ -21,8 +21,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         let directory = tempfile::tempdir().unwrap();
         let newer = trial.on(&Bridge::with_route(directory.path(), &uri, &route, &connector), queue).await;
         for (protocol, figures) in [("0-9-1", older), ("1.0", newer)] {
-            let cpu = vec![("CPU ratio", figures.client_cpu / older.client_cpu)];
-            table.add(format!("{acknowledge}, AMQP {protocol}"), [figures.beside(older), cpu].concat());
+            table.add(format!("{acknowledge}, AMQP {protocol}"), figures.beside(older));
         }
     }
 }

@@ -12,9 +12,6 @@ use super::queues::Queue;
 use super::senders::{Sender, connect, send};
 use super::trial::Trial;
 
-/// lapin looks at all channels of a connection for each frame. This in the URI spreads the routes over more connections.
-const FEW_CHANNELS: &str = "?channel_max=128";
-
 /// Sessions that are open and send nothing.
 pub(super) async fn sessions(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let files = rlimit::increase_nofile_limit(u64::MAX).unwrap();
@@ -36,15 +33,15 @@ pub(super) async fn sessions(queue: &Queue<'_>, messages: usize, table: &mut Tab
 
 /// Routes, each with its queue in the store and its channel. One of them gets messages.
 pub(super) async fn routes(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    for (count, query) in [(50, ""), (500, ""), (500, FEW_CHANNELS), (5000, ""), (5000, FEW_CHANNELS)] {
+    for count in [50, 500, 5000] {
         let directory = tempfile::tempdir().unwrap();
-        let bridge = with_routes(directory.path(), queue, count, query).await;
+        let bridge = with_routes(directory.path(), queue, count).await;
         let mut cells = vec![("start ms", millis(bridge.started.elapsed())), ("start CPU ms", millis(bridge.cpu()))];
         cells.extend(idle_and_busy(&bridge, queue, messages).await);
         let began = Instant::now();
         Bridge::reload(directory.path());
         cells.push(("reload ms", millis(began.elapsed())));
-        table.add(format!("{count} routes {query}"), cells);
+        table.add(format!("{count} routes"), cells);
     }
 }
 
@@ -52,7 +49,7 @@ pub(super) async fn routes(queue: &Queue<'_>, messages: usize, table: &mut Table
 pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     for count in [10, 100, 1000] {
         let directory = tempfile::tempdir().unwrap();
-        let bridge = with_routes(directory.path(), queue, count, FEW_CHANNELS).await;
+        let bridge = with_routes(directory.path(), queue, count).await;
         let each = messages / SOURCES;
         let share = |number| {
             let mut sender = Sender::clear(number);
@@ -72,14 +69,14 @@ pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table
     }
 }
 
-fn name(index: usize) -> String {
+pub(super) fn name(index: usize) -> String {
     if index == 0 { "bench".to_owned() } else { format!("queue-{index}") }
 }
 
-async fn with_routes(directory: &Path, queue: &Queue<'_>, count: usize, query: &str) -> Bridge {
+async fn with_routes(directory: &Path, queue: &Queue<'_>, count: usize) -> Bridge {
     let names: Vec<_> = (0..count).map(name).collect();
     let routes: Vec<_> = names.iter().map(|name| (name.as_str(), route(name, &queue.name, "safe"))).collect();
-    let bridge = Bridge::with_routes(directory, &(queue.broker.uri() + query), &routes, "");
+    let bridge = Bridge::with_routes(directory, &queue.broker.uri(), &routes, "");
     bridge.wait_until_forwarding().await;
     bridge
 }

@@ -4,25 +4,30 @@ use std::time::{Duration, Instant};
 
 use super::figures::{Figures, Table, measure};
 use super::flow::Flow;
+use super::program::Program;
 use super::publisher::{self, properties, publish};
 use super::queues::Queue;
 use super::trial::Trial;
-use super::{BODY, SETTINGS, SOURCES, WINDOW};
+use super::{BODY, SETTINGS, WINDOW};
 
-/// Many senders at full speed. The publisher has as many messages on their way as they have together.
+/// Many senders at full speed. The publisher has as many unconfirmed messages as they have together.
 pub(super) async fn full_speed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    for senders in [SOURCES, SOURCES / 2] {
-        let flow = Flow::window(senders * Flow::MSMQ.window);
-        let bare = publisher::run(queue, messages, flow, properties(None)).await;
-        table.add(format!("publisher, window {}", flow.window), bare.beside(bare));
-        for acknowledge in SETTINGS {
-            let figures = Trial { acknowledge, senders, ..Trial::of(messages) }.run(queue).await;
-            table.add(format!("{acknowledge}, {senders} senders"), figures.beside(bare));
-        }
-        if senders == SOURCES {
-            table.add("shovel", shovel(queue, messages).await.beside(bare));
+    let bare = publisher::run(queue, messages, Flow::window(WINDOW), properties(None)).await;
+    table.add("publisher", bare.beside(bare));
+    for acknowledge in SETTINGS {
+        for program in Program::all() {
+            if let Some(figures) = (Trial { acknowledge, ..Trial::of(messages) }).run_with(&program, queue).await {
+                table.add(format!("{acknowledge}{}", program.suffix), figures.beside(bare));
+            }
         }
     }
+}
+
+/// RabbitMQ's own shovel, from queue to queue.
+pub(super) async fn beside_shovel(queue: &Queue<'_>, messages: usize, table: &mut Table) {
+    let bridge = Trial::of(messages).run(queue).await;
+    table.add("safe", bridge.beside(bridge));
+    table.add("shovel", shovel(queue, messages).await.beside(bridge));
 }
 
 /// One sender with a small window.

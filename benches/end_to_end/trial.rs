@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 use super::daemon::{Bridge, route};
 use super::figures::{Figures, measure};
 use super::flow::Flow;
+use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, send_as};
 use super::{BODY, SOURCES};
@@ -39,9 +40,19 @@ impl Trial {
 
     /// On a bridge of its own.
     pub(super) async fn run(self, queue: &Queue<'_>) -> Figures {
+        self.run_with(&Program::under_test(), queue).await.unwrap()
+    }
+
+    /// `None` if that version lacks the value of `acknowledge`.
+    pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<Figures> {
+        let mut route = route("bench", &queue.name, self.acknowledge);
+        if program.always_stores() {
+            let (before, after) = route.split_once("acknowledge = 'stored'")?;
+            route = [before, after].concat();
+        }
         let directory = tempfile::tempdir().unwrap();
-        let route = route("bench", &queue.name, self.acknowledge);
-        self.on(&Bridge::with_route(directory.path(), &queue.broker.uri(), &route, ""), queue).await
+        Bridge::configure(directory.path(), &queue.broker.uri(), &[("bench", route)], "");
+        Some(self.on(&Bridge::start(program, directory.path()), queue).await)
     }
 
     /// On a bridge that has had no messages yet.
