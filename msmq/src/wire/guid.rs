@@ -1,4 +1,5 @@
-use std::fmt;
+use std::fmt::{self, Write};
+use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
 use uuid::Uuid;
@@ -6,7 +7,7 @@ use uuid::Uuid;
 /// A globally unique identifier (MS-DTYP 2.3.4), as used for queue managers, public queues and connector types.
 ///
 /// The first three parts are little-endian on the wire.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Guid(Uuid);
 
 impl Guid {
@@ -36,6 +37,18 @@ impl Guid {
     /// Returns whether this is the null GUID.
     pub const fn is_null(self) -> bool {
         self.0.is_nil()
+    }
+
+    /// A faster `to_string`.
+    pub fn to_text(self) -> String {
+        self.0.hyphenated().encode_lower(&mut Uuid::encode_buffer()).to_owned()
+    }
+}
+
+/// One number is hashed faster than an array with its length.
+impl Hash for Guid {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(self.0.as_u128());
     }
 }
 
@@ -107,6 +120,16 @@ impl MessageId {
         bytes[16..].copy_from_slice(&self.ordinal.to_le_bytes());
         bytes
     }
+
+    /// A faster `to_string`, with one allocation.
+    pub fn to_text(self) -> String {
+        let mut text = String::with_capacity(36 /* GUID */ + 1 + 10 /* digits */);
+        text.push_str(self.source.0.hyphenated().encode_lower(&mut Uuid::encode_buffer()));
+        text.push('\\');
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{}", self.ordinal);
+        text
+    }
 }
 
 /// The error for text that is not a message identifier.
@@ -133,5 +156,19 @@ impl FromStr for MessageId {
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\\{}", self.source, self.ordinal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn to_text_equals_to_string() {
+        let source = Guid::from_wire(std::array::from_fn(|index| 0xA0 + index as u8));
+        assert_eq!(source.to_text(), source.to_string());
+        for id in [0, u32::MAX].map(|ordinal| MessageId { source, ordinal }) {
+            assert_eq!(id.to_text(), id.to_string());
+        }
     }
 }

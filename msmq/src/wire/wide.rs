@@ -15,6 +15,9 @@ impl WideText {
 
     /// Encodes a Rust string.
     pub fn from_text(text: &str) -> Self {
+        if text.is_ascii() {
+            return Self(text.bytes().flat_map(|byte| [byte, 0]).collect::<Vec<_>>().into());
+        }
         let mut bytes = Vec::with_capacity(2 * text.len());
         text.encode_utf16().for_each(|unit| bytes.extend_from_slice(&unit.to_le_bytes()));
         Self(bytes.into())
@@ -58,9 +61,15 @@ impl WideText {
 
     /// Converts to a `String`, replacing invalid UTF-16 with U+FFFD.
     pub fn to_text(&self) -> String {
+        let units = || self.0.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
+        // Most names and labels are ASCII, which needs no decoder.
+        if units().all(|unit| unit < 0x80)
+            && let Ok(text) = String::from_utf8(units().map(|unit| unit as u8).collect())
+        {
+            return text;
+        }
         let mut text = String::with_capacity(self.units());
-        char::decode_utf16(self.0.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]])))
-            .for_each(|unit| text.push(unit.unwrap_or(char::REPLACEMENT_CHARACTER)));
+        char::decode_utf16(units()).for_each(|unit| text.push(unit.unwrap_or(char::REPLACEMENT_CHARACTER)));
         text
     }
 }
@@ -74,5 +83,20 @@ impl fmt::Display for WideText {
 impl fmt::Debug for WideText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.to_text(), f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ascii_and_other_text_convert_in_both_directions() {
+        // The low bytes of U+0141 and of U+00C3 U+00A9 would be valid UTF-8.
+        for text in ["", "orders\0\u{7F}", "\u{80}", "a\u{141}", "\u{C3}\u{A9}", "\u{1F4E8}"] {
+            let wide = WideText::from_text(text);
+            assert!(wide.is(text), "{text:?}");
+            assert_eq!(wide.to_text(), text);
+        }
     }
 }

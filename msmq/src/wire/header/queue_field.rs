@@ -46,7 +46,7 @@ pub struct DirectField {
 impl QueueField {
     /// Creates the field for a direct format name.
     pub fn direct(name: &DirectName) -> Self {
-        let name = WideText::from_text(&name.to_string());
+        let name = WideText::from_text(&name.to_text());
         Self::Direct(DirectField { name, padding: Padding::NONE })
     }
 

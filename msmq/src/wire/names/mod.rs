@@ -156,6 +156,14 @@ impl FormatName {
         parse::direct(text).map_err(|why| FormatNameError { text: text.to_owned(), why })
     }
 
+    /// A faster `to_string`.
+    pub fn to_text(&self) -> String {
+        match self {
+            Self::Direct(name) => name.prefixed("DIRECT="),
+            other => other.to_string(),
+        }
+    }
+
     /// Returns whether the queue cannot be sent to: a journal or a dead-letter queue.
     pub const fn is_read_only(&self) -> bool {
         match self {
@@ -205,8 +213,30 @@ impl fmt::Display for FormatName {
 /// Prints the packet form, without `DIRECT=`: `OS:host\private$\name`, `HTTP://host/msmq/private$/name`.
 impl fmt::Display for DirectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (slashes, separator) = if self.protocol.is_url() { ("//", '/') } else { ("", '\\') };
-        write!(f, "{}:{slashes}{}{separator}", self.protocol, self.address)?;
+        self.write(f)
+    }
+}
+
+impl DirectName {
+    /// A faster `to_string`, usually with one allocation.
+    pub fn to_text(&self) -> String {
+        self.prefixed("")
+    }
+
+    fn prefixed(&self, prefix: &str) -> String {
+        let mut text = String::with_capacity(self.address.len() + 64);
+        text.push_str(prefix);
+        // Writing to a string cannot fail.
+        let _ = self.write(&mut text);
+        text
+    }
+
+    fn write(&self, f: &mut impl fmt::Write) -> fmt::Result {
+        let (colon, separator) = if self.protocol.is_url() { ("://", '/') } else { (":", '\\') };
+        f.write_str(self.protocol.keyword())?;
+        f.write_str(colon)?;
+        f.write_str(&self.address)?;
+        f.write_char(separator)?;
         self.queue.write(separator, Case::Upper, f)
     }
 }
@@ -216,18 +246,22 @@ impl Protocol {
     pub const fn is_url(self) -> bool {
         matches!(self, Self::Http | Self::Https)
     }
-}
 
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+    const fn keyword(self) -> &'static str {
+        match self {
             Self::Tcp => "TCP",
             Self::Os => "OS",
             Self::Http => "HTTP",
             Self::Https => "HTTPS",
             Self::Ipx => "IPX",
             Self::Spx => "SPX",
-        })
+        }
+    }
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.keyword())
     }
 }
 
@@ -254,10 +288,11 @@ enum Case {
 }
 
 impl QueuePath {
-    fn write(&self, separator: char, keywords: Case, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write(&self, separator: char, keywords: Case, f: &mut impl fmt::Write) -> fmt::Result {
         let (name, suffix) = match self {
             Self::Private { name, suffix } => {
-                write!(f, "private${separator}")?;
+                f.write_str("private$")?;
+                f.write_char(separator)?;
                 (name, suffix)
             }
             Self::Public { name, suffix } => (name, suffix),
@@ -273,7 +308,7 @@ impl QueueSuffix {
         matches!(suffix, Some(Self::Journal))
     }
 
-    fn write(suffix: Option<&Self>, keywords: Case, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write(suffix: Option<&Self>, keywords: Case, f: &mut impl fmt::Write) -> fmt::Result {
         match suffix {
             None => Ok(()),
             Some(Self::Journal) => write!(f, ";{}", SystemQueue::Journal.keyword(keywords)),

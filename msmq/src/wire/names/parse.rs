@@ -55,7 +55,7 @@ pub(super) fn direct(text: &str) -> Result<DirectName, Why> {
     let (protocol, rest) = text.split_once(':').ok_or(WANTED)?;
     let protocol = [Protocol::Os, Protocol::Tcp, Protocol::Http, Protocol::Https, Protocol::Ipx, Protocol::Spx]
         .into_iter()
-        .find(|known| known.to_string().eq_ignore_ascii_case(protocol))
+        .find(|known| known.keyword().eq_ignore_ascii_case(protocol))
         .ok_or(WANTED)?;
     let (address, queue) = if protocol.is_url() { url(rest)? } else { machine_and_queue(rest)? };
     if address.is_empty() {
