@@ -2,6 +2,7 @@
 //!
 //! A record is committed together with its message and outlives it, so that a redelivery is recognized after a crash.
 
+use std::ops::Bound;
 use std::sync::PoisonError;
 
 use bytes::{Buf, BufMut};
@@ -176,7 +177,26 @@ pub(super) fn find(notes: &Notes<'_>, number: u64) -> Result<Option<(DeliveryRec
     Ok(notes.get(&key[..])?.and_then(|value| DeliveryRecord::decode(&key, value.value())))
 }
 
-pub(super) fn insert(notes: &mut Notes<'_>, record: &DeliveryRecord, row: RowKey) -> Result<(), Fault> {
+/// Inserts consecutive numbers through a cursor, which builds each page once.
+pub(super) fn insert_all(notes: &mut Notes<'_>, records: &[(&DeliveryRecord, RowKey)]) -> Result<(), Fault> {
+    for run in records.chunk_by(|(a, _), (b, _)| a.number.checked_add(1) == Some(b.number)) {
+        let (Some((first, _)), Some((last, _))) = (run.first(), run.last()) else { continue };
+        let (first, last) = (key(first.number), key(last.number));
+        // A cursor cannot overwrite, and the number of a damaged record may be used again.
+        if run.len() == 1 || notes.range::<&[u8]>(&first[..]..=&last[..])?.next().is_some() {
+            run.iter().try_for_each(|(record, row)| insert(notes, record, *row))?;
+            continue;
+        }
+        let mut cursor = notes.upper_bound_mut(Bound::Included(&first[..]))?;
+        for (record, row) in run {
+            cursor.insert_before(&key(record.number)[..], record.encode(*row).as_slice())?;
+        }
+        cursor.close()?;
+    }
+    Ok(())
+}
+
+fn insert(notes: &mut Notes<'_>, record: &DeliveryRecord, row: RowKey) -> Result<(), Fault> {
     notes.insert(&key(record.number)[..], record.encode(row).as_slice())?;
     Ok(())
 }
@@ -244,5 +264,21 @@ mod tests {
         let owned = DeliveryRecord { flags: DeliveryRecord::HAS_ID | DeliveryRecord::OWNED, ..record(2) };
         assert_eq!(store.deliveries().unwrap(), [(record(1), None), (owned, Some(rows[1]))]);
         assert_eq!(store.depth(queue).messages, 1);
+    }
+
+    #[test]
+    fn runs_of_records_are_inserted_between_others_and_replace_them() {
+        let database = redb::Builder::new().create_with_backend(redb::backends::InMemoryBackend::new()).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let mut notes = transaction.open_table(schema::NOTES).unwrap();
+        let row = |arrival| (QueueId(1), Position::new(3, arrival));
+        for (arrival, numbers) in [(1, vec![1, 2, 8, 9, 5]), (2, vec![3, 4]), (3, vec![6, 7, 8])] {
+            let records: Vec<_> = numbers.into_iter().map(record).collect();
+            let records: Vec<_> = records.iter().map(|record| (record, row(arrival))).collect();
+            assert!(insert_all(&mut notes, &records).is_ok());
+        }
+        for (number, arrival) in (1..).zip([1, 1, 2, 2, 1, 3, 3, 3, 1]) {
+            assert_eq!(find(&notes, number).ok().flatten(), Some((record(number), row(arrival))));
+        }
     }
 }

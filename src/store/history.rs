@@ -101,29 +101,43 @@ impl History {
     /// ago.
     pub(super) fn learn(&mut self, id: MessageId, came: u64) {
         let now = came.max(self.swept);
-        if !self.recall(id, now) {
+        if self.extend_run(id, now) {
+            self.keep_to_limit();
+        } else if !self.recall(id, now) {
             self.remember(id, now);
         }
     }
 
     /// Records a message that is not yet known.
     pub(super) fn remember(&mut self, id: MessageId, now: u64) {
-        let before = self.runs.get_mut(&id.source).and_then(|runs| runs.range_mut(..=id.ordinal).next_back());
-        match before {
-            Some((first, run)) if run.last.checked_add(1) == Some(id.ordinal) && run.is_young(now) => {
-                run.last = id.ordinal;
-                let first = *first;
-                self.touch(id.source, first, now);
+        if !self.extend_run(id, now) {
+            // The id may lie inside a run that has expired but is still in the table.
+            let before = self.runs.get(&id.source).and_then(|runs| runs.range(..=id.ordinal).next_back());
+            if let Some(first) = before.filter(|(_, run)| run.last >= id.ordinal).map(|(first, _)| *first) {
+                self.forget(id.source, first);
             }
-            before => {
-                // The ordinal may lie inside an expired run that has not been removed yet.
-                let expired = before.filter(|(_, run)| run.last >= id.ordinal).map(|(first, _)| *first);
-                if let Some(first) = expired {
-                    self.forget(id.source, first);
-                }
-                self.begin(id.source, id.ordinal, Run { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 });
-            }
+            self.begin(id.source, id.ordinal, Run { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 });
         }
+        self.keep_to_limit();
+    }
+
+    /// Appends the id to the run that it continues, if there is one. This is the common case.
+    fn extend_run(&mut self, id: MessageId, now: u64) -> bool {
+        let before = self.runs.get_mut(&id.source).and_then(|runs| runs.range_mut(..=id.ordinal).next_back());
+        let Some((&first, run)) = before else { return false };
+        if run.last.checked_add(1) != Some(id.ordinal) || !run.is_young(now) {
+            return false;
+        }
+        run.last = id.ordinal;
+        if run.last_seen < now {
+            self.touch(id.source, first, now);
+        } else {
+            self.changed.insert((id.source, first));
+        }
+        true
+    }
+
+    fn keep_to_limit(&mut self) {
         while self.by_age.len() > self.limit {
             self.forget_oldest();
         }

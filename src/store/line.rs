@@ -32,7 +32,7 @@ pub(super) type Done<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 /// A request to the store's writer.
 pub(super) enum Request {
     /// A message that goes into an in-memory head, or is converted to a [`Request::Store`].
-    Offer(Offer),
+    Offer(Box<Offer>),
     WriteHead {
         queue: QueueId,
         done: Done<()>,
@@ -147,10 +147,10 @@ impl Request {
 
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Offer(Offer { message, .. })
-            | Self::Store { message, .. }
-            | Self::StoreDelivery { message, .. }
-            | Self::Restore { message, .. } => message.frame.len(),
+            Self::Offer(offer) => offer.message.frame.len(),
+            Self::Store { message, .. } | Self::StoreDelivery { message, .. } | Self::Restore { message, .. } => {
+                message.frame.len()
+            }
             _ => 0,
         }
     }

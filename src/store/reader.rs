@@ -193,8 +193,8 @@ impl Reading {
     fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<End, Fault>, StoreError> {
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let head = queue.head();
-        self.copy_head(&head);
+        let mut head = queue.head();
+        self.copy_head(&mut head);
         if head.writing().is_some() && queue.rows() == 0 {
             return Ok(Ok(self.read_head(None)));
         }
@@ -207,21 +207,23 @@ impl Reading {
     /// Reads from memory only. Returns `None` if the queue has messages on disk or the store is not open.
     fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<End> {
         let engine = shared.engine.try_read().ok()?;
-        let head = queue.head();
+        let mut head = queue.head();
         (engine.is_some() && queue.rows() == 0).then(|| {
-            self.copy_head(&head);
+            self.copy_head(&mut head);
             self.read_head(None)
         })
     }
 
     /// Copies one message more than the limit, to distinguish a full batch from the end of the queue.
-    fn copy_head(&mut self, head: &Head) {
+    fn copy_head(&mut self, head: &mut Head) {
+        head.mark_read();
         let last = self.last;
         let unread = (0..=schema::LOWEST).flat_map(|inverse_priority| {
             head.iter_from(self.next_of(inverse_priority))
                 .take_while(move |(at, _)| at.inverse_priority == inverse_priority && at.arrival <= last)
         });
         self.head = unread.take(self.limit.saturating_add(1)).map(|(position, offer)| offer.read(position)).collect();
+        self.messages.reserve(self.head.len());
     }
 
     fn read_rows(&mut self, transaction: &ReadTransaction, queue: QueueId) -> Result<End, Fault> {

@@ -40,9 +40,7 @@ impl<'r> Batch<'_, 'r> {
             return Ok(());
         }
         let mut notes = transaction.open_table(schema::NOTES)?;
-        for (record, row) in &self.new_deliveries {
-            deliveries::insert(&mut notes, record, *row)?;
-        }
+        deliveries::insert_all(&mut notes, &self.new_deliveries)?;
         for update in &self.delivery_updates {
             deliveries::apply(&mut notes, update)?;
         }

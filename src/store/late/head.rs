@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::{HeadState, Offer, Writing};
+use crate::mqqb::wire::UserMessage;
 use crate::store::depth::Queue;
 use crate::store::{Depth, Position, StoredMessage};
 
@@ -21,6 +22,8 @@ pub(in crate::store) struct Head {
     writing: Option<Writing>,
     /// Whether this queue is listed in [`Heads`].
     is_listed: bool,
+    /// Whether the readers were woken since one of them last read the head. A burst then wakes them only once.
+    has_woken_readers: bool,
 }
 
 impl Head {
@@ -59,6 +62,15 @@ impl Head {
             Some((oldest, arrivals.next_back().unwrap_or(oldest)))
         };
         (0..=crate::store::schema::LOWEST).filter_map(of_priority).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    }
+
+    /// Makes the next message wake the readers. Every reader calls this under the same lock as it reads the head.
+    pub(in crate::store) const fn mark_read(&mut self) {
+        self.has_woken_readers = false;
+    }
+
+    pub(super) fn take_decoded(&mut self, position: Position) -> Option<Box<UserMessage>> {
+        self.messages.get_mut(&position)?.waiter.take_decoded()
     }
 
     pub(super) fn remove(&mut self, position: Position) -> Option<Box<Offer>> {
@@ -107,18 +119,21 @@ impl Heads {
     }
 
     /// Puts a message into a queue's head and wakes its readers.
-    pub(super) fn insert(&self, queue: &Arc<Queue>, position: Position, offer: Offer) {
+    pub(super) fn insert(&self, queue: &Arc<Queue>, position: Position, offer: Box<Offer>) {
         let mut head = queue.head();
         head.bytes += offer.message.frame.len() as u64;
         head.writing = Some(offer.writing);
-        head.messages.insert(position, Box::new(offer));
+        head.messages.insert(position, offer);
+        let has_woken_readers = std::mem::replace(&mut head.has_woken_readers, true);
         let was_listed = std::mem::replace(&mut head.is_listed, true);
         drop(head);
         if !was_listed {
             self.locked().push(Arc::clone(queue));
             self.filled.notify_one();
         }
-        queue.wake();
+        if !has_woken_readers {
+            queue.wake();
+        }
     }
 
     pub(in crate::store) fn queues(&self) -> Vec<Arc<Queue>> {

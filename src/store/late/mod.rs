@@ -22,8 +22,8 @@ use std::sync::atomic::Ordering;
 
 use self::pending::{RESERVE, Round, Way};
 use super::line::Request;
-use super::{Enqueued, NewMessage, Position, QueueId, Shared, Store, StoreError, Stream, answer};
-use crate::mqqb::wire::MessageId;
+use super::{Enqueued, NewMessage, Position, QueueId, Shared, Store, StoreError, StoredMessage, Stream, answer};
+use crate::mqqb::wire::{MessageId, UserMessage};
 
 /// Policy for when a message is written to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,12 @@ pub trait Waiter: Send {
     /// Called with the final outcome. [`Enqueued::Stored`] means that the message and all earlier ones in its sequence
     /// are on disk or forwarded.
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>);
+
+    /// Gives up the decoded form of the message, so that a reader need not decode the frame again. Called only after
+    /// [`Waiter::taken`]. Must not call the store.
+    fn take_decoded(&mut self) -> Option<Box<UserMessage>> {
+        None
+    }
 }
 
 /// Summary of a queue's in-memory messages.
@@ -80,7 +86,7 @@ impl Store {
     pub fn offer(&self, offer: Offer) {
         let shared = &self.writer.shared;
         let is_for_disk = offer.writing == Writing::AtOnce;
-        let request = Request::Offer(offer);
+        let request = Request::Offer(Box::new(offer));
         let left = if is_for_disk { Some(request) } else { shared.try_in_memory(request) };
         if let Some(request) = left
             && let Err(request) = shared.line.push_when_there_is_room(request)
@@ -127,6 +133,13 @@ impl Store {
         })
     }
 
+    /// Takes the decoded form of each of these messages that is still in memory with it. See [`Waiter::take_decoded`].
+    pub(crate) fn take_decoded(&self, queue: QueueId, messages: &[StoredMessage]) -> Vec<Option<Box<UserMessage>>> {
+        let queue = self.writer.shared.queues.by_id_or_empty(queue);
+        let mut head = queue.head();
+        messages.iter().map(|message| head.take_decoded(message.position)).collect()
+    }
+
     /// Ends a stream whose session has closed. Its parked messages are abandoned; the sender still has them.
     pub fn end_stream(&self, stream: &Stream) {
         stream.end();
@@ -157,3 +170,6 @@ impl Shared {
         None
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -22,6 +22,8 @@ pub(super) const MEMORY: u64 = 64 << 20;
 pub(super) const RESERVE: u64 = 32 << 20;
 /// Estimated memory overhead per message, in addition to its frame.
 pub(super) const EACH: u64 = 1024;
+/// With more messages in memory, new ones drop their decoded form, which [`EACH`] does not cover.
+pub(super) const MAX_DECODED: u64 = 4096;
 
 /// In-memory messages that must not be recorded in the history and sequences yet.
 #[derive(Default)]
@@ -237,7 +239,7 @@ impl Books {
         self.history.recall(message.duplicate_key?, message.received_at).then_some(Ok(Enqueued::Duplicate))
     }
 
-    fn take(&mut self, shared: &Shared, mut offer: Offer) {
+    fn take(&mut self, shared: &Shared, mut offer: Box<Offer>) {
         let NewMessage { queue, priority, received_at, duplicate_key, sequence, .. } = offer.message;
         let position = Position::new(priority, self.ledger.take_arrival());
         self.pending.known.extend(duplicate_key);
@@ -253,6 +255,9 @@ impl Books {
         offer.may_be_repeated |= self.reservations.is_in_doubt(offer.id);
         offer.message.if_full = None;
         undisturbed(|| offer.waiter.taken(position));
+        if self.pending.depth.messages > MAX_DECODED {
+            offer.waiter.take_decoded();
+        }
         shared.heads.insert(&shared.queues.by_id_or_empty(queue), position, offer);
     }
 

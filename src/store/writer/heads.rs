@@ -96,7 +96,7 @@ impl Writer<'_> {
                 let request = match request {
                     Request::Offer(offer) => {
                         next.round.insert(Order::Queue(offer.message.queue));
-                        self.for_the_disk(offer)
+                        self.for_the_disk(*offer)
                     }
                     request => request,
                 };
