@@ -6,7 +6,7 @@
 //! message-id, and a confirm counts as success only when no return can still belong to it.
 //!
 //! This relies on lapin's internals: its thread handles frames in order, and each confirm takes the oldest pending
-//! return, whether or not it is its own. Therefore:
+//! return, whether or not it is its own. `Cargo.toml` pins lapin to the versions checked for this. Therefore:
 //!
 //! * A confirm without a return found none pending. If its message was returned, an earlier confirm took that return,
 //!   so it is enough to have seen all earlier confirms.

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message, Outlet, QueueDeclaration, Settlement};
+use connector_api::{BurstSettlement, DeliveryError, Message, Outlet, QueueDeclaration, Settlement};
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, TryFutureExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 
@@ -165,6 +165,19 @@ impl Outlet for RepairingOutlet {
             settlement.map_err(move |error| topology.repair_after(error)).boxed()
         };
         settlements.map(move |settlements| settlements.into_iter().map(repairing).collect()).boxed()
+    }
+
+    fn deliver_burst(&mut self, burst: Vec<Message>) -> BoxFuture<'_, BurstSettlement> {
+        self.pause.take_if(|pause| pause.now_or_never().is_some());
+        let settlement = self.outlet.deliver_burst(burst);
+        if self.pause.is_some() {
+            return settlement;
+        }
+        let topology = Arc::clone(&self.topology);
+        let repairing = move |outcomes: Vec<Result<(), DeliveryError>>| {
+            outcomes.into_iter().map(|outcome| outcome.map_err(|error| topology.repair_after(error))).collect()
+        };
+        settlement.map(|settlement| settlement.map(repairing).boxed()).boxed()
     }
 }
 

@@ -6,13 +6,18 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use connector_api::Status;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::channels::ChannelLimit;
 use crate::link::Link;
+use crate::pool_status::PoolStatus;
 use crate::settings::Settings;
 use crate::supervisor::{Board, CLOSE_LIMIT, Supervisor};
+
+/// The number of outlets beyond which another connection is preferred. For each frame that it sends, lapin 4.12 checks
+/// every channel of the connection.
+const PREFERRED_OUTLETS: usize = 128;
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,17 +51,26 @@ pub(crate) struct Lane {
     settings: Arc<Settings>,
     board: Arc<Board>,
     course: Mutex<Course>,
+    outlets: Arc<Semaphore>,
 }
 
 impl Lane {
     /// Creates the connection's state without connecting.
-    pub(crate) fn new(purpose: Purpose, settings: &Arc<Settings>) -> Self {
+    pub(crate) fn new(purpose: Purpose, settings: &Arc<Settings>, number: usize, pool: &Arc<PoolStatus>) -> Self {
         let board = Board {
             status: watch::Sender::new(Status::Connecting { attempt: 0, reason: None }),
             link: watch::Sender::new(None),
             limit: Mutex::new(None),
+            number,
+            pool: Arc::clone(pool),
         };
-        Self { purpose, settings: Arc::clone(settings), board: Arc::new(board), course: Mutex::new(Course::New) }
+        Self {
+            purpose,
+            settings: Arc::clone(settings),
+            board: Arc::new(board),
+            course: Mutex::new(Course::New),
+            outlets: Arc::new(Semaphore::new(PREFERRED_OUTLETS)),
+        }
     }
 
     /// Starts the supervisor, unless it has already been started.
@@ -70,10 +84,9 @@ impl Lane {
         }
     }
 
-    /// Starts the connection like [`start`](Self::start) and subscribes to its status.
-    pub(crate) fn status(&self) -> watch::Receiver<Status> {
-        self.start();
-        self.board.status.subscribe()
+    /// Counts an outlet while the permit is held. Returns `None` if the connection has its preferred number.
+    pub(crate) fn outlet_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.outlets).try_acquire_owned().ok()
     }
 
     /// Returns the current status without starting the connection.
@@ -97,11 +110,26 @@ impl Lane {
         }
     }
 
+    /// Like [`link`](Self::link), but returns `None` when the next attempt to connect fails.
+    pub(crate) async fn link_or_failure(&self) -> Option<Arc<Link>> {
+        let mut status = self.board.status.subscribe();
+        let failure = async {
+            while status.changed().await.is_ok() && !matches!(*status.borrow(), Status::Connecting { attempt: 1.., .. })
+            {
+            }
+        };
+        tokio::select! {
+            biased;
+            link = self.link() => Some(link),
+            () = failure => None,
+        }
+    }
+
     /// Starts closing the connection permanently.
     pub(crate) fn stop(&self) {
         let was = std::mem::replace(&mut *self.course(), Course::Closed);
         if matches!(was, Course::New) {
-            self.board.status.send_replace(Status::Closed);
+            self.board.set_status(Status::Closed);
         }
     }
 

@@ -8,12 +8,13 @@ use std::time::Duration;
 use connector_api::{Status, reconnect};
 use futures_util::future::join_all;
 use lapin::ErrorKind;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::error::describe;
 use crate::lane::{Lane, Purpose};
 use crate::link::{Link, SETTLING};
+use crate::pool_status::PoolStatus;
 use crate::routes::Routes;
 use crate::settings::Settings;
 
@@ -47,13 +48,15 @@ impl fmt::Display for NotOpened {
 }
 
 /// A pool of connections that grows when channels run out. Each outlet and inlet needs a channel, and RabbitMQ allows
-/// 2,047 per connection by default. The connector's status is that of the first connection.
+/// 2,047 per connection by default. Outlets are spread over more connections earlier, if the broker allows them: see
+/// [`Lane::outlet_permit`].
 ///
 /// Channels that the broker has refused are retried on the last connection: see [`Channels`](crate::channels).
 pub(crate) struct Lanes {
     purpose: Purpose,
     settings: Arc<Settings>,
     pub(crate) routes: Arc<Routes>,
+    status: Arc<PoolStatus>,
     state: Mutex<State>,
     held_up: Mutex<HashMap<String, String>>,
 }
@@ -67,11 +70,13 @@ struct State {
 impl Lanes {
     /// Creates the pool without connecting.
     pub(crate) fn new(purpose: Purpose, settings: &Arc<Settings>) -> Self {
-        let first = Arc::new(Lane::new(purpose, settings));
+        let status = Arc::new(PoolStatus::new());
+        let first = Arc::new(Lane::new(purpose, settings, 0, &status));
         Self {
             purpose,
             settings: Arc::clone(settings),
             routes: Arc::default(),
+            status,
             state: Mutex::new(State { first, further: Vec::new(), is_closed: false }),
             held_up: Mutex::default(),
         }
@@ -82,14 +87,15 @@ impl Lanes {
         self.state().first.start();
     }
 
-    /// Starts the first connection like [`start`](Self::start) and subscribes to its status.
+    /// Starts the first connection like [`start`](Self::start) and subscribes to the [`PoolStatus`].
     pub(crate) fn status(&self) -> watch::Receiver<Status> {
-        self.state().first.status()
+        self.start();
+        self.status.combined.subscribe()
     }
 
     /// Returns the current status without starting a connection.
     pub(crate) fn present_status(&self) -> Status {
-        self.state().first.present_status()
+        self.status.combined.borrow().clone()
     }
 
     /// Returns the reason why a route is waiting for a channel although the first connection is up.
@@ -98,7 +104,8 @@ impl Lanes {
     }
 
     /// Opens a route's outlet or inlet by calling `open` on a connection, and retries until that succeeds.
-    pub(crate) async fn open<T, F>(&self, route: &str, open: impl Fn(Arc<Link>) -> F) -> T
+    /// An outlet keeps the permit for as long as its channel.
+    pub(crate) async fn open<T, F>(&self, route: &str, open: impl Fn(Arc<Link>, Option<OwnedSemaphorePermit>) -> F) -> T
     where
         F: Future<Output = Result<T, NotOpened>>,
     {
@@ -107,6 +114,9 @@ impl Lanes {
             sleep(pause).await;
         }
         let (mut failures, mut number) = (0, 0);
+        let mut may_spread = self.purpose == Purpose::Publishing;
+        // Whether an earlier connection was passed over although it may have a free channel.
+        let mut has_skipped = false;
         loop {
             let lane = self.lane(number);
             let refusal = lane.refusal().map(|limit| limit.sentence());
@@ -115,7 +125,14 @@ impl Lanes {
                 self.hold_up(route, reason);
             }
             let link = if number == 0 {
+                has_skipped = false;
                 lane.link().await
+            } else if has_skipped {
+                let Some(link) = lane.link_or_failure().await else {
+                    (may_spread, number) = (false, 0);
+                    continue;
+                };
+                link
             } else if let Ok(link) = timeout(FURTHER, lane.link()).await {
                 link
             } else {
@@ -125,7 +142,12 @@ impl Lanes {
                 number = 0;
                 continue;
             };
-            match open(link).await {
+            let permit = lane.outlet_permit();
+            if may_spread && permit.is_none() {
+                (has_skipped, number) = (true, number + 1);
+                continue;
+            }
+            match open(link, permit).await {
                 Ok(opened) => return opened,
                 Err(NotOpened::Full) => number += 1,
                 Err(NotOpened::Limited) => {
@@ -165,7 +187,7 @@ impl Lanes {
         // Number the connection name, so that operators can tell the connections apart.
         let mut settings = Settings::clone(&self.settings);
         settings.broker.connection_name = format!("{} {}", self.settings.broker.connection_name, number + 1);
-        let lane = Arc::new(Lane::new(self.purpose, &Arc::new(settings)));
+        let lane = Arc::new(Lane::new(self.purpose, &Arc::new(settings), number, &self.status));
         if !state.is_closed {
             lane.start();
             state.further.push(Arc::clone(&lane));

@@ -22,6 +22,7 @@
 mod attribution;
 mod backlog;
 mod barrier;
+mod burst;
 mod channels;
 mod config;
 mod cork;
@@ -40,6 +41,7 @@ mod link;
 mod login;
 mod outlet;
 mod places;
+mod pool_status;
 mod publisher;
 mod routes;
 mod runtime;
@@ -200,9 +202,9 @@ impl Connector for Amqp091Connector {
         lane.start();
         async move {
             let (route, limit) = (&options.route, self.settings.broker.confirm_timeout);
-            let open = |link: Arc<Link>| async move {
+            let open = |link: Arc<Link>, permit| async move {
                 self.declarations.declare(route, &link).await?;
-                outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit).await
+                outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit, permit).await
             };
             self.declarations.guard(route, lane.open(route, open).await)
         }
@@ -215,7 +217,7 @@ impl Connector for Amqp091Connector {
         async move {
             self.departures.finish(&options.address).await;
             let options = &options;
-            let open = |link: Arc<Link>| async move {
+            let open = |link: Arc<Link>, _| async move {
                 self.declarations.declare(&options.route, &link).await?;
                 inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures)).await
             };

@@ -2,19 +2,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message, Outlet, Settlement};
+use connector_api::{BurstSettlement, Message, Outlet, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lapin::options::ConfirmSelectOptions;
 use lapin::{Channel, PublisherConfirm};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::CONNECTION_LOST;
+use crate::burst::Burst;
 use crate::channels::Place;
 use crate::cork::Cork;
 use crate::encode::Publish;
 use crate::lanes::NotOpened;
 use crate::link::Link;
-use crate::publisher::{Patience, Publisher, Settled, write};
+use crate::publisher::{Patience, Publisher, write};
 use crate::routes::Routes;
 
 /// Opens an outlet on a channel in confirm mode. An error means that the caller should retry.
@@ -23,6 +25,7 @@ pub(crate) async fn outlet(
     route: String,
     routes: Arc<Routes>,
     confirm_timeout: Duration,
+    permit: Option<OwnedSemaphorePermit>,
 ) -> Result<Box<dyn Outlet>, NotOpened> {
     let (channel, place) = open_channel(&link).await?;
     let publisher = Arc::new(Publisher::new(channel, write, route, routes));
@@ -32,7 +35,7 @@ pub(crate) async fn outlet(
     let settling = Arc::clone(&publisher).run(link.lost.subscribe(), patience);
     tokio::spawn(async move {
         settling.await;
-        drop(place);
+        drop((place, permit));
     });
     Ok(Box::new(AmqpOutlet { publisher, frame_max: link.frame_max, cork: link.cork.clone() }))
 }
@@ -64,21 +67,36 @@ where
     W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
 {
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>> {
-        let settlements = burst.into_iter().map(|message| {
-            let message_id = message.message_id.clone();
-            match Publish::encode(message, self.frame_max) {
-                Ok(publish) => settlement(self.publisher.start(message_id, publish)),
-                Err(refusal) => std::future::ready(Err(refusal)).boxed(),
-            }
-        });
-        let settlements =
-            if settlements.len() > 1 { self.cork.around(|| settlements.collect()) } else { settlements.collect() };
-        std::future::ready(settlements).boxed()
+        std::future::ready(self.publish(burst).settlements()).boxed()
+    }
+
+    fn deliver_burst(&mut self, burst: Vec<Message>) -> BoxFuture<'_, BurstSettlement> {
+        std::future::ready(self.publish(burst).into_stream()).boxed()
     }
 }
 
-fn settlement(settled: Settled) -> Settlement {
-    async { settled.await.unwrap_or_else(|_| Err(DeliveryError::retry("the async runtime has shut down"))) }.boxed()
+impl<W> AmqpOutlet<W>
+where
+    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+{
+    fn publish(&self, messages: Vec<Message>) -> Arc<Burst> {
+        let burst = Burst::new(messages.iter().map(|message| message.message_id.as_str()));
+        let is_single = messages.len() <= 1;
+        let start_all = || {
+            for (message, settler) in messages.into_iter().zip(burst.settlers()) {
+                match Publish::encode(message, self.frame_max) {
+                    Ok(publish) => self.publisher.start(publish, settler),
+                    Err(refusal) => settler.settle(Err(refusal)),
+                }
+            }
+        };
+        if is_single {
+            start_all();
+        } else {
+            self.cork.around(start_all);
+        }
+        burst
+    }
 }
 
 impl<W> Drop for AmqpOutlet<W>

@@ -10,10 +10,11 @@ use lapin::message::BasicReturnMessage;
 use lapin::options::BasicPublishOptions;
 use lapin::types::ShortString;
 use lapin::{Channel, Confirmation, PublisherConfirm};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::attribution::{Attribution, Confirm, Returned, Verdict};
+use crate::burst::Settler;
 use crate::encode::Publish;
 use crate::error::{describe, is_about_message, is_aftermath};
 use crate::flight::Flight;
@@ -23,15 +24,11 @@ use crate::routes::Routes;
 /// Makes the broker return an unroutable message instead of dropping it.
 const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, immediate: false };
 
-/// Receives a message's outcome, or a receive error if the publisher was dropped first.
-pub(crate) type Settled = oneshot::Receiver<Result<(), DeliveryError>>;
-
 /// The handle through which one published message is settled.
 #[derive(Debug)]
 struct Ticket {
-    message_id: String,
+    settler: Settler,
     address: Arc<Address>,
-    settle: oneshot::Sender<Result<(), DeliveryError>>,
 }
 
 /// A message's destination, kept for the error text of a negative confirm.
@@ -43,8 +40,7 @@ struct Address {
 
 impl Ticket {
     fn settle(self, outcome: Result<(), DeliveryError>) {
-        // The receiver may have been dropped.
-        let _ = self.settle.send(outcome);
+        self.settler.settle(outcome);
     }
 }
 
@@ -98,13 +94,10 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
     }
 
     /// Hands a message to lapin. Messages are published in call order.
-    pub(crate) fn start(&self, message_id: String, publish: Publish) -> Settled {
-        let (settle, settled) = oneshot::channel();
+    pub(crate) fn start(&self, publish: Publish, settler: Settler) {
         let mut work = self.work();
         let address = work.address_of(&publish);
-        work.take(publish, Ticket { message_id, address, settle });
-        drop(work);
-        settled
+        work.take(publish, Ticket { settler, address });
     }
 
     /// Signals that no more messages will be started.
@@ -352,7 +345,7 @@ impl Ledger {
                 tracing::warn!(event = "outlet_failed", route = self.route, reason, "the broker closed the channel");
             }
             self.epitaph = Some(reason.clone());
-            if is_about_message(error) && self.routes.is_guilty(&self.route, in_flight, &ticket.message_id) {
+            if is_about_message(error) && self.routes.is_guilty(&self.route, in_flight, ticket.settler.message_id()) {
                 return ticket.settle(Err(DeliveryError::Refused { reason }));
             }
         }
@@ -372,7 +365,7 @@ impl Ledger {
 
 impl AsRef<str> for Ticket {
     fn as_ref(&self) -> &str {
-        &self.message_id
+        self.settler.message_id()
     }
 }
 

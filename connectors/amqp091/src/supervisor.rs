@@ -15,6 +15,7 @@ use crate::channels::{ChannelLimit, Channels};
 use crate::error::describe;
 use crate::lane::Purpose;
 use crate::link::Link;
+use crate::pool_status::PoolStatus;
 use crate::settings::Settings;
 
 /// Timeout for closing a connection gracefully.
@@ -32,9 +33,17 @@ pub(crate) struct Board {
     pub(crate) link: watch::Sender<Option<Arc<Link>>>,
     /// The channel limit over which the broker closed the previous connection, if any.
     pub(crate) limit: Mutex<Option<ChannelLimit>>,
+    /// The connection's zero-based index in its pool.
+    pub(crate) number: usize,
+    pub(crate) pool: Arc<PoolStatus>,
 }
 
 impl Board {
+    pub(crate) fn set_status(&self, status: Status) {
+        self.pool.set(self.number, status.clone());
+        self.status.send_replace(status);
+    }
+
     pub(crate) fn limit(&self) -> MutexGuard<'_, Option<ChannelLimit>> {
         self.limit.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -86,18 +95,18 @@ impl Supervisor {
                 }
             }
         }
-        self.show(Status::Closed);
+        self.board.set_status(Status::Closed);
         let (connector, purpose) = self.subject();
         tracing::info!(event = "connector_closed", connector, purpose, "connector closed");
     }
 
     /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
     async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<Link> {
-        self.show(Status::Connecting { attempt: 0, reason });
+        self.board.set_status(Status::Connecting { attempt: 0, reason });
         let settings = self.settings.as_ref();
         let tell = |failed: Attempt| {
             self.log_retry(&failed);
-            self.show(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
+            self.board.set_status(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
         };
         let open = |uri, _| async move { Link::open(&uri, settings, self.purpose, settings.connect_timeout).await };
         let mut stop = self.stop.clone();
@@ -152,16 +161,8 @@ impl Supervisor {
         }
     }
 
-    fn show(&self, status: Status) {
-        self.board.status.send_if_modified(|present| {
-            let modified = *present != status;
-            *present = status;
-            modified
-        });
-    }
-
     fn show_up(&self, peer: &str, is_news: bool) {
-        self.show(Status::Up { peer: peer.to_owned() });
+        self.board.set_status(Status::Up { peer: peer.to_owned() });
         let (connector, purpose) = self.subject();
         if is_news {
             tracing::info!(event = "connector_up", connector, purpose, peer, "connected");
@@ -180,7 +181,7 @@ impl Supervisor {
             reason,
             "the broker has blocked publishing"
         );
-        self.show(Status::Blocked { peer: peer.to_owned(), reason });
+        self.board.set_status(Status::Blocked { peer: peer.to_owned(), reason });
     }
 
     fn show_unblocked(&self, link: &Link) {
@@ -188,7 +189,7 @@ impl Supervisor {
         let peer = link.peer.as_str();
         let (connector, purpose) = self.subject();
         tracing::info!(event = "connector_unblocked", connector, purpose, peer, "the broker has unblocked publishing");
-        self.show(Status::Up { peer: peer.to_owned() });
+        self.board.set_status(Status::Up { peer: peer.to_owned() });
     }
 
     fn log_down(&self, peer: &str, reason: &str) {

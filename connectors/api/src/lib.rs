@@ -25,6 +25,8 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, FuturesOrdered};
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
@@ -143,7 +145,19 @@ pub trait Outlet: Send {
     ///
     /// Pending settlements still resolve after the outlet is dropped.
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>>;
+
+    /// Like [`deliver`](Self::deliver), with one stream for the whole burst instead of a future per message. The bridge
+    /// calls this method. Override it to save the allocations of the default, which collects the settlements.
+    fn deliver_burst(&mut self, burst: Vec<Message>) -> BoxFuture<'_, BurstSettlement> {
+        let capacity = burst.len().max(1);
+        let in_order = move |settlements| FuturesOrdered::from_iter(settlements).ready_chunks(capacity).boxed();
+        self.deliver(burst).map(in_order).boxed()
+    }
 }
+
+/// The outcomes of a burst, in the order of its messages. Each item holds those of the next one or more messages, and
+/// the stream ends after the last. Like a [`Settlement`], it need not be polled and may be dropped.
+pub type BurstSettlement = BoxStream<'static, Vec<Result<(), DeliveryError>>>;
 
 /// The future outcome of one published message: whether the broker has accepted it. Publishing makes progress without
 /// it being polled, and dropping it does not cancel the message.

@@ -161,6 +161,11 @@ impl Headers {
         Self(Vec::new())
     }
 
+    /// Creates an empty table with memory for this many headers.
+    pub fn with_capacity(capacity: usize) -> Self {
+        Self(Vec::with_capacity(capacity))
+    }
+
     /// Sets a header, replacing any with the same name.
     pub fn set(&mut self, name: impl Into<Cow<'static, str>>, value: Value) {
         let name = name.into();

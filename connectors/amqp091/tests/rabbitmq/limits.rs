@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_amqp091::Amqp091Connector;
-use connector_api::conformance::numbered;
-use connector_api::{Address, Connector, InletOptions};
+use connector_api::conformance::{numbered, numbers};
+use connector_api::{Address, Connector, InletOptions, Outlet, Status};
+use futures_util::future::join_all;
 use testkit::Release;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::peer::{Fragile, PATIENCE, Peer, connector, deliver_one, open, options};
+use crate::peer::{Fragile, PATIENCE, Peer, await_status, connector, deliver_one, open, options};
 
 const ALLOWED: usize = 3;
 
@@ -137,6 +138,59 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     drop(outlet);
     let mut inlet = timeout(PATIENCE, &mut inlet).await.expect("its channel is free");
     timeout(PATIENCE, inlet.receive()).await.expect("it delivers").unwrap().accept();
+    connector.close().await;
+    fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
+}
+
+/// Opens the 128 outlets that a connection prefers, and then one more.
+async fn open_one_too_many(connector: &Amqp091Connector) -> (Vec<Box<dyn Outlet>>, Box<dyn Outlet>) {
+    let first = join_all((0..128).map(async |route| open(connector, &name(route)).await)).await;
+    (first, open(connector, "last").await)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
+    let fragile = Fragile::turn().await;
+    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
+    let connector = connector(&[&fragile.broker.uri()]);
+    let (_first, mut last) = open_one_too_many(&connector).await;
+    let is_listed = |broker: &testkit::PrivateBroker| {
+        let channels = broker.rabbitmqctl(&["list_channels", "name"]).unwrap();
+        assert!(channels.contains("(128)") && !channels.contains("(129)"), "{channels}");
+    };
+    fragile.act(is_listed).await;
+    let set_watermark = async |limit: &'static str| {
+        let words = ["set_vm_memory_high_watermark", "absolute", limit];
+        fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
+    };
+    set_watermark("1MB").await;
+    // The alarm blocks a connection when it next publishes, and only the second one does.
+    let is_blocked = |status: &Status| matches!(status, Status::Blocked { .. });
+    let publish = async {
+        for _ in 0..MANY {
+            drop(last.deliver(vec![numbered(&address, 0)]).await);
+            sleep(5 * PACE).await;
+        }
+    };
+    tokio::select! {
+        _ = await_status(&connector, is_blocked) => {}
+        () = publish => panic!("the status is not blocked"),
+    }
+    set_watermark("4GB").await;
+    await_status(&connector, |status| matches!(status, Status::Up { .. })).await;
+    connector.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_routes_share_one_connection_if_the_broker_allows_no_second() {
+    let fragile = Fragile::turn().await;
+    let (peer, uri) = (Peer::at(fragile.broker.uri()), add_user(&fragile).await);
+    let words = ["set_user_limits", "narrow", r#"{"max-connections": 1}"#];
+    fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
+    let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));
+    let (_first, mut last) = open_one_too_many(&connector).await;
+    assert_eq!(deliver_one(&mut *last, numbered(&address, 7)).await, Ok(()));
+    assert_eq!(numbers(&peer.drain(&address).await), [7]);
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }

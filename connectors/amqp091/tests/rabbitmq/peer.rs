@@ -12,6 +12,7 @@ use connector_api::conformance::{Arrived, ArrivedValue, Source};
 use connector_api::{
     Address, BrokerConfig, BrokerUri, Connector, DeliveryError, Message, Outlet, OutletOptions, Settlement, Status,
 };
+use futures_util::StreamExt;
 use futures_util::future::join_all;
 use lapin::message::BasicGetMessage;
 use lapin::options::{
@@ -205,8 +206,9 @@ pub(crate) async fn settle(settlements: Vec<Settlement>) -> Vec<Result<(), Deliv
     timeout(PATIENCE, join_all(settlements)).await.expect("all settlements resolve")
 }
 
+/// Delivers as the bridge does. The conformance tests cover [`Outlet::deliver`].
 pub(crate) async fn deliver(outlet: &mut dyn Outlet, burst: Vec<Message>) -> Vec<Result<(), DeliveryError>> {
-    settle(outlet.deliver(burst).await).await
+    timeout(PATIENCE, outlet.deliver_burst(burst).await.concat()).await.expect("the burst is settled")
 }
 
 pub(crate) async fn deliver_one(outlet: &mut dyn Outlet, message: Message) -> Result<(), DeliveryError> {
