@@ -37,7 +37,7 @@ enum Need {
 }
 
 impl Writer<'_> {
-    /// Executes the requests that need no disk, parks those that must wait, and returns the rest. Parked requests are
+    /// Executes the requests that need no disk, parks those that must wait, and returns the rest. Waiting requests are
     /// considered first.
     pub(super) fn sort_out(&mut self, batch: Vec<Request>) -> Vec<Request> {
         let mut next = Gathered::default();
