@@ -51,7 +51,7 @@ impl fmt::Display for NotOpened {
 /// 2,047 per connection by default. Outlets are spread over more connections earlier, if the broker allows them: see
 /// [`Lane::outlet_permit`].
 ///
-/// Channels that the broker has refused are retried on the last connection: see [`Channels`](crate::channels).
+/// A channel that the broker has refused is retried on the last connection: see [`Channels`](crate::channels).
 pub(crate) struct Lanes {
     purpose: Purpose,
     settings: Arc<Settings>,
