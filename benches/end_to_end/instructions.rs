@@ -27,6 +27,8 @@ const ALLOCATORS: [&str; 3] = ["mi_malloc", "mi_zalloc", "mi_realloc"];
 const CASES: &str = "confirmed,stored,to-msmq,50-routes,5000-routes";
 
 pub(super) async fn count(queue: &Queue<'_>, table: &mut Table) {
+    let has_valgrind = Command::new("valgrind").arg("--version").output().is_ok();
+    assert!(has_valgrind, "the section `instructions` needs valgrind: `apt-get install valgrind`");
     for case in text("MQBRIDGE_BENCH_CASES", CASES).split(',') {
         for program in Program::all() {
             let (name, directory) = (format!("{case}{}", program.suffix), tempfile::tempdir().unwrap());

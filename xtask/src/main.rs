@@ -33,7 +33,8 @@ usage: cargo xtask COMMAND
   audit    the libraries' licences, sources and known defects, with cargo-deny
   api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's JSON
            from there
-  bench    the benchmarks of docs/performance.md (release builds; takes some minutes)
+  bench    the benchmarks of docs/performance.md (release builds; takes some minutes; needs valgrind);
+           `cargo xtask bench instructions` only counts the instructions and allocations per message
   chaos    200,000 messages in each direction while bridge, broker and connection break, and a tenth as many between two
            bridges back to back, on RabbitMQ 3.10 and 4.x (the release build of `bench`; a quarter of an hour or more);
            `cargo xtask chaos MESSAGES` for more or fewer
@@ -124,11 +125,16 @@ fn screenshot() -> Result<(), Failure> {
     Ok(())
 }
 
-/// All of them, or the named ones: `codec`, `security`, `store`, `end_to_end`.
+/// Runs all benchmarks, or the named ones. `instructions` is the section of `end_to_end` that runs under callgrind.
 fn bench(names: &[String]) -> Result<(), Failure> {
     testkit::PrivateBroker::install_if_missing()?;
     let all = ["codec", "forms", "security", "store", "end_to_end"].map(str::to_owned);
     for name in if names.is_empty() { all.as_slice() } else { names } {
+        if name == "instructions" {
+            let mut command = step::cargo_command(&["bench", "--package", "mqbridge", "--bench", "end_to_end"]);
+            step::run(command.env("MQBRIDGE_BENCH_ONLY", name))?;
+            continue;
+        }
         let package = if name == "forms" { "msmq-bodies" } else { "mqbridge" };
         step::cargo(&["bench", "--package", package, "--bench", name])?;
     }
