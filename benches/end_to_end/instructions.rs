@@ -36,10 +36,12 @@ pub(super) async fn count(queue: &Queue<'_>, table: &mut Table) {
             let (program, directory) = (profile.wrap(&program), directory.path());
             let cells = match case.strip_suffix("-routes").map(|count| count.parse().unwrap()) {
                 Some(routes) => from_msmq(&program, &profile, directory, queue, "confirmed", routes).await,
-                None if case == "to-msmq" => to_msmq(&program, &profile, directory, queue).await,
+                None if case == "to-msmq" => Some(to_msmq(&program, &profile, directory, queue).await),
                 None => from_msmq(&program, &profile, directory, queue, case, 1).await,
             };
-            table.add(name, cells);
+            if let Some(cells) = cells {
+                table.add(name, cells);
+            }
         }
     }
 }
@@ -52,9 +54,10 @@ async fn from_msmq(
     queue: &Queue<'_>,
     acknowledge: &str,
     routes: usize,
-) -> Cells {
+) -> Option<Cells> {
     let names: Vec<_> = (0..routes).map(scale::name).collect();
-    let routes: Vec<_> = names.iter().map(|name| (name.as_str(), route(name, &queue.name, acknowledge))).collect();
+    let routes = names.iter().map(|name| Some((name.as_str(), program.adapt(route(name, &queue.name, acknowledge))?)));
+    let routes: Vec<_> = routes.collect::<Option<_>>()?;
     Bridge::configure(directory, &queue.broker.uri(), &routes, "");
     let bridge = Bridge::start(program, directory);
     bridge.wait_until_forwarding().await;
@@ -65,7 +68,7 @@ async fn from_msmq(
         queue.wait_for(messages).await;
         queue.purge().await;
     };
-    profile.per_message(&bridge, run).await
+    Some(profile.per_message(&bridge, run).await)
 }
 
 async fn to_msmq(program: &Program, profile: &Profile, directory: &Path, queue: &Queue<'_>) -> Cells {

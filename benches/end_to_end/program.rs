@@ -9,13 +9,15 @@ pub(super) struct Program {
     words: Vec<PathBuf>,
     /// Follows the name of a row; empty for the program under test.
     pub(super) suffix: String,
+    /// Version 0.1.0 has no `from.acknowledge`, and behaves like `"stored"`.
+    always_stores: bool,
 }
 
 impl Program {
     /// The one that Cargo has built, unless `MQBRIDGE_BENCH_PROGRAM` names another.
     pub(super) fn under_test() -> Self {
         let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into());
-        Self { words: vec![path.into()], suffix: String::new() }
+        Self { words: vec![path.into()], suffix: String::new(), always_stores: false }
     }
 
     /// The program under test, followed by those in `MQBRIDGE_BENCH_BESIDE`, a list like `PATH`.
@@ -23,7 +25,8 @@ impl Program {
         let list = std::env::var_os("MQBRIDGE_BENCH_BESIDE");
         let others = list.iter().flat_map(std::env::split_paths).map(|path| {
             let suffix = format!(", {}", path.file_name().unwrap().display());
-            Self { words: vec![path], suffix }
+            let version = Command::new(&path).arg("--version").output().unwrap().stdout;
+            Self { words: vec![path], suffix, always_stores: version.starts_with(b"mqbridge 0.1.0") }
         });
         std::iter::once(Self::under_test()).chain(others).collect()
     }
@@ -33,10 +36,12 @@ impl Program {
         Self { words: tool.iter().map(PathBuf::from).chain(self.words.clone()).collect(), ..self.clone() }
     }
 
-    /// Version 0.1.0 has no `from.acknowledge`, and behaves like `"stored"`.
-    pub(super) fn always_stores(&self) -> bool {
-        let output = Command::new(self.words.last().unwrap()).arg("--version").output().unwrap();
-        output.stdout.starts_with(b"mqbridge 0.1.0")
+    /// Adapts a route file to the program's version; `None` if that lacks its value of `acknowledge`.
+    pub(super) fn adapt(&self, route: String) -> Option<String> {
+        if !self.always_stores {
+            return Some(route);
+        }
+        route.split_once("acknowledge = 'stored'").map(|(before, after)| [before, after].concat())
     }
 
     /// A command with the configuration in `directory`.

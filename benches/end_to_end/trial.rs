@@ -45,11 +45,7 @@ impl Trial {
 
     /// `None` if that version lacks the value of `acknowledge`.
     pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<Figures> {
-        let mut route = route("bench", &queue.name, self.acknowledge);
-        if program.always_stores() {
-            let (before, after) = route.split_once("acknowledge = 'stored'")?;
-            route = [before, after].concat();
-        }
+        let route = program.adapt(route("bench", &queue.name, self.acknowledge))?;
         let directory = tempfile::tempdir().unwrap();
         Bridge::configure(directory.path(), &queue.broker.uri(), &[("bench", route)], "");
         Some(self.on(&Bridge::start(program, directory.path()), queue).await)
