@@ -147,7 +147,7 @@ fn as_key(word: &str) -> Option<(String, String)> {
     };
     let key = rest.split(" =").next()?;
     // `store.redb` and `directory.toml` are files.
-    let is_key = !["toml", "redb", "pid", "spare", "watermark", "queues", ""].contains(&key)
+    let is_key = !["toml", "redb", "redb.restoring", "pid", "sock", "spare", "watermark", "queues", ""].contains(&key)
         && key.chars().all(|letter| letter.is_ascii_lowercase() || "_.".contains(letter));
     (SECTIONS.contains(&section) && is_key).then(|| (section.to_owned(), key.to_owned()))
 }
