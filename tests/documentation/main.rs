@@ -19,7 +19,7 @@ use mqbridge::bridge::Terms;
 
 #[test]
 fn every_refusal_is_documented_and_every_documented_refusal_exists() {
-    let text = fs::read_to_string("src/bridge/arriving/rejection.rs").unwrap();
+    let text = fs::read_to_string("src/bridge/routes/rejection.rs").unwrap();
     let written: BTreeSet<String> = text
         .lines()
         .filter(|line| line.contains("\", MessageClass::NACK_"))
