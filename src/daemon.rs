@@ -1,5 +1,6 @@
 //! `mqbridge run`: the process around a bridge, with startup, signals, reload and the administrative interfaces.
 
+pub(crate) mod configuration;
 pub(crate) mod connectors;
 mod keys;
 mod reload;

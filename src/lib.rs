@@ -1,42 +1,37 @@
 //! mqbridge: an MSMQ queue manager for Linux that bridges to RabbitMQ.
 //!
-//! Each room answers one question; here they are in reading order.
-//!
-//! * [`mqqb`]: what do the bytes mean, and what does the protocol say?
-//! * [`security`]: is it genuine, and what does it contain?
-//! * [`directory`]: who is that?
-//! * [`store`]: what must not be lost?
-//! * [`bridge`]: what do we do with it?
-//! * [`net`]: how does it touch the network?
-//! * [`config`]: what did the operator ask for?
-//! * [`telemetry`]: what does the operator see?
-//!
-//! Around them: [`identity`] is who this queue manager is, [`admin`] is what a running bridge answers, [`commands`] is the
-//! command line, [`daemon`] is the process.
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | [`mqqb`], [`net`] | the MSMQ binary protocol, and its sessions over TCP |
+//! | [`security`] | signatures, encryption and access lists |
+//! | [`directory`] | users, machines and queues, from a file or Active Directory |
+//! | [`identity`] | this queue manager's GUID, keys and certificate |
+//! | [`store`] | the durable queues |
+//! | [`bridge`] | admission, translation and forwarding in both directions |
+//! | [`config`] | reading and validating the configuration |
+//! | [`telemetry`] | log and counters |
+//! | [`admin`] | control socket, metrics and status page |
+//! | [`daemon`] | the process: startup, signals and reload |
+//! | [`commands`] | the command line |
+
+pub mod admin;
+pub mod bridge;
+pub mod commands;
+mod compat;
+pub mod config;
+pub mod daemon;
+pub mod directory;
+pub mod identity;
+pub mod security;
+pub mod store;
+pub mod telemetry;
+mod version;
+
+#[doc(hidden)]
+pub use compat::cli;
+pub use msmq::net;
 
 /// The MSMQ binary protocol, from the crate [`msmq`].
 pub mod mqqb {
     pub use msmq::{Moment, sequence, session, timers, wire};
 }
-
-pub mod security;
-
-pub mod directory;
-
-pub mod store;
-
-pub mod bridge;
-
-pub use msmq::net;
-
-pub mod config;
-
-pub mod telemetry;
-
-pub mod identity;
-
-pub mod admin;
-pub mod cli;
-pub mod commands;
-pub mod daemon;
-mod version;

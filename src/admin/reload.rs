@@ -136,4 +136,4 @@ fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &Diffe
 }
 
 #[doc(hidden)]
-pub use crate::commands::reload::run as run_reload;
+pub use crate::compat::admin_reload::*;

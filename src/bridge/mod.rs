@@ -1,8 +1,8 @@
-//! What happens to a message, in folders in its order.
+//! Moves messages between MSMQ and a broker, in four stages that meet only in the store's queues.
 //!
-//! From MSMQ: [`Desk`] judges what a session brings (`arriving`) and stores it; a forwarder for each route reads its queue in
-//! order, [`translate`]s and hands over to the connector (`forwarding`). From the foreign system: an intake for each route stores
-//! deliveries (`returning`), and a courier for each destination sends them (`outgoing`).
+//! From MSMQ, `msmq_in` admits and stores each message, and `amqp_out` [`translate`]s and publishes it. Towards MSMQ,
+//! `amqp_in` stores each delivery in an outgoing queue, and `msmq_out` sends it. ARCHITECTURE.md lists the layers below
+//! and above these stages.
 
 mod acks;
 mod amqp_in;
@@ -35,12 +35,14 @@ pub(crate) use explain::StoredNames;
 pub use explain::{Cannot, Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, Verdict};
 pub use ids::ordinals::Ordinals;
 pub use msmq_in::ingress::Desk;
-pub use msmq_out::{Outgoing, OutgoingState};
 pub(crate) use queue_admin::ReadableBody;
 pub use queue_admin::{
     AsideMessage, AsideQueue, BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, Imported,
-    InternalQueues, Move, MoveOrder, Peek, Purge, QueueError, Record, RecordReason, Tally,
+    InternalQueues, Move, MoveOrder, Peek, PeekRow, Purge, QueueError, Record, RecordReason, Tally,
 };
+pub use queues::outgoing::Outgoing;
+pub use queues::outgoing::state::OutgoingState;
+pub use queues::outgoing::status::OutgoingStatus;
 pub use routes::admission::Admission;
 pub use routes::marks::Marks;
 pub use routes::registered::QueueObject;
@@ -56,7 +58,7 @@ pub use status::figures::{ConnectorFigures, DirectoryFigures, Figures, QueueFigu
 pub(crate) use status::problems::{FullStatus, Problem};
 pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
 pub use status::report::{
-    ConnectorStatus, DirectoryStatus, KeyCacheStatus, OutgoingStatus, PeekRow, PrivateKeyStatus, QueueManagerStatus,
-    QueueStatus, RefusalStatus, ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
+    ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
+    ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
 };
 pub use status::{Readiness, View};

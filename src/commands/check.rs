@@ -9,12 +9,13 @@ use clap::Args;
 use connector_api::{Connector, Place};
 use serde_json::{Map, Value, json};
 
-use super::configuration::{ConfigArgs, read, show};
+use super::configuration::{ConfigArgs, show};
 use super::directory::domain::check_domain_with;
-use super::references;
 use super::said::said_as_json;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
+use crate::daemon::configuration::read;
+use crate::daemon::configuration::references;
 use crate::daemon::{MakeConnector, STORE_FILE, connectors};
 use crate::identity::inspect_state;
 use crate::store::recovery::{self, Compatibility};

@@ -9,13 +9,14 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, load_without_directory as load};
-use super::said::{Said, counted};
+use super::said::Said;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::config::Config;
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
 use crate::identity::{Alone, IDENTITY_FILE, Identity, Made, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
 use crate::store::Store;
+use crate::telemetry::text::counted;
 
 /// Arguments of `init`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

@@ -18,7 +18,6 @@ mod printed_body;
 mod progress;
 pub(crate) mod queue;
 mod receive;
-pub(crate) mod references;
 pub(crate) mod reload;
 pub(crate) mod route;
 pub(crate) mod run;

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use base64ct::{Base64, Encoding};
 use serde::Serialize;
 
-use super::said::counted;
 use crate::bridge::{BodyForm, ReadableBody};
 use crate::config::problem::Visible;
+use crate::telemetry::text::counted;
 
 /// A message body prepared for output. The field names are those of `--json`.
 #[derive(Debug, Serialize)]

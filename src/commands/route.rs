@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::configuration::{ConfigArgs, read, show};
+use super::configuration::{ConfigArgs, show};
 use super::said::Said;
 use super::send::{Delivery, label, number};
 use super::surroundings::{Exit, Surroundings, complain};
@@ -23,6 +23,7 @@ use crate::bridge::{
 };
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::daemon::STORE_FILE;
+use crate::daemon::configuration::read;
 use crate::directory::Directory;
 use crate::directory::file::{FileDirectory, Snapshot};
 use crate::directory::ldap::LdapDirectory;

@@ -1,6 +1,6 @@
 //! Command output, as text or as JSON.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Write as _;
 use std::io::Write;
 
 use serde::Serialize;
@@ -68,19 +68,4 @@ pub async fn said_as_json<'w>(
     more.insert("said".to_owned(), json!(lines));
     let _ = print_json(&more, surroundings.out);
     exit
-}
-
-/// Formats a count with its noun, such as "1 message" or "2 messages".
-pub(super) fn counted<N: Copy + Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
-    if number == N::from(1) { format!("1 {noun}") } else { format!("{number} {noun}s") }
-}
-
-/// Formats a duration in its largest unit.
-pub(super) fn span(seconds: u64) -> String {
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min", seconds / 60),
-        3600..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Args;
 
 use super::configuration::{ConfigArgs, control_socket};
-use super::said::{counted, print_json, span};
+use super::said::print_json;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::socket::{AskError, Request, ask};
 use crate::bridge::{
@@ -14,6 +14,7 @@ use crate::bridge::{
 };
 use crate::config::problem::Visible;
 use crate::directory::cached::CacheCounts;
+use crate::telemetry::text::{counted, span};
 
 /// Arguments of `status`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

@@ -10,12 +10,13 @@ use serde::Serialize;
 
 use super::configuration::{ConfigArgs, control_socket};
 use super::printed_body::PrintedBody;
-use super::said::{counted, json_line};
+use super::said::json_line;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::socket::{Answer, AskError, Conversation};
 use crate::admin::tap::{TapItem, TapProgress, TapRequest};
 use crate::config::problem::Visible;
 use crate::telemetry::tap::Passage;
+use crate::telemetry::text::counted;
 
 /// Show the messages that pass through the running bridge
 ///

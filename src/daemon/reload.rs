@@ -11,10 +11,9 @@ use tokio::signal::unix::Signal;
 
 use super::keys::KeySource;
 use super::service::Service;
-use super::{MakeConnector, environment};
+use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{Asked, ReloadReport, Requests};
 use crate::bridge::{Credentials, KeySlots, Plan, Refit, Renewal, Stopping};
-use crate::commands::configuration;
 use crate::config::{Config, Contents, InForce, LdapConfig, Options, Problem, Problems, Settings, Severity};
 use crate::directory::Directory;
 use crate::directory::cached::CachedDirectory;

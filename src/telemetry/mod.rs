@@ -13,6 +13,7 @@ pub mod log;
 mod sink;
 mod skew;
 pub(crate) mod tap;
+pub(crate) mod text;
 
 pub use crate::net::WordCounters;
 pub(crate) use counters::Advice;

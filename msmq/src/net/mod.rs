@@ -12,6 +12,7 @@ mod lane;
 mod lanes;
 mod link;
 mod listener;
+mod local;
 mod ping;
 mod ports;
 mod reception;
@@ -30,6 +31,7 @@ pub use lane::{Consignment, Lane};
 pub use lanes::{Lanes, LanesParts, Located, RetrySchedule, Unreachable, Way};
 pub use link::LinkSettings;
 pub use listener::Listener;
+pub use local::{LocalSession, LocalSessionError};
 pub use ping::PingResponder;
 pub use ports::ListenError;
 #[doc(hidden)]

@@ -194,6 +194,4 @@ fn so_far(error: &QueueError, count: u64, done: &str) -> String {
 }
 
 #[doc(hidden)]
-pub mod commands {
-    pub use crate::commands::queue::run as run_queue;
-}
+pub use crate::compat::admin_queues::*;

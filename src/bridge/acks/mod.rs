@@ -3,37 +3,38 @@
 pub(super) mod answers_first;
 pub(super) mod consumed;
 pub(super) mod delivery_wait;
+mod direct;
 pub(super) mod ordered;
+pub(super) mod received;
+pub(super) mod settlement;
 pub(super) mod trace_report;
 
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 
-use self::ordered::{is_direct, order_queue};
+use self::ordered::is_direct;
 use self::trace_report::{report, report_queue};
 use crate::bridge::ids::ordinals::Ordinals;
-use crate::bridge::msmq_out::{Purpose, WeakOutgoing};
+use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
+use crate::bridge::queues::outgoing::{Outgoing, Purpose};
 use crate::bridge::routes::admission::Admission;
 use crate::mqqb::sequence::IncomingSequence;
 use crate::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TransactionHeader, UserHeader,
     UserMessage,
 };
-use crate::net::{Clock, Peer, Verdict};
+use crate::net::Clock;
 use crate::store::{NewMessage, QueueId, ReturnAddress};
-
-/// Holds the acknowledger, which is set once its dependencies have started.
-pub(super) type AcknowledgerCell = Arc<OnceLock<Acknowledger>>;
 
 /// Builds and addresses acknowledgment messages (MS-MQQB 3.1.7.15), so that they can be stored in the same transaction
 /// as the change they report.
 #[derive(Clone, Debug)]
 pub struct Acknowledger {
     pub(super) admission: Arc<Admission>,
-    pub(super) outgoing: WeakOutgoing,
+    pub(super) outgoing: Outgoing,
     pub(super) ordinals: Ordinals,
     pub(super) clock: Clock,
     /// Whether to send negative acknowledgments that reveal security information (`SendInsecureNacks`).
@@ -163,19 +164,6 @@ impl Acknowledger {
             return None;
         }
         Some(companion(queue, packet, &message, now, quota))
-    }
-
-    /// Sends final acknowledgments directly over open sessions. Resolves to those that must be stored instead.
-    pub(super) fn tell(
-        &self,
-        acknowledgments: Vec<NewMessage>,
-    ) -> impl Future<Output = Vec<NewMessage>> + Send + use<> {
-        self.outgoing.clone().tell(acknowledgments)
-    }
-
-    /// Handles an incoming order or final acknowledgment for a transactional message sent by the bridge.
-    pub(super) fn take(&self, acknowledgment: &UserMessage, peer: Peer, verdict: Verdict) {
-        self.outgoing.take_acknowledgment(acknowledgment, peer, verdict);
     }
 
     /// Returns the queue for the administration acknowledgments that `message` requests, if they can be sent.

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 
-use super::AcknowledgerCell;
+use super::Acknowledger;
 use crate::bridge::peers::return_addresses::{Presence, ReturnAddresses};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::{IncomingSequence, OrderAckSchedule, Place};
 use crate::mqqb::wire::{
-    DeliveryMode, DirectField, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
-    QueueSuffix, UserMessage, WideText,
+    DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
+    WideText,
 };
 use crate::net::{Clock, Peer, Stop};
 use crate::store::{InSequence, ReturnAddress, SequenceKey, Store, StoreError};
@@ -87,23 +87,6 @@ pub(crate) const fn is_direct(message: &UserMessage) -> bool {
     matches!(message.user.destination, QueueField::Direct(_))
 }
 
-/// Returns the name of the queue for a machine's order and final acknowledgments.
-///
-/// A sender expects them from the queue manager that it addressed (MS-MQQB 3.1.5.6). Each foreign `computer` therefore
-/// has its own outgoing queue, with the computer's GUID as the sub-queue name.
-pub(crate) fn order_queue(machine: Guid, computer: Option<Guid>) -> FormatName {
-    let suffix = computer.map(|computer| QueueSuffix::SubQueue(computer.to_string().replace('-', "")));
-    FormatName::Private { machine, id: UserMessage::ORDER_QUEUE_ID, suffix }
-}
-
-/// Extracts the foreign computer's GUID from a name built by [`order_queue`].
-pub(crate) fn acknowledging_computer(name: &FormatName) -> Option<Guid> {
-    let FormatName::Private { suffix: Some(QueueSuffix::SubQueue(digits)), .. } = name else { return None };
-    let groups: Option<Vec<_>> =
-        [0..8, 8..12, 12..16, 16..20, 20..32].into_iter().map(|group| digits.get(group)).collect();
-    groups?.join("-").parse().ok()
-}
-
 /// Pending order acknowledgments. Cheap to clone. They need not survive a crash: the sender resends in its next session
 /// and is acknowledged again.
 #[derive(Clone, Debug)]
@@ -158,7 +141,7 @@ impl OrderAcks {
     }
 
     /// Sends order acknowledgments when they are due, and all remaining ones when the bridge stops.
-    pub(crate) async fn run(self, store: Store, acknowledger: AcknowledgerCell, mut stop: Stop) {
+    pub(crate) async fn run(self, store: Store, acknowledger: Acknowledger, mut stop: Stop) {
         loop {
             let next = self.locked().values().filter_map(|due| due.schedule.due()).min();
             tokio::select! {
@@ -173,8 +156,7 @@ impl OrderAcks {
         }
     }
 
-    fn send(&self, now: Option<Moment>, store: &Store, acknowledger: &AcknowledgerCell) {
-        let Some(acknowledger) = acknowledger.get() else { return };
+    fn send(&self, now: Option<Moment>, store: &Store, acknowledger: &Acknowledger) {
         let mut ready = Vec::new();
         self.locked().retain(|key, due| {
             let is_ready = now.is_none_or(|now| due.schedule.due().is_none_or(|at| at <= now));

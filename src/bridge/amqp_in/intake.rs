@@ -17,8 +17,10 @@ use super::consumer::{Action, Consumer, End, Event, Options, Parcel};
 use crate::bridge::deliveries::ledger::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::opener::Opener;
+use crate::bridge::encryption::sealer::Sealer;
 use crate::bridge::ids::ordinals::Ordinals;
-use crate::bridge::msmq_out::Outgoing;
+use crate::bridge::peers::connections::Connections;
+use crate::bridge::queues::outgoing::Outgoing;
 use crate::bridge::routes::marks::Marks;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
@@ -44,6 +46,8 @@ pub(crate) struct RouteIntake {
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) ground: Arc<Ground>,
     pub(crate) outgoing: Outgoing,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) sealer: Sealer,
     pub(crate) opener: Opener,
     pub(crate) ordinals: Ordinals,
     pub(crate) deliveries: Deliveries,
@@ -102,7 +106,7 @@ impl RouteIntake {
             if matches!(last_end, Some(End::Unreachable(_) | End::Stalled | End::Blocked(_))) {
                 self.outgoing.wait_for_progress(destination).await;
             }
-            self.outgoing.wait_until_reachable(destination, |reason| self.fail(reason)).await;
+            self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
         let (route, address) = (config.name.clone(), config.from.queue.clone());
         self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await
@@ -187,7 +191,7 @@ impl RouteIntake {
         // A separate task, because the probe holds the lock for connecting to the machine and must not pause with the
         // consumer.
         let mut probe = tokio::task::JoinSet::new();
-        probe.spawn(self.outgoing.clone().wait_until_unreachable(destination.clone()));
+        probe.spawn(Arc::clone(&self.connections).wait_until_unreachable(destination.clone()));
         tokio::select! {
             () = stop.requested() => Event::Stop,
             Some(Ok(reason)) = probe.join_next() => Event::Unreachable(reason),

@@ -75,7 +75,7 @@ impl<'a> Preparation<'a> {
         let conversion = self.convert(&contents, message.properties.body_type).await;
         let contents = match (contents, &self.reseal) {
             (Contents::Clear(body), Some((resealer, key))) => {
-                let resealed = resealer.seal(key, &message, &body, &conversion).await;
+                let resealed = resealer.seal(key, &message, &body, conversion.body()).await;
                 Contents::Resealed(resealed.map_err(Unprepared::NotResealed)?)
             }
             (contents, _) => contents,

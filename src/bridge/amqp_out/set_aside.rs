@@ -5,7 +5,8 @@ use bytes::Bytes;
 use connector_api::DeliveryError;
 use tracing::field::DisplayValue;
 
-use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::acks::Acknowledger;
+use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Ground;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
@@ -16,7 +17,8 @@ pub(crate) struct Siding {
     pub(crate) route: Arc<RouteEntry>,
     pub(crate) ground: Arc<Ground>,
     /// Builds the acknowledgments that senders requested.
-    pub(crate) acknowledger: AcknowledgerCell,
+    pub(crate) dead_letters: DeadLetters,
+    pub(crate) acknowledger: Acknowledger,
 }
 
 /// A message that can't be forwarded.
@@ -38,8 +40,7 @@ impl Siding {
     pub(crate) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
         // The local address only matters for names with an IP address, which were checked on arrival.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let acknowledger = message.zip(self.acknowledger.get());
-        acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
+        message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
     }
 
     /// Moves each message to its sub-queue, or to the dead-letter queue if none is given. On error the message stays in
@@ -53,7 +54,7 @@ impl Siding {
                 let name = self.route.sub_queue(sub_queue);
                 (self.ground.store.queue_when_made(&name).await, name, Vec::new())
             } else {
-                let (queue, name) = self.ground.dead_letters.of(misfit.message.as_deref());
+                let (queue, name) = self.dead_letters.of(misfit.message.as_deref());
                 (Ok(queue), name.to_owned(), self.answers(misfit.message.as_deref(), misfit.class))
             };
             moves.push((to.map(|to| self.submit(&misfit, to, answers)), misfit, name, sub_queue.is_some()));

@@ -1,10 +1,11 @@
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
 
+use crate::bridge::peers::network::network;
 use crate::mqqb::Moment;
 
 /// Limits the rate of RSA operations per sender address; beyond it, senders wait in the throttled queue. A normal
@@ -84,15 +85,6 @@ impl Allowances {
         let mut allowances = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let full = || Allowance::full(MOST, REFILL, now);
         allowances.get_or_insert_mut(network(address), full).take(now)
-    }
-}
-
-/// Returns the key for rate limiting: the IPv4 address, or the /64 prefix of an IPv6 address, which one host may own
-/// entirely.
-pub(crate) fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address @ IpAddr::V4(_) => address,
     }
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use lru::LruCache;
 use tokio::sync::Notify;
 
-use super::allowance::{ADDRESSES, Allowance, Grant, network};
+use super::allowance::{ADDRESSES, Allowance, Grant};
+use crate::bridge::peers::network::network;
 use crate::net::Clock;
 
 /// Limits failed decryptions per sender address. An attacker who can submit altered copies of a body without limit, and

@@ -10,12 +10,13 @@ use super::allowance::{Allowances, Grant};
 use super::attempts::{Attempt, Attempts};
 use super::misses::Misses;
 use crate::bridge::services::cpu_pool::Processors;
+use crate::config::Config;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::security::{
-    BadJwe, CacheFigures, CipherPolicy, ClearBody, Holding, KeyCache, Keyring, Lookup, OpenedJwe, ProvenKey,
-    ReceivedJwe, SealedBody, Unopened, UnwrappedKeys,
+    BadJwe, CacheFigures, CacheLimits, CipherPolicy, ClearBody, Holding, KeyCache, Keyring, Lookup, OpenedJwe,
+    ProvenKey, ReceivedJwe, SealedBody, Unopened, UnwrappedKeys,
 };
 
 /// Decrypts message bodies, with a cached symmetric key or else an RSA operation on the CPU pool. Transparent routes
@@ -79,6 +80,15 @@ const REST: u32 = 4;
 const TRIES: usize = 16;
 
 impl Opener {
+    pub(crate) fn from_config(config: &Config, keyring: Keyring, clock: Clock) -> Self {
+        let cache = KeyCache::new(CacheLimits {
+            machines: config.key_cache.machines,
+            keys_per_machine: config.key_cache.keys_per_machine,
+            lifetime: config.key_cache.lifetime,
+        });
+        Self::new(keyring, cache, Processors::all_but_one(), clock)
+    }
+
     /// Creates a decryptor with these private keys.
     pub(crate) fn new(keyring: Keyring, cache: KeyCache, processors: Processors, clock: Clock) -> Self {
         let inner = Inner {

@@ -3,11 +3,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 
 use super::sealer::{Receiver, Sealer};
-use crate::bridge::translate::{Conversion, Resealed};
 use crate::config::{Reseal, ResealForm};
 use crate::directory::{NoKey, Unavailable};
 use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
-use crate::security::{CannotSeal, CannotSealJwe, Cipher, ClearBody, Jwe, PublicKey};
+use crate::security::{CannotSeal, CannotSealJwe, Cipher, ClearBody, Jwe, Provider, PublicKey};
 
 /// Re-encrypts a route's decrypted bodies for another machine, so that the broker never sees plaintext. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -25,6 +24,20 @@ pub(crate) enum ResealKey {
     Msmq(Receiver),
     /// Encrypt as a JWE.
     Jwe(PublicKey),
+}
+
+/// A re-encrypted body.
+#[derive(Debug)]
+pub enum Resealed {
+    /// Encrypted in MSMQ's format.
+    Msmq {
+        /// The message with the re-encrypted body.
+        message: Box<UserMessage>,
+        /// The cryptographic provider of the recipient's key.
+        provider: Provider,
+    },
+    /// Encrypted as a JWE.
+    Jwe(Jwe),
 }
 
 /// The reason why a body cannot be re-encrypted. The route waits and retries.
@@ -93,12 +106,12 @@ impl Resealer {
         key: &ResealKey,
         message: &UserMessage,
         body: &ClearBody,
-        conversion: &Conversion,
+        converted: Option<&Bytes>,
     ) -> Result<Resealed, NotResealed> {
         let (key, is_msmq) = (key.clone(), matches!(key, ResealKey::Msmq(_)));
-        let (plaintext, message) = match conversion {
-            Conversion::Done { body, .. } => (body.clone(), is_msmq.then(|| unsigned(message, body.clone()))),
-            _ => (body.plaintext().clone(), is_msmq.then(|| in_clear(message, body))),
+        let (plaintext, message) = match converted {
+            Some(body) => (body.clone(), is_msmq.then(|| unsigned(message, body.clone()))),
+            None => (body.plaintext().clone(), is_msmq.then(|| in_clear(message, body))),
         };
         let sealed = self.sealer.blocking(move |sealer| match (key, message) {
             (ResealKey::Msmq(receiver), Some(mut message)) => {

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use self::memory::Memory;
 pub(crate) use self::stored::StoredNames;
-use crate::bridge::encryption::opener::{Asker, Repute};
+use crate::bridge::encryption::opener::{Asker, Opener, Repute};
 use crate::bridge::encryption::sealer::Sealer;
 use crate::bridge::msmq_in::examination::{Examiner, NotAdmitted, Session};
 use crate::bridge::peers::locator::Locator;
@@ -25,8 +25,9 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::marks::Marks;
 use crate::bridge::routes::registered::{Records, take_over};
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::routes::{FIRST_PRIVATE_ID, RouteEntry, RouteTable, RouteTableError, listed_access, private_id};
-use crate::bridge::runtime::{admission, foundation, opener};
+use crate::bridge::routes::{
+    FIRST_PRIVATE_ID, Foundation, RouteEntry, RouteTable, RouteTableError, listed_access, private_id,
+};
 use crate::bridge::services::live::Live;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::translate::{Contents, Found, to_amqp};
@@ -326,12 +327,12 @@ impl Explainer {
         }
         let manager = &config.queue_manager;
         let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
-        let opener = opener(&config, Keyring::default(), clock);
+        let opener = Opener::from_config(&config, Keyring::default(), clock);
         let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::default());
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let sealer = Sealer::new(own, None, locator.clone(), keys, opener.processors(), clock);
-        let foundation = foundation(&config, own, &store, (&opener, &sealer), &locator).await;
+        let foundation = Foundation::from_config(&config, own, &store, &opener, &sealer).await;
         let routes =
             RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
         match &directory {
@@ -347,7 +348,7 @@ impl Explainer {
             }
             None => {}
         }
-        let admission = admission(manager, own, &Live::new(routes));
+        let admission = Admission::from_config(manager, own, Live::new(routes));
         let return_routes = config.return_routes;
         Ok(Self { admission, examiner, locator, return_routes, unnumbered, fixed, own, clock })
     }

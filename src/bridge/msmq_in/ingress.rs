@@ -1,22 +1,25 @@
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
 
+use super::SESSION_WINDOW;
 use super::duplicate_key::known_as;
 use super::examination::{Examined, Examiner};
 use super::outcome::{Offered, Particulars, Reply};
 use super::session::SessionDesk;
 use super::unreadable::Sightings;
-use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::acks::Acknowledger;
 use crate::bridge::acks::answers_first::{AnswersFirst, Hold};
 use crate::bridge::acks::delivery_wait::DeliveryWait;
-use crate::bridge::acks::ordered::{DestinationKeys, in_sequence};
+use crate::bridge::acks::ordered::{DestinationKeys, OrderAcks, in_sequence};
+use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::acks::trace_report::report_queue;
+use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::runtime::SESSION_WINDOW;
 use crate::bridge::services::Ground;
 use crate::config::{Acknowledge, OnQuota};
 use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, UserMessage};
@@ -24,11 +27,14 @@ use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
 use crate::store::{InSequence, Instead, NewMessage, Offer, SetAside, Stream, Writing};
 
 /// Entry point for incoming messages: runs the admission checks, stores admitted messages and acknowledges them.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Desk {
     pub(crate) ground: Arc<Ground>,
     pub(crate) admission: Arc<Admission>,
-    pub(crate) acknowledger: AcknowledgerCell,
+    pub(crate) acknowledger: Acknowledger,
+    ack_receiver: Arc<AckReceiver>,
+    pub(crate) order_acks: OrderAcks,
+    pub(crate) dead_letters: DeadLetters,
     pub(crate) examiner: Examiner,
     pub(crate) unreadable: Sightings,
     delivery_wait: Arc<DeliveryWait>,
@@ -42,21 +48,31 @@ impl Desk {
     /// Creates the ingress for a store.
     pub(crate) fn new(
         ground: Arc<Ground>,
-        admission: Arc<Admission>,
-        acknowledger: AcknowledgerCell,
+        acknowledger: Acknowledger,
+        ack_receiver: Arc<AckReceiver>,
+        dead_letters: DeadLetters,
         examiner: Examiner,
     ) -> Self {
         let unreadable = Sightings::default();
         Self {
             delivery_wait: Arc::new(DeliveryWait::new(ground.store.clone(), ground.clock)),
+            order_acks: OrderAcks::new(ground.clock, Arc::clone(&ground.counters)),
+            admission: Arc::clone(&acknowledger.admission),
             ground,
-            admission,
             acknowledger,
+            ack_receiver,
+            dead_letters,
             examiner,
             unreadable,
             answers_first: AnswersFirst::default(),
             offered: Arc::default(),
         }
+    }
+}
+
+impl fmt::Debug for Desk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ingress").finish_non_exhaustive()
     }
 }
 
@@ -105,13 +121,10 @@ impl Desk {
         let Arrival { message, frame, peer } = &arrival;
         let peer = *peer;
         if message.kind() != UserKind::Message {
-            match self.acknowledger.get() {
-                Some(acknowledger) => acknowledger.take(message, peer, verdict),
-                None => verdict.hold("the bridge is still starting".to_owned()),
-            }
+            self.ack_receiver.receive(message, peer, verdict);
             return None;
         }
-        destinations.note_machine(&self.ground.return_addresses, peer);
+        destinations.note_machine(&self.acknowledger.return_addresses, peer);
         self.note_acknowledgment(message, peer);
         self.note_asker(message, peer);
         let now = self.ground.clock.unix_now();
@@ -170,7 +183,7 @@ impl Desk {
             let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
             let why = SetAside { origin, class: class.0, reason, at: now };
             let known_as = known_as(&message, &route.path, marks);
-            let dead_letter = self.ground.dead_letters.letter(&message, frame.bytes(), known_as, why);
+            let dead_letter = self.dead_letters.letter(&message, frame.bytes(), known_as, why);
             new.if_full = Some(Instead { answers, dead_letter });
         }
         let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
@@ -202,14 +215,13 @@ impl Desk {
         verdict: Verdict,
     ) -> Reply {
         let is_confirmed = route.is_some_and(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
-        let acknowledger = self.acknowledger.get().filter(|_| is_confirmed);
-        let answers_in = acknowledger.and_then(|acknowledger| acknowledger.answers_queue(message, peer.local.ip()));
+        let answers_in = is_confirmed.then(|| self.acknowledger.answers_queue(message, peer.local.ip())).flatten();
         if answers_in.is_some() {
             self.answers_first.begin(&self.delivery_wait, &verdict);
         }
         let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { Hold::default() };
         let computer = sequence.and_then(|_| self.admission.addressed_computer(message));
-        Reply { verdict, sequence, computer, order_acks: self.ground.order_acks.clone(), hold, is_confirmed }
+        Reply { verdict, sequence, computer, order_acks: self.order_acks.clone(), hold, is_confirmed }
     }
 }
 
@@ -225,34 +237,28 @@ fn writing(route: &RouteEntry) -> Writing {
 impl Desk {
     /// Builds the acknowledgment message of this class, if the sender requested it.
     pub(crate) fn companions(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
-        let acknowledger = self.acknowledger.get();
-        acknowledger
-            .and_then(|acknowledger| acknowledger.companion(message, class, peer.local.ip()))
-            .into_iter()
-            .collect()
+        self.acknowledger.companion(message, class, peer.local.ip()).into_iter().collect()
     }
 
     /// Builds the acknowledgment and report messages for a message that has reached its queue.
     fn on_arrival(&self, message: &UserMessage, peer: Peer) -> Vec<NewMessage> {
         let mut sent = self.companions(message, MessageClass::ACK_REACH_QUEUE, peer);
-        sent.extend(self.acknowledger.get().and_then(|acknowledger| acknowledger.report(message)));
+        sent.extend(self.acknowledger.report(message));
         sent
     }
 
     /// Builds all acknowledgments of this class that the sender must get, including the final acknowledgment.
     fn everything(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
-        let acknowledger = self.acknowledger.get();
-        acknowledger.map(|acknowledger| acknowledger.all(message, class, peer.local.ip())).unwrap_or_default()
+        self.acknowledger.all(message, class, peer.local.ip())
     }
 
     /// Records which peer requested acknowledgments or reports to which queues, so that outgoing queues are shared
     /// fairly among peers.
     fn note_asker(&self, message: &UserMessage, peer: Peer) {
-        let Some(acknowledger) = self.acknowledger.get() else { return };
         let asks = message.properties.ack_request != AckRequest::default();
         let admin = if asks { message.admin_queue() } else { None };
         for queue in admin.into_iter().chain(report_queue(message)) {
-            acknowledger.outgoing.note_asker(&queue, peer.address.ip());
+            self.acknowledger.outgoing.note_asker(&queue, peer.address.ip());
         }
     }
 

@@ -10,3 +10,6 @@ pub(super) mod refusal;
 pub(super) mod session;
 pub(super) mod traces;
 pub(super) mod unreadable;
+
+/// `WindowSize` (MS-MQQB 3.1.3.2).
+pub(super) const SESSION_WINDOW: u16 = 64;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use super::diagnosis::Diagnosis;
 use super::ingress::{Desk, Judged};
 use super::traces::Traces;
-use crate::bridge::acks::Acknowledger;
-use crate::bridge::acks::ordered::order_queue;
+use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::queue_names::DEAD_LETTERS;
@@ -78,7 +77,7 @@ impl Desk {
             let queue = route.as_ref().map(|route| route.queue_name.clone());
             let origin = shortened(queue.unwrap_or_else(|| traces.destination.clone()));
             let why = SetAside { origin, class: class.0, reason: shortened(diagnosis.reason.clone()), at: now };
-            self.ground.dead_letters.letter(&message, frame.bytes(), refused_as(&message), why)
+            self.dead_letters.letter(&message, frame.bytes(), refused_as(&message), why)
         });
         let dead_letter = dead_letter.flatten();
         if answers.is_empty() && dead_letter.is_none() {
@@ -109,13 +108,11 @@ impl Desk {
         let Judged { arrival: Arrival { message, peer, .. }, verdict, now, .. } = judged;
         let (sequence, traces) = (*sequence, Traces::of(&message, peer));
         let diagnosis = Diagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
-        let refused = |acknowledger: &Acknowledger| {
-            let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));
-            acknowledger.outgoing.note_asker(&queue, peer.address.ip());
-            acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from)
-        };
+        let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));
+        self.acknowledger.outgoing.note_asker(&queue, peer.address.ip());
+        let answers = self.acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from);
         // If the sender cannot be notified, it keeps the message, so the sequence must not advance.
-        let Some(companions) = self.acknowledger.get().and_then(refused) else {
+        let Some(companions) = answers else {
             traces.refused(&self.ground.counters, name_of(route.as_ref()), &rejection, &diagnosis);
             return verdict.rejected();
         };

@@ -88,7 +88,7 @@ impl Unread {
         if !desk.unreadable.note(peer.address.ip(), fingerprint) {
             return None;
         }
-        destinations.note_machine(&desk.ground.return_addresses, peer);
+        destinations.note_machine(&desk.acknowledger.return_addresses, peer);
         let beginning = packet.beginning();
         let (mut origin, mut route, mut sequence) = (None, None, None);
         if let Some(message) = &beginning
@@ -118,7 +118,7 @@ impl Unread {
                     sequence: None,
                     foreign: None,
                     marks: 0,
-                    queue_quota: desk.ground.dead_letters.quota,
+                    queue_quota: desk.dead_letters.quota,
                     counts_too: None,
                     stream: Some(stream.clone()),
                     companions: Vec::new(),

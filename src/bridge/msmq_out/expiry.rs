@@ -3,15 +3,6 @@
 use std::time::Duration;
 
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{BaseHeader, UserMessage};
-
-/// Returns when a message expires, in Unix seconds, or `None` if it never does. Both time limits count from the sent
-/// time (MS-MQQB 3.1.7.1.2), and the earlier one applies.
-pub(super) fn deadline(message: &UserMessage) -> Option<u64> {
-    let limits = [message.base.time_to_reach_queue, message.user.time_to_be_received];
-    let limit = limits.into_iter().filter(|limit| *limit != BaseHeader::INFINITE).min()?;
-    Some(u64::from(message.user.sent_time) + u64::from(limit))
-}
 
 /// Schedules the scans for expired messages in a queue that cannot send. A scan runs only once a message has expired,
 /// and scans take at most a twentieth of the time. Expiry uses the wall clock, which can jump; the pause between scans

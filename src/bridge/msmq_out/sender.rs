@@ -8,17 +8,18 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 
+use super::SenderContext;
 use super::addressing::addressed;
 use super::expiry::Sweeps;
 use super::transmitter::{Action, Context, Disposal, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
-use super::{Outgoing, OutgoingQueue};
 use crate::bridge::deliveries::ledger::Outcome;
 use crate::bridge::ids::rollback::LivesWatch;
 use crate::bridge::peers::locator::{Configured, known_machine};
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::services::reader_lock::asked_for;
 use crate::mqqb::wire::UserKind;
-use crate::net::{Consignment, Lane, Stop, Unreachable};
+use crate::net::{Consignment, Lane, Stop, Unreachable, Way};
 use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.
@@ -27,7 +28,7 @@ pub(super) const READ_BYTES: usize = 4 << 20;
 const TICK: Duration = Duration::from_secs(1);
 
 pub(super) struct Courier {
-    pub(super) outgoing: Outgoing,
+    pub(super) context: Arc<SenderContext>,
     pub(super) queue: Arc<OutgoingQueue>,
     /// Queues of one machine share their session under this key.
     key: String,
@@ -70,27 +71,26 @@ enum Pause {
 }
 
 impl Courier {
-    pub(super) fn new(outgoing: Outgoing, queue: Arc<OutgoingQueue>) -> Self {
-        let shared = &outgoing.0;
+    pub(super) fn new(context: Arc<SenderContext>, queue: Arc<OutgoingQueue>) -> Self {
         Self {
-            addresses: shared.locator.changes(),
-            key: shared.locator.session_key(&queue.name),
-            transmitter: Transmitter::new(queue.id, shared.store.restored_below()),
-            reader: shared.store.reader(queue.id),
-            watcher: shared.store.reader(queue.id),
+            addresses: context.connections.locator.changes(),
+            key: context.connections.locator.session_key(&queue.name),
+            transmitter: Transmitter::new(queue.id, context.store.restored_below()),
+            reader: context.store.reader(queue.id),
+            watcher: context.store.reader(queue.id),
             sweeps: Sweeps::default(),
-            removals: Removals::new(shared.store.clone(), shared.clock, queue.id, queue.name.to_string()),
-            wakeups: shared.deliveries.wakeups(),
-            lives: shared.lives.clone(),
-            stop: shared.drain.clone(),
-            outgoing,
+            removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
+            wakeups: context.deliveries.wakeups(),
+            lives: context.lives.clone(),
+            stop: context.drain.clone(),
+            context,
             queue,
         }
     }
 
     /// Runs until the bridge stops or the queue is dropped.
     pub(super) async fn run(mut self) {
-        let shared = Arc::clone(&self.outgoing.0);
+        let context = Arc::clone(&self.context);
         while !self.stop.is_requested() {
             if !self.act(None).await {
                 self.queue.state.idles();
@@ -102,9 +102,9 @@ impl Courier {
             }
             self.queue.state.waits();
             self.follow_address();
-            let last_ip = shared.last_ip(&self.queue.name);
+            let last_ip = context.connections.locator.last_ip(&self.queue.name);
             let opened = tokio::select! {
-                opened = shared.open(&self.key, &self.queue.name) => opened,
+                opened = context.connections.open(&self.key, &self.queue.name) => opened,
                 () = self.stop.requested() => break,
             };
             let result = match opened {
@@ -122,9 +122,9 @@ impl Courier {
 
     /// Sends on a session until it ends. `last_ip` is the machine's last known address when the session was chosen.
     async fn serve(&mut self, lane: Lane, last_ip: Option<IpAddr>) -> Result<Pause, Unreachable> {
-        let (shared, queue, mut stop) = (Arc::clone(&self.outgoing.0), Arc::clone(&self.queue), self.stop.clone());
+        let (context, queue, mut stop) = (Arc::clone(&self.context), Arc::clone(&self.queue), self.stop.clone());
         queue.lane().set(lane.clone(), last_ip);
-        self.transmitter.on_session_opened(&mut queue.sequence(), shared.clock.now());
+        self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
         let (acknowledge, acknowledgments) = mpsc::unbounded_channel();
         let mut session = Session { lane, waiting: None, acknowledge, acknowledgments };
         let pause = loop {
@@ -135,7 +135,7 @@ impl Courier {
             let pause = self.transmit(&mut session).await;
             tokio::select! {
                 () = self.drain(&mut session) => {}
-                () = stop.requested().then(|()| shared.clock.sleep(shared.patience)) => return Ok(Pause::Stop),
+                () = stop.requested().then(|()| context.clock.sleep(context.shutdown_timeout)) => return Ok(Pause::Stop),
             }
             match pause {
                 Pause::Operator | Pause::Moved => self.transmitter.rewind(),
@@ -148,13 +148,17 @@ impl Courier {
         };
         let orderly = matches!(pause, Pause::Moved) || session.lane.was_idle();
         let has_failed = self.transmitter.on_session_closed(orderly, &mut queue.sequence());
-        if has_failed { Err(shared.lanes.failed(&self.key, session.lane.reason()).await) } else { Ok(pause) }
+        if has_failed {
+            Err(context.connections.lanes.failed(&self.key, session.lane.reason()).await)
+        } else {
+            Ok(pause)
+        }
     }
 
     async fn transmit(&mut self, session: &mut Session) -> Pause {
         let mut operators = self.queue.floor.askers();
         while !self.stop.is_requested() {
-            if self.follow_address() || self.outgoing.0.has_better(&self.queue, &session.lane).await {
+            if self.follow_address() || self.has_better_session(&session.lane).await {
                 return Pause::Moved;
             }
             self.act(Some(session)).await;
@@ -182,7 +186,7 @@ impl Courier {
 
     /// Carries out the transmitter's actions until it or the session has to wait. Returns whether it asks for a session.
     async fn act(&mut self, mut session: Option<&mut Session>) -> bool {
-        let depth = self.outgoing.0.store.depth(self.queue.id).messages;
+        let depth = self.context.store.depth(self.queue.id).messages;
         while !self.stop.is_requested() && session.as_ref().is_none_or(|session| session.waiting.is_none()) {
             match (self.poll(depth), &mut session) {
                 (None, _) => break,
@@ -190,11 +194,11 @@ impl Courier {
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
                 (Some(Action::Connect | Action::Send(_)), _) => return true,
                 (Some(Action::GiveUp(rows)), _) => {
-                    let (outgoing, queue) = (&self.outgoing, &self.queue);
-                    join_all(rows.into_iter().map(|row| outgoing.give_up(queue, row))).await;
+                    let (context, queue) = (&self.context, &self.queue);
+                    join_all(rows.into_iter().map(|row| context.give_up(queue, row))).await;
                 }
                 (Some(Action::ReportResend(count)), _) => {
-                    self.outgoing.0.counters.outward.resent(count as u64);
+                    self.context.counters.outward.resent(count as u64);
                     tracing::warn!(
                         event = "messages_sent_again", queue = %self.queue.name, count,
                         "resending transactional messages that have no order acknowledgment"
@@ -206,12 +210,12 @@ impl Courier {
     }
 
     fn poll(&mut self, depth: u64) -> Option<Action> {
-        let (unix_now, sequence) = (self.outgoing.0.clock.unix_now(), &mut *self.queue.sequence());
+        let (unix_now, sequence) = (self.context.clock.unix_now(), &mut *self.queue.sequence());
         if !self.lives.update(sequence) {
             return None;
         }
         let poll = |ledger: &mut _, now| self.transmitter.poll(&mut Context { ledger, sequence, depth, now, unix_now });
-        self.outgoing.0.deliveries.with(poll)
+        self.context.deliveries.with(poll)
     }
 
     /// Waits for a reason to poll, other than the session. Cancel safe.
@@ -226,13 +230,13 @@ impl Courier {
             _ = self.wakeups.changed(), if self.transmitter.waits_for_ledger() => {}
             () = self.lives.committed() => {}
             () = self.queue.progress.notified() => {}
-            () = self.outgoing.0.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
+            () = self.context.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
             () = self.stop.requested() => {}
         }
     }
 
     async fn read(&mut self, from_start: bool) {
-        let clock = self.outgoing.0.clock;
+        let clock = self.context.clock;
         if from_start {
             self.reader.rewind();
         }
@@ -245,7 +249,7 @@ impl Courier {
                         "skipping an unreadable message; it stays in the store"
                     );
                     self.reader.skip(position);
-                    self.outgoing.0.deliveries.with(|ledger, _| ledger.on_unreadable((self.queue.id, position)));
+                    self.context.deliveries.with(|ledger, _| ledger.on_unreadable((self.queue.id, position)));
                 }
                 Err(error) => {
                     if error != StoreError::Closed {
@@ -264,7 +268,7 @@ impl Courier {
             Err(reason) => {
                 self.transmitter.cancel(token);
                 let invalid = Undeliverable::invalid(stored.position, Some(message), reason);
-                return self.outgoing.give_up(&self.queue, invalid).await;
+                return self.context.give_up(&self.queue, invalid).await;
             }
         };
         if place.is_some() {
@@ -279,17 +283,17 @@ impl Courier {
 
     /// Processes this session acknowledgment and all others that have already arrived.
     async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
-        let (shared, peer) = (&self.outgoing.0, session.lane.peer());
-        let (now, mut positions) = (shared.clock.now(), Vec::new());
+        let (context, peer) = (&self.context, session.lane.peer());
+        let (now, mut positions) = (context.clock.now(), Vec::new());
         let tokens = std::iter::successors(Some(first), |_| session.acknowledgments.try_recv().ok());
         for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
             self.queue.log_sent(ticket.id, peer, now - ticket.sent_at);
             match ticket.disposal {
                 Disposal::Remove => positions.push(ticket.position),
                 Disposal::Journal => {
-                    let (keepsakes, queue) = (shared.keepsakes.clone(), self.queue.id);
+                    let (keepsakes, queue) = (context.keepsakes.clone(), self.queue.id);
                     self.removals.add(ticket.position, async move { keepsakes.journal(queue, ticket.position).await });
-                    shared.count_sent(&self.queue, 1);
+                    context.outgoing.count_sent(&self.queue, 1);
                 }
                 Disposal::AwaitOrderAck => {}
             }
@@ -297,15 +301,15 @@ impl Courier {
         self.queue.note_use(now);
         self.queue.state.works(peer);
         if !positions.is_empty() {
-            shared.count_sent(&self.queue, positions.len());
+            context.outgoing.count_sent(&self.queue, positions.len());
             self.removals.start(positions, Vec::new());
         }
-        shared.lanes.worked(&self.key).await;
+        context.connections.lanes.worked(&self.key).await;
     }
 
     fn on_removed(&mut self, positions: &[Position]) {
         self.transmitter.on_removed(positions.len());
-        self.outgoing.0.deliveries.removed(self.queue.id, positions, Outcome::Delivered);
+        self.context.deliveries.removed(self.queue.id, positions, Outcome::Delivered);
     }
 
     /// Waits until the messages in flight are acknowledged or the session has ended, and for all removals.
@@ -329,9 +333,24 @@ impl Courier {
             return false;
         }
         self.addresses.mark_unchanged();
-        let key = self.outgoing.0.locator.session_key(&self.queue.name);
+        let key = self.context.connections.locator.session_key(&self.queue.name);
         let previous = std::mem::replace(&mut self.key, key);
         previous != self.key
+    }
+
+    /// Whether the machine has since sent from another address, and has a better session than `lane`.
+    async fn has_better_session(&mut self, lane: &Lane) -> bool {
+        let (connections, queue) = (&self.context.connections, &self.queue);
+        let last = connections.locator.last_ip(&queue.name);
+        if !queue.lane().is_in_doubt(last) {
+            return false;
+        }
+        let way = connections.way(&queue.name).await;
+        let has_better = matches!(way, Ok(Way::Open(other)) if other.peer() != lane.peer());
+        if !has_better {
+            queue.lane().set(lane.clone(), last);
+        }
+        has_better
     }
 
     fn is_idle(&self) -> bool {
@@ -340,20 +359,20 @@ impl Courier {
 
     async fn drop_if_unused(&mut self) -> bool {
         self.is_idle()
-            && self.queue.idle_from() <= self.outgoing.0.clock.now()
-            && self.outgoing.drop_idle(&self.queue).await
+            && self.queue.idle_from() <= self.context.clock.now()
+            && self.context.outgoing.drop_idle(&self.queue).await
     }
 
     /// Waits until the next connection attempt is due, and meanwhile expires messages.
     async fn wait_for_retry(&mut self, unreachable: &Unreachable) {
-        let shared = Arc::clone(&self.outgoing.0);
-        self.queue.state.fails(&unreachable.reason, shared.clock.unix_now(), unreachable.attempt);
+        let context = Arc::clone(&self.context);
+        self.queue.state.fails(&unreachable.reason, context.clock.unix_now(), unreachable.attempt);
         self.transmitter.rewind();
-        let mut called = std::pin::pin!(shared.lanes.called_by(known_machine(&self.queue.name)));
-        while shared.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
+        let mut called = std::pin::pin!(context.connections.lanes.called_by(known_machine(&self.queue.name)));
+        while context.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
             self.sweep().await;
             tokio::select! {
-                () = shared.clock.sleep_until((shared.clock.now() + TICK).min(unreachable.again_at)) => {}
+                () = context.clock.sleep_until((context.clock.now() + TICK).min(unreachable.again_at)) => {}
                 () = &mut called => return,
                 () = self.stop.requested() => {}
             }

@@ -7,10 +7,9 @@ mod tests;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use super::expiry::deadline;
 use crate::bridge::deliveries::ledger::{Clearance, Ledger};
 use crate::bridge::routes::marks::Marks;
-use crate::bridge::services::stored::read_packet;
+use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::{OutgoingSequence, Place, Step};
 use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};

@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::expiry::deadline;
+use super::SenderContext;
 use super::sender::{Courier, READ_BYTES};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
-use super::{NO_CALLED_ADDRESS, Outgoing, OutgoingQueue};
 use crate::bridge::deliveries::ledger::{Clearance, Outcome};
+use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::bridge::services::stored::read_packet;
+use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{SetAside, StoreError};
 
 impl Courier {
     /// Scans newly arrived messages for expiry, or the whole queue if a known deadline has passed.
     pub(super) async fn sweep(&mut self) {
-        let shared = Arc::clone(&self.outgoing.0);
-        let began = shared.clock.now();
-        let at_everything = self.sweeps.is_due(shared.clock.unix_now(), began);
+        let context = Arc::clone(&self.context);
+        let began = context.clock.now();
+        let at_everything = self.sweeps.is_due(context.clock.unix_now(), began);
         if at_everything {
             self.watcher.rewind();
             self.sweeps.begin();
@@ -34,31 +35,30 @@ impl Courier {
                 // The reader used for sending reports store errors.
                 Err(_) => return,
             };
-            let now = shared.clock.unix_now();
+            let now = context.clock.unix_now();
             for stored in messages {
                 let Ok(message) = read_packet(&stored.frame) else { continue };
                 let row = (self.queue.id, stored.position);
                 let is_sendable =
-                    || shared.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == Clearance::Send);
+                    || context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == Clearance::Send);
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
-                    Some(expired) => self.outgoing.give_up(&self.queue, expired).await,
+                    Some(expired) => self.context.give_up(&self.queue, expired).await,
                     None => self.sweeps.saw(deadline(&message)),
                 }
             }
         }
         if at_everything {
-            self.sweeps.ended(began, shared.clock.now());
+            self.sweeps.ended(began, context.clock.now());
         }
     }
 }
 
-impl Outgoing {
+impl SenderContext {
     /// Dead-letters or drops an undeliverable message, and sends a negative acknowledgment if one was requested.
     pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
-        let shared = &self.0;
         let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
         // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
-        let acknowledger = shared.acknowledger.get().filter(|_| !is_in_doubt);
+        let acknowledger = (!is_in_doubt).then_some(&self.acknowledger);
         let companion = message
             .as_ref()
             .zip(acknowledger)
@@ -72,21 +72,21 @@ impl Outgoing {
                 origin: format!("{PREFIX}{origin}"),
                 class: class.0,
                 reason: reason.clone(),
-                at: shared.clock.unix_now(),
+                at: self.clock.unix_now(),
             };
-            shared.keepsakes.bury(queue.id, position, is_transactional, why, companions).await
+            self.keepsakes.bury(queue.id, position, is_transactional, why, companions).await
         } else {
-            shared.store.remove_with(queue.id, vec![position], companions).await
+            self.store.remove_with(queue.id, vec![position], companions).await
         };
         match result {
             Ok(()) => {
-                shared.deliveries.removed(
+                self.deliveries.removed(
                     queue.id,
                     &[position],
                     if keep { Outcome::DeadLetter } else { Outcome::Removed },
                 );
                 if is_transactional {
-                    queue.sequence().finish(position.arrival(), shared.clock.now());
+                    queue.sequence().finish(position.arrival(), self.clock.now());
                 }
                 if is_in_doubt {
                     return tracing::warn!(
@@ -97,7 +97,7 @@ impl Outgoing {
                 }
                 queue.expired.fetch_add(1, Ordering::Relaxed);
                 if class == MessageClass::NACK_REACH_QUEUE_TIMEOUT {
-                    shared.counters.outward.expired();
+                    self.counters.outward.expired();
                 }
                 tracing::warn!(
                     event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
@@ -106,7 +106,7 @@ impl Outgoing {
             }
             // `bury` has logged it.
             Err(StoreError::QueueFull { .. }) => {
-                shared.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
+                self.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,

@@ -175,14 +175,14 @@ impl Locator {
         }
     }
 
-    /// Returns the IP address that a machine last sent from.
-    pub(crate) fn last_ip(&self, machine: Guid) -> Option<IpAddr> {
-        self.return_addresses.ip_of(machine)
+    /// Returns the address that the machine of a queue last sent from, if it is known.
+    pub(crate) fn last_ip(&self, name: &FormatName) -> Option<IpAddr> {
+        self.return_addresses.ip_for_queue(name)
     }
 
     /// Returns the machine's last known IP address with the MSMQ port; it does not listen on its source port.
     pub(crate) fn last_address(&self, machine: Guid) -> Option<SocketAddr> {
-        self.last_ip(machine).map(|ip| SocketAddr::new(ip, PORT))
+        self.return_addresses.ip_of(machine).map(|ip| SocketAddr::new(ip, PORT))
     }
 
     /// Returns a queue's alternative format names: by its machine's other names and addresses, and by its GUID or

@@ -1,4 +1,8 @@
 //! Other MSMQ machines: their addresses, and sessions with them.
 
+pub(super) mod connections;
 pub(super) mod locator;
+pub(super) mod network;
+pub(super) mod order_queue;
+mod reachability;
 pub(super) mod return_addresses;

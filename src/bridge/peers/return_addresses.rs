@@ -8,8 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
 
-use crate::bridge::encryption::allowance::network;
-use crate::mqqb::wire::Guid;
+use super::locator::known_machine;
+use super::network::network;
+use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Peer;
 use crate::store::{Note, Store, StoreError, Subject};
 
@@ -64,6 +65,12 @@ struct Book {
 }
 
 impl ReturnAddresses {
+    /// Returns the address that the machine of a queue last sent from, if the name identifies the machine by GUID.
+    pub(crate) fn ip_for_queue(&self, name: &FormatName) -> Option<IpAddr> {
+        let machine = known_machine(name);
+        if machine.is_null() { None } else { self.ip_of(machine) }
+    }
+
     /// Loads the addresses from the store.
     pub(crate) fn load(store: &Store) -> Result<Self, StoreError> {
         let mut book = Book::new(MOST_MACHINES);

@@ -20,17 +20,17 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::naming::Named;
-use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::acks::Acknowledger;
 use crate::bridge::deliveries::Deliveries;
-use crate::bridge::msmq_out::Outgoing;
+use crate::bridge::queues::outgoing::Outgoing;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::cpu_pool::Processors;
 use crate::bridge::services::reader_lock::Taken;
 use crate::bridge::services::stored::read_packet;
-use crate::bridge::status::report::PeekRow;
 use crate::mqqb::wire::{Frame, MessageClass, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{Reader, Store, StoreError, StoredMessage};
+use serde::{Deserialize, Serialize};
 
 pub use self::aside::{AsideMessage, AsideQueue, Disclosure};
 pub use self::exchange::{Export, Import, Imported, Record, RecordReason};
@@ -48,7 +48,7 @@ pub struct InternalQueues {
     pub(super) store: Store,
     pub(super) admission: Arc<Admission>,
     pub(super) outgoing: Outgoing,
-    pub(super) acknowledger: AcknowledgerCell,
+    pub(super) acknowledger: Acknowledger,
     pub(super) deliveries: Deliveries,
     pub(super) dead_letter_quota: u64,
     pub(super) clock: Clock,
@@ -174,6 +174,29 @@ impl Messages {
             }
         }
     }
+}
+
+/// One message in a queue: a `queue peek --json` row.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeekRow {
+    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
+    pub message_id: Option<String>,
+    /// The message label.
+    pub label: Option<String>,
+    /// The class that the message was set aside with, or else its own class.
+    pub class: Option<String>,
+    /// Why it was set aside.
+    pub reason: Option<String>,
+    /// The queue that it was set aside from.
+    pub origin: Option<String>,
+    /// When it was set aside (RFC 3339).
+    pub set_aside_at: Option<String>,
+    /// The packet size in bytes.
+    pub bytes: u64,
+    /// When it was sent, by its sender's clock (RFC 3339).
+    pub sent_at: Option<String>,
+    /// `express`, `recoverable` or `transactional`.
+    pub delivery: Option<String>,
 }
 
 /// A read-only cursor over the messages of a queue.

@@ -254,7 +254,6 @@ impl InternalQueues {
     pub(super) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
         // A placeholder: the address that the sender connected to was checked at admission.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let acknowledger = message.zip(self.acknowledger.get());
-        acknowledger.map(|(message, acknowledger)| acknowledger.all(message, class, CALLED)).unwrap_or_default()
+        message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
     }
 }

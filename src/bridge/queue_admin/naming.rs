@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::{InternalQueues, QueueError};
-use crate::bridge::msmq_out::Purpose;
+use crate::bridge::queues::outgoing::Purpose;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{

@@ -8,7 +8,7 @@ use super::rejection::{Aim, Rejection};
 use super::{RouteEntry, RouteTable, is_destination};
 use crate::bridge::services::live::Live;
 use crate::config::own_names::OwnNames;
-use crate::config::{Accepts, Privacy};
+use crate::config::{Accepts, Privacy, QueueManagerConfig};
 use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
 
 /// Admission checks for incoming messages: the queue must be known and of the right kind, and the message must not be
@@ -33,6 +33,11 @@ impl Admission {
 
     pub(crate) const fn own_guid(&self) -> Guid {
         self.own
+    }
+
+    pub(crate) fn from_config(manager: &QueueManagerConfig, own: Guid, routes: Live<RouteTable>) -> Self {
+        let names = OwnNames::new(&manager.name, manager.accept_as.iter().map(String::as_str));
+        Self::new(own, names, routes, manager.max_message, manager.clock_skew)
     }
 
     /// Returns the current route table.

@@ -243,6 +243,25 @@ pub struct Foundation {
     pub sealer: Sealer,
 }
 
+impl Foundation {
+    pub(crate) async fn from_config(
+        config: &config::Config,
+        own: Guid,
+        store: &Store,
+        opener: &Opener,
+        sealer: &Sealer,
+    ) -> Self {
+        Self {
+            own,
+            clock_skew: config.queue_manager.clock_skew,
+            store: store.clone(),
+            replies: Live::new(replies::reply_addresses(&config.return_routes, sealer.locator()).await),
+            opener: opener.clone(),
+            sealer: sealer.clone(),
+        }
+    }
+}
+
 /// An error while building the route table.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteTableError {

@@ -4,40 +4,9 @@
 //! truncated, or in the response to another message, so searching for the label would miss it. Instead, all quoted text
 //! is removed.
 
-use super::RouteTable;
-use crate::bridge::services::route_state::RouteState;
-use crate::bridge::status::figures::Figures;
 use crate::config::{Placeholder, Route};
 
 const HIDDEN: &str = "…";
-
-impl Figures {
-    /// Conceals the reasons of the routes that put message content into addresses, and those of their connectors.
-    pub(crate) fn conceal(&mut self, routes: &RouteTable) {
-        for route in routes.entries().iter().map(|entry| &entry.config).filter(|route| addresses_by_content(route)) {
-            let prefix = format!("route {}: ", route.name);
-            let mut reasons: Vec<_> = self.not_ready.iter_mut().filter(|reason| reason.starts_with(&prefix)).collect();
-            for figures in self.routes.iter_mut().filter(|figures| figures.name == route.name) {
-                reasons.extend(&mut figures.not_ready);
-                if let RouteState::Failing { reason, .. } = &mut figures.state {
-                    reasons.push(reason);
-                }
-            }
-            let connectors = self.connectors.iter_mut().filter(|figures| figures.name == route.to.connector);
-            reasons.extend(connectors.filter_map(|figures| figures.status.reason.as_mut()));
-            for reason in reasons {
-                *reason = conceal(reason, Some(route));
-            }
-        }
-        for figures in &mut self.routes {
-            if let RouteState::Failing { reason, .. } = &mut figures.state {
-                conceal_body(reason);
-            }
-            figures.not_ready.iter_mut().for_each(conceal_body);
-        }
-        self.not_ready.iter_mut().for_each(conceal_body);
-    }
-}
 
 /// Returns the stored reason of a set-aside message, with its label and any body content redacted.
 ///
@@ -59,7 +28,7 @@ pub(crate) fn conceal_body(reason: &mut String) {
     }
 }
 
-fn addresses_by_content(route: &Route) -> bool {
+pub(crate) fn addresses_by_content(route: &Route) -> bool {
     let mut found = false;
     for template in std::iter::once(&route.to.routing_key).chain(&route.to.group_id) {
         template.render(|placeholder| {
@@ -71,7 +40,7 @@ fn addresses_by_content(route: &Route) -> bool {
 }
 
 /// Redacts quoted text from a reason, except names of exchanges and virtual hosts, which never come from a message.
-fn conceal(reason: &str, route: Option<&Route>) -> String {
+pub(crate) fn conceal(reason: &str, route: Option<&Route>) -> String {
     // A redirect of AMQP 1.0 names its address without quotes.
     let mut rest = reason.split_once(", address ").map_or(reason, |(before, _)| before);
     let mut shown = String::new();

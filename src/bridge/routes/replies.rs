@@ -1,8 +1,8 @@
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use connector_api::Address;
 
-use crate::bridge::translate::LeadsTo;
+use crate::bridge::peers::locator::Locator;
 use crate::config::{Destination, ForeignComputers, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
@@ -70,10 +70,27 @@ impl OwnQueues {
         }
         Self(queues)
     }
-}
 
-impl LeadsTo for OwnQueues {
-    fn queue(&self, address: &Address) -> Option<FormatName> {
+    /// Returns the queue whose route publishes to `address`.
+    pub(crate) fn leading_to(&self, address: &Address) -> Option<FormatName> {
         self.0.get(&(address.exchange.clone(), address.routing_key.clone())).cloned()
     }
+}
+
+/// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`.
+pub(crate) async fn reply_addresses(routes: &[ReturnRoute], locator: &Locator) -> ReplyAddresses {
+    let mut spellings = BTreeMap::new();
+    for route in routes {
+        let Destination::Fixed(name) = &route.to.queue else { continue };
+        match locator.spellings(name).await {
+            Ok(names) => {
+                spellings.insert(name.to_string(), names);
+            }
+            Err(error) => tracing::warn!(
+                event = "directory_unavailable", route = %route.name, reason = %error,
+                "cannot look up other names of the destination; response queues match only the name in the route"
+            ),
+        }
+    }
+    ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default())
 }

@@ -9,21 +9,25 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::bridge::acks::AcknowledgerCell;
+use crate::bridge::acks::Acknowledger;
 use crate::bridge::amqp_in::intake::RouteIntake;
 use crate::bridge::amqp_out::forwarder::{Ending, Forwarder};
 use crate::bridge::amqp_out::set_aside::Siding;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::opener::Opener;
+use crate::bridge::encryption::sealer::Sealer;
 use crate::bridge::ids::ordinals::Ordinals;
-use crate::bridge::msmq_out::Outgoing;
+use crate::bridge::peers::connections::Connections;
 use crate::bridge::queue_admin::InternalQueues;
+use crate::bridge::queues::dead_letters::DeadLetters;
+use crate::bridge::queues::outgoing::Outgoing;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::roster::Roster;
 use crate::bridge::services::Ground;
 use crate::bridge::services::live::Live;
+use crate::bridge::status::reconnects::Reconnects;
 use crate::config::Acknowledge;
 use crate::mqqb::wire::FormatName;
 use crate::net::{Stop, StopSwitch};
@@ -44,8 +48,12 @@ struct Inner {
 pub(crate) struct Works {
     pub(crate) ground: Arc<Ground>,
     pub(crate) opener: Opener,
+    pub(crate) sealer: Sealer,
+    pub(crate) dead_letters: DeadLetters,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) reconnects: Reconnects,
     pub(crate) internal: InternalQueues,
-    pub(crate) acknowledger: AcknowledgerCell,
+    pub(crate) acknowledger: Acknowledger,
     pub(crate) outgoing: Outgoing,
     pub(crate) ordinals: Ordinals,
     pub(crate) deliveries: Deliveries,
@@ -124,11 +132,11 @@ impl Operations {
         self.0.roster.replace(Arc::clone(&next));
         let wanted = next.routes();
         let State { running, ending, tasks, .. } = &mut *state;
-        let Works { ground, drain, .. } = &self.0.works;
+        let Works { ground, reconnects, drain, .. } = &self.0.works;
         let confirmed =
             next.routes.entries().iter().filter(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
         ground.store.reserve_memory(confirmed.count());
-        ground.reconnects.follow(next.statuses(), tasks, drain);
+        reconnects.follow(next.statuses(), tasks, drain);
         ending.retain(|operation| operation.ended.borrow().is_none());
         let mut new: HashSet<_> = wanted.iter().map(Route::identity).collect();
         let stopped: Vec<_> = running.extract_if(.., |one| !new.remove(&one.route.identity())).collect();
@@ -204,9 +212,13 @@ impl Operations {
     }
 
     fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {
-        let Works { ground, acknowledger, .. } = &self.0.works;
-        let siding =
-            Siding { route: Arc::clone(entry), ground: Arc::clone(ground), acknowledger: Arc::clone(acknowledger) };
+        let Works { ground, dead_letters, acknowledger, .. } = &self.0.works;
+        let siding = Siding {
+            route: Arc::clone(entry),
+            ground: Arc::clone(ground),
+            dead_letters: *dead_letters,
+            acknowledger: acknowledger.clone(),
+        };
         Forwarder { route: Arc::clone(entry), connector, ground: Arc::clone(ground), siding }
     }
 
@@ -217,6 +229,8 @@ impl Operations {
             connector,
             ground: Arc::clone(ground),
             outgoing: outgoing.clone(),
+            connections: Arc::clone(&self.0.works.connections),
+            sealer: self.0.works.sealer.clone(),
             opener: opener.clone(),
             ordinals: ordinals.clone(),
             deliveries: deliveries.clone(),

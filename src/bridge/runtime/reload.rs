@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::operations::{Operations, Stopping};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::routes::admission::Admission;
-use crate::bridge::routes::replies::{OwnQueues, ReplyAddresses};
+use crate::bridge::routes::replies::{OwnQueues, reply_addresses};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::roster::Roster;
 use crate::bridge::routes::{Foundation, Listed, RouteTable, RouteTableError, listed_access};
 use crate::bridge::services::live::Live;
 use crate::config::own_names::OwnNames;
-use crate::config::{Addresses, Config, Options, Problem, Protection, ReturnRoute, Route, Severity};
+use crate::config::{Addresses, Config, Options, Problem, Protection, Route, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -253,24 +253,6 @@ impl Differences {
             tracing::info!(event = "route_added", route = %route, "route added");
         }
     }
-}
-
-/// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`.
-pub(crate) async fn reply_addresses(routes: &[ReturnRoute], locator: &Locator) -> ReplyAddresses {
-    let mut spellings = BTreeMap::new();
-    for route in routes {
-        let crate::config::Destination::Fixed(name) = &route.to.queue else { continue };
-        match locator.spellings(name).await {
-            Ok(names) => {
-                spellings.insert(name.to_string(), names);
-            }
-            Err(error) => tracing::warn!(
-                event = "directory_unavailable", route = %route.name, reason = %error,
-                "cannot look up other names of the destination; response queues match only the name in the route"
-            ),
-        }
-    }
-    ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default())
 }
 
 /// Returns the configuration key that makes a route need a directory, if any.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::mqqb::wire::{Frame, UserMessage};
+use crate::mqqb::wire::{BaseHeader, Frame, UserMessage};
 use crate::net::Clock;
 use crate::store::StoreError;
 
@@ -34,4 +34,12 @@ pub(crate) async fn until_written<T, F: Future<Output = Result<T, StoreError>>>(
         clock.sleep(PAUSE).await;
         attempt = again();
     }
+}
+
+/// Returns when a message expires, in Unix seconds, or `None` if it never does. Both time limits count from the sent
+/// time (MS-MQQB 3.1.7.1.2), and the earlier one applies.
+pub(crate) fn deadline(message: &UserMessage) -> Option<u64> {
+    let limits = [message.base.time_to_reach_queue, message.user.time_to_be_received];
+    let limit = limits.into_iter().filter(|limit| *limit != BaseHeader::INFINITE).min()?;
+    Some(u64::from(message.user.sent_time) + u64::from(limit))
 }

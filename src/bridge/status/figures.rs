@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use connector_api::Status;
 
 use super::View;
-use super::report::{ConnectorStatus, DirectoryStatus, OutgoingStatus, QueueManagerStatus, QueueStatus, SessionStatus};
+use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueStatus, SessionStatus};
 use crate::bridge::encryption::opener::OpenerFigures;
 use crate::bridge::queue_admin::Kind;
+use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::rejection::Terms;
 use crate::bridge::routes::roster::Roster;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};

@@ -4,6 +4,7 @@ pub(super) mod figures;
 pub(super) mod heartbeat;
 pub(super) mod problems;
 pub(super) mod reconnects;
+mod redaction;
 pub(super) mod refusals;
 pub(super) mod report;
 pub(super) mod summary;
@@ -17,8 +18,8 @@ use self::refusals::RefusalTimes;
 use self::report::{QueueStatus, StatusReport};
 use crate::bridge::encryption::opener::Opener;
 use crate::bridge::msmq_in::ports::PortState;
-use crate::bridge::msmq_out::Outgoing;
 use crate::bridge::queue_admin::{InternalQueues, Kind};
+use crate::bridge::queues::outgoing::Outgoing;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::roster::Roster;
 use crate::bridge::services::Ground;
@@ -65,6 +66,7 @@ pub(super) struct ViewParts<'a> {
     pub(super) internal: InternalQueues,
     pub(super) sessions: Sessions,
     pub(super) ground: &'a Ground,
+    pub(super) reconnects: Reconnects,
     pub(super) opener: Opener,
     pub(super) directory: Option<Arc<dyn Directory>>,
 }
@@ -80,13 +82,13 @@ pub enum Readiness {
 
 impl View {
     pub(super) fn new(parts: ViewParts<'_>) -> Self {
-        let ViewParts { name, guid, ports, roster, internal, sessions, ground, opener, directory } = parts;
-        let Ground { counters, states, reconnects, .. } = ground;
+        let ViewParts { name, guid, ports, roster, internal, sessions, ground, reconnects, opener, directory } = parts;
+        let Ground { counters, states, .. } = ground;
         let InternalQueues { store, admission, outgoing, clock, .. } = internal.clone();
         Self {
             started: clock.now(),
             started_at: clock.unix_now(),
-            reconnects: reconnects.clone(),
+            reconnects,
             heartbeat: Heartbeat::new(clock.now()),
             refusal_times: Mutex::default(),
             name,

@@ -12,10 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::View;
 use super::refusals::{RecentRefusal, explain_refusal};
-use super::report::{OutgoingStatus, StatusReport};
-use crate::bridge::msmq_out::stall::Stall;
+use super::report::StatusReport;
 use crate::bridge::queue_admin::Kind;
+use crate::bridge::queues::outgoing::stall::Stall;
+use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::config::problem::Visible;
+use crate::telemetry::text::{counted, span};
 
 /// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
 /// alert `MqbridgeDestinationStalled` has the same threshold.
@@ -203,20 +205,6 @@ fn with_reason(text: String, reason: Option<&str>) -> String {
     match reason {
         Some(reason) => format!("{text}: {reason}"),
         None => text,
-    }
-}
-
-fn counted(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
-/// Formats a duration in its largest unit.
-fn span(seconds: u64) -> String {
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min", seconds / 60),
-        3600..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
     }
 }
 

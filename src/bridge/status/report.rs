@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::figures::{Figures, RouteFigures};
 use crate::bridge::encryption::opener::OpenerFigures;
 use crate::bridge::queue_admin::Kind;
+use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::directory::cached::CacheReport;
 use crate::directory::{Condition, Reach};
 use crate::mqqb::Moment;
@@ -302,29 +303,6 @@ impl QueueStatus {
     }
 }
 
-/// One message in a queue: a `queue peek --json` row.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeekRow {
-    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
-    pub message_id: Option<String>,
-    /// The message label.
-    pub label: Option<String>,
-    /// The class that the message was set aside with, or else its own class.
-    pub class: Option<String>,
-    /// Why it was set aside.
-    pub reason: Option<String>,
-    /// The queue that it was set aside from.
-    pub origin: Option<String>,
-    /// When it was set aside (RFC 3339).
-    pub set_aside_at: Option<String>,
-    /// The packet size in bytes.
-    pub bytes: u64,
-    /// When it was sent, by its sender's clock (RFC 3339).
-    pub sent_at: Option<String>,
-    /// `express`, `recoverable` or `transactional`.
-    pub delivery: Option<String>,
-}
-
 /// The status of one MSMQ session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionStatus {
@@ -367,46 +345,6 @@ impl ConnectorStatus {
         };
         Self { name: name.to_owned(), state: state.to_owned(), peer, reason, attempt }
     }
-}
-
-/// The status of one outgoing queue.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct OutgoingStatus {
-    /// The queue's name in the store.
-    pub queue: String,
-    /// The format name of the destination.
-    pub destination: String,
-    /// `idle`, `waiting`, `connected`, `failing` or `stopped`.
-    pub state: String,
-    /// Why sending is failing, if it is.
-    pub reason: Option<String>,
-    /// For how many seconds sending has been failing.
-    pub failing_for_s: Option<u64>,
-    /// Failures since the last success.
-    pub attempt: u32,
-    /// Messages that the destination has acknowledged since startup. Transactional ones count at their order
-    /// acknowledgment.
-    pub sent_messages: u64,
-    /// Messages that expired or could not be sent, since startup.
-    pub expired_messages: u64,
-    /// Messages waiting in the queue.
-    pub queue_messages: u64,
-    /// The total size of the waiting messages, in bytes.
-    pub queue_bytes: u64,
-    /// The age of the oldest waiting message, in seconds.
-    pub queue_oldest_seconds: u64,
-    /// The sequence number in the latest order acknowledgment since startup.
-    #[serde(default)]
-    pub last_acknowledged: Option<u32>,
-    /// Transactional messages that were sent and have no order acknowledgment yet.
-    #[serde(default)]
-    pub unacknowledged_messages: u64,
-    /// Transactional messages that have their order acknowledgment and are kept until their final acknowledgment.
-    #[serde(default)]
-    pub final_acks_awaited: u64,
-    /// Seconds until the messages without an order acknowledgment are resent.
-    #[serde(default)]
-    pub next_resend_s: Option<u64>,
 }
 
 /// The status of a route from a broker to MSMQ.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::View;
 use super::figures::{Figures, RouteFigures};
-use super::report::OutgoingStatus;
 use crate::bridge::encryption::opener::{Opener, OpenerFigures};
+use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::net::Stop;
 
 const EVERY: Duration = Duration::from_secs(10);

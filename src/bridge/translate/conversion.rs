@@ -32,6 +32,14 @@ pub(in crate::bridge) enum Conversion {
 }
 
 impl Conversion {
+    /// Returns the converted body, if there is one.
+    pub(crate) const fn body(&self) -> Option<&Bytes> {
+        match self {
+            Self::Done { body, .. } => Some(body),
+            _ => None,
+        }
+    }
+
     pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: Wanted) -> Self {
         match msmq_bodies::read(body, body_type, wanted) {
             Ok(msmq_bodies::Read { body, content_type, form: Some(form) }) => {

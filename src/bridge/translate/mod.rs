@@ -11,6 +11,7 @@ mod to_msmq;
 
 pub(super) use self::conversion::{Conversion, for_windows};
 pub(super) use self::signed_headers::why_invalidated;
-pub use self::to_amqp::{Contents, Found, Resealed, Untranslatable, to_amqp};
+pub use self::to_amqp::{Contents, Found, Untranslatable, to_amqp};
 pub(super) use self::to_amqp::{Stay, forwarded, time_left};
 pub use self::to_msmq::{Circumstances, LeadsTo, Translated, Unsendable, encode, to_msmq};
+pub use crate::bridge::encryption::resealer::Resealed;

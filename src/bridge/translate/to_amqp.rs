@@ -3,11 +3,12 @@ use std::time::Duration;
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
 use super::{Conversion, frameworks, signed_headers};
+use crate::bridge::encryption::resealer::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::marks::Marks;
 use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
 use crate::mqqb::wire::{BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage};
-use crate::security::{BadSignature, ClearBody, Jwe, Provider};
+use crate::security::{BadSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.
 const SHORT_STRING: usize = 255;
@@ -56,20 +57,6 @@ pub enum Contents {
     Clear(ClearBody),
     /// The plaintext, re-encrypted for another machine.
     Resealed(Resealed),
-}
-
-/// A re-encrypted body.
-#[derive(Debug)]
-pub enum Resealed {
-    /// Encrypted in MSMQ's format.
-    Msmq {
-        /// The message with the re-encrypted body.
-        message: Box<UserMessage>,
-        /// The cryptographic provider of the recipient's key.
-        provider: Provider,
-    },
-    /// Encrypted as a JWE.
-    Jwe(Jwe),
 }
 
 /// When a message arrived, and how long it has been queued.

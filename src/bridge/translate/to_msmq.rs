@@ -3,6 +3,7 @@ use connector_api::{Address, Headers, Incoming, Value};
 
 use super::signed_headers::{Malformed, Signed, text};
 use super::{carried, frameworks};
+use crate::bridge::routes::replies::OwnQueues;
 use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute, check_sendable};
 use crate::mqqb::wire::{
     AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
@@ -28,6 +29,12 @@ pub struct Circumstances<'a> {
 pub trait LeadsTo: std::fmt::Debug + Sync {
     /// Returns the local queue that is forwarded to `address`, if any.
     fn queue(&self, address: &Address) -> Option<FormatName>;
+}
+
+impl LeadsTo for OwnQueues {
+    fn queue(&self, address: &Address) -> Option<FormatName> {
+        self.leading_to(address)
+    }
 }
 
 /// A message translated to MSMQ, with its destination.

@@ -8,18 +8,19 @@ use serde_json::json;
 
 use super::shown::{Shown, ShownMachine, ShownQueue, render};
 use crate::commands::configuration::show;
-use crate::commands::references::{of_foreign_computer, route_warning};
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
 use crate::commands::surroundings::{Exit, Surroundings, complain};
 use crate::config::admissibility::unverifiable;
 use crate::config::problem::{Quoted, Visible};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
+use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
 use crate::directory::ldap::{Account, LdapDirectory, Survey};
 use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, Standing, Unavailable};
 use crate::identity::Identity;
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
 use crate::security::{AccessList, Trustee};
+use crate::telemetry::text::counted;
 
 /// Output of `directory show` for Active Directory: object counts and the bridge's own entries.
 #[derive(Serialize)]

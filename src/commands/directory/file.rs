@@ -8,13 +8,14 @@ use serde_json::{Value, json};
 use super::shown::{Shown, render};
 use crate::commands::configuration::{ConfigArgs, JsonArgs, show};
 use crate::commands::files;
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
 use crate::commands::surroundings::{Exit, Surroundings, complain};
 use crate::config::{self, DirectoryConfig};
 use crate::directory::file::{self, EditError, NewCertificate, NewMachine, NewUser, Snapshot};
 use crate::directory::registration::{first_certificate, render as render_ldif};
 use crate::mqqb::wire::Guid;
 use crate::security::Provider;
+use crate::telemetry::text::counted;
 
 /// Subcommands of `directory` that work on a directory file.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]

@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 
 use super::configuration::{ConfigArgs, JsonArgs, control_socket};
 use super::progress::Progress;
-use super::said::{Said, counted};
+use super::said::Said;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::queues::{Shown, record};
 use crate::admin::socket::{Answer, AskError, Conversation, Request, ask};
 use crate::bridge::{Condition, Imported, QueueStatus, Tally};
+use crate::telemetry::text::counted;
 
 /// Arguments of `queue`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use crate::admin::queues::Shown;
 use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
-use crate::commands::said::span;
 use crate::config::problem::Visible;
+use crate::telemetry::text::span;
 
 /// Formats the table of `queue list`.
 pub(super) fn list(queues: &[QueueStatus]) -> String {

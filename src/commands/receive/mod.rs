@@ -19,7 +19,7 @@ use self::history::History;
 use self::printed::Printed;
 use super::decode::evidence::Looking;
 use super::files;
-use super::said::{counted, json_line};
+use super::said::json_line;
 use super::surroundings::{Exit, Surroundings, complain};
 use crate::bridge::ConsumedAcks;
 use crate::mqqb::sequence::Turn;
@@ -30,6 +30,7 @@ use crate::net::{
     StopSwitch, Verdict,
 };
 use crate::security::Keyring;
+use crate::telemetry::text::counted;
 
 /// Act as an MSMQ machine: print the messages that arrive, and discard them
 ///

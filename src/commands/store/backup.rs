@@ -12,13 +12,14 @@ use super::archive::{self, Location, Member, Origin, Owner, normalized};
 use super::reading::read_store;
 use super::{Failure, Outcome, load};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
 use crate::commands::surroundings::{Exit, Surroundings};
 use crate::config::{Config, StatePaths};
 use crate::daemon::{DIRECTORY_SEEN, STORE_FILE};
 use crate::directory;
 use crate::identity::{self, Alone, IDENTITY_FILE};
 use crate::store::watermark;
+use crate::telemetry::text::counted;
 use crate::version::VERSION;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {

@@ -8,11 +8,12 @@ use serde_json::json;
 use super::reading::{read_store, with_progress};
 use super::{Failure, Outcome, locate};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
 use crate::commands::surroundings::{Exit, Surroundings};
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
+use crate::telemetry::text::counted;
 
 pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
     let state = locate(args, surroundings)?;

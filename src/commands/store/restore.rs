@@ -11,13 +11,14 @@ use super::archive::{Backup, Location, Member, Origin, Owner, normalized};
 use super::reading::with_progress;
 use super::{Failure, Outcome, locate};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
 use crate::commands::surroundings::{Exit, Surroundings};
 use crate::config::StatePaths;
 use crate::daemon::{RESTORING, STORE_FILE};
 use crate::identity::IDENTITY_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::StoreFile;
+use crate::telemetry::text::counted;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
     let Backup { origin, members, store } = Backup::open(path)?;

@@ -40,7 +40,7 @@ impl RouteIntake {
         let config = &self.route.config;
         match obstacle {
             Obstacle::Deferred(job) => {
-                if let Err(lack) = self.ground.sealer.check(&config.to.queue, config.protection).await {
+                if let Err(lack) = self.sealer.check(&config.to.queue, config.protection).await {
                     return Some(lack.into_reason());
                 }
                 let outcome = self.translate(job).await;

@@ -7,7 +7,8 @@ use super::{RouteIntake, jose};
 use crate::bridge::amqp_in::consumer::{Event, Job, Parcel};
 use crate::bridge::deliveries::ledger::Number;
 use crate::bridge::encryption::sealer::Unsealed;
-use crate::bridge::msmq_out::{InUse, NoQueue, Purpose};
+use crate::bridge::queues::outgoing::queue::InUse;
+use crate::bridge::queues::outgoing::{NoQueue, Purpose};
 use crate::bridge::routes::rejection::Terms;
 use crate::bridge::tap;
 use crate::bridge::tap::Arrived;
@@ -121,7 +122,7 @@ impl RouteIntake {
         if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
             renumber(&mut message, world.fresh);
         }
-        let message = self.ground.sealer.seal(message, &destination, config.protection).await?;
+        let message = self.sealer.seal(message, &destination, config.protection).await?;
         let packet = encode(&message).map_err(unsendable)?;
         let no_queue = |why| match why {
             NoQueue::Never(reason) => Unsealed::Lacking(reason),
@@ -162,7 +163,7 @@ impl RouteIntake {
         }
         let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
             (None, Destination::Fixed(_)) => {
-                *self.first_machine.get_or_init(|| self.outgoing.identify(destination)).await
+                *self.first_machine.get_or_init(|| self.connections.identify(destination)).await
             }
             (machine, _) => machine,
         };

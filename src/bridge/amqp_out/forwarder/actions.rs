@@ -208,16 +208,17 @@ impl<'a> Driver<'a> {
         if is_awaited || confirmed.last().and_then(waited).is_some_and(|waited| waited < Pace::SOON) {
             route.pace.prefer_broker();
         }
-        match self.siding.acknowledger.get() {
+        if is_awaited {
             // The senders are waiting for acknowledgments that the removal triggers, so do not batch it.
-            _ if is_awaited => self.removals.start(confirmed, answers),
-            _ if answers.is_empty() => self.removals.gather(confirmed),
+            self.removals.start(confirmed, answers);
+        } else if answers.is_empty() {
+            self.removals.gather(confirmed);
+        } else if self.machine.pending() >= MANY {
             // A busy session acknowledges final acknowledgments at once, so they need not be stored. A single one may take
             // half a second.
-            Some(acknowledger) if self.machine.pending() >= MANY => {
-                self.removals.start_after(confirmed, acknowledger.tell(answers));
-            }
-            _ => self.removals.start(confirmed, answers),
+            self.removals.start_after(confirmed, self.siding.acknowledger.clone().tell(answers));
+        } else {
+            self.removals.start(confirmed, answers);
         }
     }
 

@@ -12,7 +12,8 @@ use serde_json::json;
 use self::questions::{NOT_EXAMINED, QUESTIONS};
 use super::evidence::Looking;
 use super::packets::{Content, Piece};
-use crate::commands::said::{Said, counted};
+use crate::commands::said::Said;
+use crate::telemetry::text::counted;
 
 /// Maximum number of distinct answers listed for one question, since a capture can have any number.
 const MOST_ANSWERS: usize = 200;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::{Io, Write};
+use crate::bridge::acks::settlement::Fate;
 use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::msmq_out::settlement::Fate;
 use crate::bridge::msmq_out::transmitter::{Action, Context, Disposal, Transmission, Transmitter};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;

@@ -1,22 +1,27 @@
-//! Chooses the session on which an outgoing queue is sent.
+//! Chooses or opens the session for a destination.
 
-use std::net::IpAddr;
-
-use super::{OutgoingQueue, Shared, is_order_queue};
-use crate::bridge::acks::ordered::acknowledging_computer;
-use crate::bridge::peers::locator::{known_machine, unknown};
+use super::locator::{Locator, known_machine, unknown};
+use super::order_queue::{acknowledging_computer, is_order_queue};
 use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::{Lane, Located, Unreachable, Way};
+use crate::net::{Clock, Lane, Lanes, Located, Unreachable, Way};
 
-/// Session selection. A peer can claim any queue manager GUID when it opens a session, so the choice matters:
+/// Sessions to other machines. A peer can claim any queue manager GUID when it opens a session, so the choice matters:
 ///
 /// * Messages for a machine in the directory go to its directory addresses, or over sessions from those addresses.
 /// * Acknowledgments of transactional messages go back to their sender (MS-MQQB 3.1.7.17). They, and messages for a
 ///   machine that is in no directory, use an open session with the machine, or else its last known address. Among
 ///   several sessions, one from a directory address is preferred, then the one that the machine last sent on.
-impl Shared {
+pub(crate) struct Connections {
+    pub(crate) lanes: Lanes,
+    pub(crate) locator: Locator,
+    pub(crate) clock: Clock,
+    /// The GUID of this queue manager.
+    pub(crate) own: Guid,
+}
+
+impl Connections {
     /// Returns a session for the queue `name`. Queues with the same `key` share connection failures.
-    pub(super) async fn open(&self, key: &str, name: &FormatName) -> Result<Lane, Unreachable> {
+    pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<Lane, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
                 self.lanes.open_as(self.local(name), key, *machine, || self.way(name)).await
@@ -25,32 +30,13 @@ impl Shared {
         }
     }
 
-    /// Returns the last known address of a queue's machine; `None` unless the name contains the machine's GUID.
-    pub(super) fn last_ip(&self, name: &FormatName) -> Option<IpAddr> {
-        let machine = known_machine(name);
-        if machine.is_null() { None } else { self.locator.last_ip(machine) }
-    }
-
-    /// Whether a queue should switch sessions because its machine has since sent from another address.
-    pub(super) async fn has_better(&self, queue: &OutgoingQueue, lane: &Lane) -> bool {
-        let last = self.last_ip(&queue.name);
-        if !queue.lane().is_in_doubt(last) {
-            return false;
-        }
-        let way = self.way(&queue.name).await;
-        let has_better = matches!(way, Ok(Way::Open(other)) if other.peer() != lane.peer());
-        if !has_better {
-            queue.lane().set(lane.clone(), last);
-        }
-        has_better
-    }
-
     /// Returns the queue manager GUID that the bridge presents when it sends this queue.
     fn local(&self, name: &FormatName) -> Guid {
-        acknowledging_computer(name).unwrap_or_else(|| self.admission.own_guid())
+        acknowledging_computer(name).unwrap_or(self.own)
     }
 
-    async fn way(&self, name: &FormatName) -> Result<Way, String> {
+    /// Returns the best open session for the queue `name`, or else the addresses to connect to.
+    pub(crate) async fn way(&self, name: &FormatName) -> Result<Way, String> {
         let (machine, is_answer) = (known_machine(name), is_order_queue(name));
         let sessions = self.lanes.sessions_between(self.local(name), machine);
         // Skip the directory when there is no choice, so that an unresponsive one does not delay acknowledgments.

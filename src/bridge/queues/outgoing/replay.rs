@@ -1,14 +1,14 @@
 //! Puts dead letters back into an outgoing queue.
 
-use super::expiry::deadline;
 use super::{NoQueue, Outgoing};
+use crate::bridge::services::stored::deadline;
 use crate::mqqb::wire::{TransactionHeader, UserMessage};
 use crate::store::{NewMessage, QueueId, StoredMessage};
 
 impl Outgoing {
     /// Builds the row that resends a dead letter. An expired message gets a new sent time. A transactional one gets a
     /// new sequence number, which is derived from the row's position.
-    pub(in crate::bridge) fn replayed(
+    pub(crate) fn replayed(
         &self,
         queue: QueueId,
         stored: &StoredMessage,

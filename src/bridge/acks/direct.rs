@@ -5,17 +5,17 @@
 //! acknowledgment. After a crash in between, the message is published again, like any whose removal was not committed,
 //! and the acknowledgment is sent again.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use tokio::sync::mpsc;
 
-use super::{Outgoing, OutgoingQueue, is_order_queue};
+use super::Acknowledger;
+use crate::bridge::peers::order_queue::is_order_queue;
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::Moment;
-use crate::mqqb::wire::Guid;
 use crate::net::{Consignment, Lane};
 use crate::store::{NewMessage, QueueId};
 
@@ -24,41 +24,6 @@ use crate::store::{NewMessage, QueueId};
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long direct sending is suspended after a timeout, because each timeout can send the peer duplicates.
 const PAUSE: Duration = Duration::from_secs(5);
-
-/// The session that an outgoing queue currently uses.
-#[derive(Debug, Default)]
-pub(super) struct OpenLane {
-    lane: Option<Lane>,
-    /// The machine's last known address when the session was chosen.
-    chosen_at: Option<IpAddr>,
-    not_before: Moment,
-}
-
-impl OpenLane {
-    pub(super) fn set(&mut self, lane: Lane, last: Option<IpAddr>) {
-        (self.lane, self.chosen_at) = (Some(lane), last);
-    }
-
-    /// Whether the machine has sent from another address since the session was chosen.
-    pub(super) fn is_in_doubt(&self, last: Option<IpAddr>) -> bool {
-        self.chosen_at != last
-    }
-
-    /// Returns the queue manager of the last session, open or not.
-    pub(super) fn machine(&self) -> Option<Guid> {
-        self.lane.as_ref().map(|lane| lane.peer().queue_manager)
-    }
-
-    /// Whether the session is open and its peer is this queue manager.
-    pub(super) fn is_with(&self, machine: Guid) -> bool {
-        self.lane.as_ref().is_some_and(|lane| lane.is_open() && lane.peer().queue_manager == machine)
-    }
-
-    fn get(&self, now: Moment, last: Option<IpAddr>) -> Option<Lane> {
-        let is_good = |lane: &Lane| now >= self.not_before && lane.is_open() && !self.is_in_doubt(last);
-        self.lane.clone().filter(is_good)
-    }
-}
 
 /// The progress of one directly sent acknowledgment.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,11 +45,11 @@ struct Way {
     places: Vec<usize>,
 }
 
-impl Outgoing {
+impl Acknowledger {
     /// Sends the final acknowledgments in `acknowledgments` on open sessions. Returns those that must be stored: the
     /// ones not sent, and the ones that the peer has not acknowledged in time.
-    pub(super) async fn tell(self, mut acknowledgments: Vec<NewMessage>) -> Vec<NewMessage> {
-        let began = self.0.clock.now();
+    pub(crate) async fn tell(self, mut acknowledgments: Vec<NewMessage>) -> Vec<NewMessage> {
+        let began = self.clock.now();
         let mut words = vec![Word::Kept; acknowledgments.len()];
         let mut ways: Vec<Way> = Vec::new();
         for (place, (acknowledgment, word)) in acknowledgments.iter().zip(&mut words).enumerate() {
@@ -118,9 +83,9 @@ impl Outgoing {
         tokio::select! {
             biased;
             _ = join(saying, hearing) => {}
-            () = self.0.clock.sleep(PATIENCE) => {}
+            () = self.clock.sleep(PATIENCE) => {}
         }
-        let not_before = self.0.clock.now() + PAUSE;
+        let not_before = self.clock.now() + PAUSE;
         let mut words = words.into_iter();
         acknowledgments.retain(|_| match words.next() {
             Some(Word::Heard) => false,
@@ -141,18 +106,18 @@ impl Outgoing {
         if let Some(number) = ways.iter().position(|way| way.id == id) {
             return Some(number);
         }
-        let queue = self.by_number(id.number()).filter(|queue| is_order_queue(&queue.name))?;
-        let lane = queue.lane().get(now, self.0.last_ip(&queue.name))?;
+        let queue = self.outgoing.by_number(id.number()).filter(|queue| is_order_queue(&queue.name))?;
+        let lane = queue.lane().get(now, self.return_addresses.ip_for_queue(&queue.name))?;
         ways.push(Way { id, queue, lane, places: Vec::new() });
         Some(ways.len() - 1)
     }
 
     fn was_heard(&self, way: &Way, acknowledgment: &NewMessage, began: Moment) {
-        self.0.count_sent(&way.queue, 1);
+        self.outgoing.count_sent(&way.queue, 1);
         if tracing::enabled!(tracing::Level::DEBUG)
             && let Ok(message) = read_packet(&acknowledgment.frame)
         {
-            way.queue.log_sent(message.id(), way.lane.peer(), self.0.clock.now() - began);
+            way.queue.log_sent(message.id(), way.lane.peer(), self.clock.now() - began);
         }
     }
 }

@@ -1,13 +1,34 @@
 //! Checks the origin of an order or final acknowledgment, and finds its outgoing queue.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use super::settlement::{Acknowledgment, ignore};
-use super::{Outgoing, OutgoingQueue, Shared};
+use tokio::task::JoinSet;
+
+use super::settlement::ignore;
+use crate::bridge::deliveries::Deliveries;
+use crate::bridge::peers::locator::Locator;
+use crate::bridge::queues::outgoing::Outgoing;
+use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
+use crate::bridge::queues::system::Keepsakes;
 use crate::mqqb::sequence::Numbering;
-use crate::mqqb::wire::{FinalAckBody, OrderAckBody, TxSequenceId, UserKind, UserMessage};
-use crate::net::{Peer, Verdict};
+use crate::mqqb::wire::UserMessage;
+use crate::net::{Clock, Peer, Verdict};
+use crate::store::Store;
+
+/// Receives the order and final acknowledgments for transactional messages that the bridge sent.
+pub(crate) struct AckReceiver {
+    pub(crate) outgoing: Outgoing,
+    pub(crate) store: Store,
+    pub(crate) clock: Clock,
+    pub(crate) locator: Locator,
+    pub(crate) keepsakes: Keepsakes,
+    pub(crate) deliveries: Deliveries,
+    /// Tasks that are writing the effects of acknowledgments to the store.
+    pub(crate) tasks: Mutex<JoinSet<()>>,
+}
 
 /// How the peer that sent an acknowledgment relates to the destination of the outgoing queue.
 enum Sender {
@@ -18,23 +39,25 @@ enum Sender {
     Stranger,
 }
 
-impl Outgoing {
+impl AckReceiver {
     /// Handles an incoming order or final acknowledgment, and settles it once its effects are on disk.
     ///
     /// Only the machine that the messages were sent to is trusted: another peer must not be able to make them
     /// disappear.
-    pub(super) fn take_acknowledgment(&self, message: &UserMessage, peer: Peer, verdict: Verdict) {
+    pub(crate) fn receive(self: &Arc<Self>, message: &UserMessage, peer: Peer, verdict: Verdict) {
         let found = Acknowledgment::read(message).and_then(|acknowledgment| {
-            self.by_number(Numbering::queue_of(acknowledgment.sequence())).map(|queue| (acknowledgment, queue))
+            self.outgoing.by_number(Numbering::queue_of(acknowledgment.sequence())).map(|queue| (acknowledgment, queue))
         });
         let Some((acknowledgment, queue)) = found else {
             ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();
         };
-        let shared = Arc::clone(&self.0);
+        let receiver = Arc::clone(self);
         match Sender::of(peer, &queue) {
             // No message awaits an order acknowledgment, so skip the address lookup.
-            Sender::Claimant if matches!(acknowledgment, Acknowledgment::Order { .. }) && queue.is_quiet() => {
+            Sender::Claimant
+                if matches!(acknowledgment, Acknowledgment::Order { .. }) && queue.sequence().unacknowledged() == 0 =>
+            {
                 ignore(peer, message.properties.class, "no message is waiting for it");
                 verdict.rejected();
             }
@@ -44,46 +67,45 @@ impl Outgoing {
             }
             Sender::Recipient => {
                 if queue.enqueue(acknowledgment, peer, verdict) {
-                    self.spawn(shared.settle(queue));
+                    self.spawn(receiver.settle(queue));
                 }
             }
             Sender::Claimant => self.spawn(async move {
-                if !shared.is_address_of(&queue, peer).await {
+                if !receiver.is_address_of(&queue, peer).await {
                     warn_of_unknown_address(&queue, peer);
                     verdict.rejected();
                 } else if queue.enqueue(acknowledgment, peer, verdict) {
-                    shared.settle(queue).await;
+                    receiver.settle(queue).await;
                 }
             }),
         }
     }
 
+    /// Waits up to `timeout` for pending acknowledgments to be stored. Peers resend those that are not.
+    pub(crate) async fn finish(&self, timeout: Duration) {
+        let mut tasks = std::mem::take(&mut *self.tasks());
+        let _ = tokio::time::timeout(timeout, async { while tasks.join_next().await.is_some() {} }).await;
+    }
+
+    /// Aborts all pending work.
+    pub(crate) fn abandon(&self) {
+        drop(std::mem::take(&mut *self.tasks()));
+    }
+
+    async fn is_address_of(&self, queue: &OutgoingQueue, peer: Peer) -> bool {
+        let Ok(located) = self.locator.locate(queue.name.clone()).await else { return false };
+        let is_called_so = located.server.is_null() || located.server == peer.queue_manager;
+        is_called_so && located.addresses.iter().any(|address| address.ip().to_canonical() == ip(peer))
+    }
+
     fn spawn(&self, settling: impl Future<Output = ()> + Send + 'static) {
-        let mut queues = self.locked();
-        while queues.acknowledgments.try_join_next().is_some() {}
-        queues.acknowledgments.spawn(settling);
-    }
-}
-
-impl Acknowledgment {
-    fn read(message: &UserMessage) -> Option<Self> {
-        let body = &message.properties.body;
-        match message.kind() {
-            UserKind::OrderAck => OrderAckBody::decode(body)
-                .ok()
-                .map(|body| Self::Order { id: body.sequence_id, number: body.sequence_number }),
-            UserKind::FinalAck => {
-                FinalAckBody::decode(body).ok().map(|body| Self::Final { body, class: message.properties.class })
-            }
-            UserKind::Message => None,
-        }
+        let mut tasks = self.tasks();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(settling);
     }
 
-    const fn sequence(&self) -> TxSequenceId {
-        match self {
-            Self::Order { id, .. } => *id,
-            Self::Final { body, .. } => body.sequence_id,
-        }
+    fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -100,12 +122,6 @@ impl Sender {
     }
 }
 
-impl OutgoingQueue {
-    fn is_quiet(&self) -> bool {
-        self.sequence().unacknowledged() == 0
-    }
-}
-
 fn warn_of_unknown_address(queue: &OutgoingQueue, peer: Peer) {
     tracing::warn!(
         event = "acknowledgment_from_elsewhere", queue = %queue.name, peer = %peer, source_machine = %peer.queue_manager,
@@ -115,12 +131,4 @@ fn warn_of_unknown_address(queue: &OutgoingQueue, peer: Peer) {
 
 fn ip(peer: Peer) -> IpAddr {
     peer.address.ip().to_canonical()
-}
-
-impl Shared {
-    async fn is_address_of(&self, queue: &OutgoingQueue, peer: Peer) -> bool {
-        let Ok(located) = self.locator.locate(queue.name.clone()).await else { return false };
-        let is_called_so = located.server.is_null() || located.server == peer.queue_manager;
-        is_called_so && located.addresses.iter().any(|address| address.ip().to_canonical() == ip(peer))
-    }
 }

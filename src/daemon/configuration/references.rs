@@ -10,7 +10,7 @@ use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
     Settings, Severity,
 };
-use crate::directory::file::{Snapshot, WhoseName, whose_name};
+use crate::directory::file::{Snapshot, WhoseName, material, whose_name};
 use crate::directory::{Machine, PathName, User};
 use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
@@ -36,13 +36,14 @@ pub(crate) fn of_foreign_computer(
     let name = &computer.name;
     let other_key = |entry: &Machine| {
         let file = computer.public_key_file.as_deref()?;
-        match super::files::public_key(file) {
+        let bytes = std::fs::read(file).map_err(|error| format!("can't be read: {error}"));
+        match bytes.and_then(|bytes| material::public_key(&bytes)) {
             Ok(key) if entry.keys.named().any(|(_, known)| *known == key) => None,
             Ok(_) => Some(format!(
                 "the directory does not have the key in {} for {name}, so senders can't encrypt for it",
                 file.display()
             )),
-            Err(why) => Some(why),
+            Err(why) => Some(format!("{} {why}", file.display())),
         }
     };
     let text = match entry {
@@ -65,7 +66,7 @@ pub(crate) fn of_foreign_computer(
 }
 
 /// Returns one line for each route whose queue has an access list in the directory, listing the permitted senders.
-pub(super) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
+pub(crate) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
     let mut text = String::new();
     for route in config.routes.iter().filter(|route| route.from.in_directory) {
         let path = path_of(config, route);

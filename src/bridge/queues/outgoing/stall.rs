@@ -7,7 +7,8 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Outgoing, OutgoingQueue};
+use super::Outgoing;
+use super::queue::OutgoingQueue;
 use crate::mqqb::Moment;
 
 /// A queue that expiry has emptied continues its stall if the next message comes within this time. Otherwise messages with
@@ -16,10 +17,10 @@ const MAX_GAP: Duration = Duration::from_mins(5);
 
 /// A period in which a queue has had messages, and none was acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bridge) struct Stall {
-    pub(in crate::bridge) duration: Duration,
+pub(crate) struct Stall {
+    pub(crate) duration: Duration,
     /// The start of the stall, in Unix seconds.
-    pub(in crate::bridge) since: u64,
+    pub(crate) since: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,7 +31,7 @@ struct Counts {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct StallTimer {
+pub(crate) struct StallTimer {
     /// The start of the stall, by the monotonic clock and by the wall clock.
     start: Option<(Moment, u64)>,
     /// The last sample in which messages waited.
@@ -58,8 +59,8 @@ impl StallTimer {
 
 impl Outgoing {
     /// Samples all queues, from memory. Returns the destinations that have messages waiting, however briefly.
-    pub(in crate::bridge) fn sample_stalls(&self) -> Vec<(String, Stall)> {
-        let queues: Vec<_> = self.locked().by_name.values().cloned().collect();
+    pub(crate) fn sample_stalls(&self) -> Vec<(String, Stall)> {
+        let queues = self.all();
         queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
     }
 

@@ -15,7 +15,6 @@ pub use crate::commands::init::{InitArgs, adopt, run as init};
 pub use crate::commands::key::{KeyArgs, KeyCommand, NewKeyArgs, RetireArgs, run as key};
 pub use crate::commands::man::{ManualArgs, run as manual};
 pub use crate::commands::queue::{MoveArgs, PeekArgs, PurgeArgs, QueueArgs, QueueCommand, QueueFileArgs};
-pub use crate::commands::references::route_warning;
 pub use crate::commands::reload::ReloadArgs;
 pub use crate::commands::route::{ExplainArgs, ImportArgs, Names, RouteArgs, RouteCommand};
 pub use crate::commands::run::RunArgs;
@@ -25,6 +24,7 @@ pub use crate::commands::status::StatusArgs;
 pub use crate::commands::surroundings::{Exit, Surroundings};
 pub use crate::commands::version::{COMMIT, RELEASE, VERSION, VersionArgs, run as version};
 pub use crate::commands::{Cli, Command, parse};
+pub use crate::daemon::configuration::references::route_warning;
 pub use register::{LoginArgs, ObjectArgs, RegisterArgs, VerifyArgs};
 
 /// `directory register` and `directory verify`.

@@ -1,27 +1,18 @@
 //! Applies order and final acknowledgments to the store (MS-MQQB 3.1.5.6, 3.1.5.7), in batches for each queue.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::{OutgoingQueue, Shared};
+use super::received::AckReceiver;
 use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored::{read_packet, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::{Peer, Verdict};
 use crate::store::{Position, QueueId, SetAside, StoreError};
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Acknowledgment {
-    /// All messages up to this one have arrived.
-    Order { id: TxSequenceId, number: u32 },
-    /// One message was read, refused or lost.
-    Final { body: FinalAckBody, class: MessageClass },
-}
-
-/// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
-pub(super) type Inbox = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
 
 /// What to do with a sent message when its final acknowledgment arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,26 +49,7 @@ struct Subject {
     fate: Fate,
 }
 
-impl OutgoingQueue {
-    /// Returns whether the caller has to run [`Shared::settle`].
-    pub(super) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
-        let mut inbox = self.inbox();
-        let was_idle = inbox.is_none();
-        inbox.get_or_insert_default().push((acknowledgment, peer, verdict));
-        was_idle
-    }
-
-    fn next_batch(&self) -> Inbox {
-        let mut inbox = self.inbox();
-        inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
-    }
-
-    fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Shared {
+impl AckReceiver {
     /// Empties a queue's inbox. Final acknowledgments go first: an order acknowledgment also covers refused messages.
     pub(super) async fn settle(self: Arc<Self>, queue: Arc<OutgoingQueue>) {
         while let Some(batch) = queue.next_batch() {
@@ -134,7 +106,7 @@ impl Shared {
             self.persist(&name, moved, transfer, &mut verdict).await;
             gone.push(position);
         }
-        self.count_sent(queue, gone.len());
+        self.outgoing.count_sent(queue, gone.len());
         self.deliveries.removed(queue.id, &gone, Outcome::Delivered);
         if let Some(verdict) = verdict {
             verdict.stored();
@@ -174,9 +146,9 @@ impl Shared {
         queue: &Arc<OutgoingQueue>,
         finals: Vec<(FinalAckBody, MessageClass, Peer, Verdict)>,
     ) {
-        let (shared, owned_queue) = (Arc::clone(self), Arc::clone(queue));
+        let (receiver, owned_queue) = (Arc::clone(self), Arc::clone(queue));
         let find_all =
-            move || finals.into_iter().map(|ack| (shared.find(&owned_queue, ack.0, ack.1), ack)).collect::<Vec<_>>();
+            move || finals.into_iter().map(|ack| (receiver.find(&owned_queue, ack.0, ack.1), ack)).collect::<Vec<_>>();
         // If the runtime ends, the dropped verdicts leave the acknowledgments with their sender.
         let Ok(found) = tokio::task::spawn_blocking(find_all).await else { return };
         join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
@@ -220,7 +192,7 @@ impl Shared {
     ) {
         let Subject { position, fate, .. } = subject;
         if queue.sequence().finish(position.arrival(), self.clock.now()) {
-            self.count_sent(queue, 1);
+            self.outgoing.count_sent(queue, 1);
         }
         if let Err(error) = self.dispose(queue, subject, class).await {
             tracing::warn!(

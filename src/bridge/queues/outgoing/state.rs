@@ -43,7 +43,7 @@ impl OutgoingState {
 
 /// The state of one outgoing queue. Changes are logged here, once each.
 #[derive(Debug)]
-pub(super) struct State {
+pub(crate) struct State {
     queue: String,
     now: Mutex<OutgoingState>,
     /// Whether `outgoing_connected` was logged for the current session, so that it is not repeated after each idle
@@ -52,16 +52,16 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(queue: String) -> Self {
+    pub(crate) fn new(queue: String) -> Self {
         Self { queue, now: Mutex::default(), announced: AtomicBool::new(false) }
     }
 
-    pub(super) fn get(&self) -> OutgoingState {
+    pub(crate) fn get(&self) -> OutgoingState {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sets the state to `Waiting`. A failing queue stays `Failing` until a message is acknowledged.
-    pub(super) fn waits(&self) {
+    pub(crate) fn waits(&self) {
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         if !matches!(*state, OutgoingState::Failing { .. }) {
             *state = OutgoingState::Waiting;
@@ -69,18 +69,18 @@ impl State {
     }
 
     /// Records that messages were sent on an open session.
-    pub(super) fn sends(&self) {
+    pub(crate) fn sends(&self) {
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         if *state == OutgoingState::Idle {
             *state = OutgoingState::Connected;
         }
     }
 
-    pub(super) fn idles(&self) {
+    pub(crate) fn idles(&self) {
         self.set(OutgoingState::Idle);
     }
 
-    pub(super) fn works(&self, peer: Peer) {
+    pub(crate) fn works(&self, peer: Peer) {
         self.set(OutgoingState::Connected);
         if !self.announced.swap(true, Ordering::Relaxed) {
             tracing::info!(event = "outgoing_connected", queue = %self.queue, peer = %peer, "the destination is accepting messages");
@@ -88,11 +88,11 @@ impl State {
     }
 
     /// Records the end of the session, so that the next one is logged.
-    pub(super) fn hung_up(&self) {
+    pub(crate) fn hung_up(&self) {
         self.announced.store(false, Ordering::Relaxed);
     }
 
-    pub(super) fn fails(&self, reason: &str, now: u64, attempt: u32) {
+    pub(crate) fn fails(&self, reason: &str, now: u64, attempt: u32) {
         self.hung_up();
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, is_news) = match &*state {
@@ -111,7 +111,7 @@ impl State {
         }
     }
 
-    pub(super) fn stops(&self) {
+    pub(crate) fn stops(&self) {
         self.set(OutgoingState::Stopped);
     }
 

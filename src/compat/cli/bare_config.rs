@@ -28,7 +28,7 @@ pub fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<C
 
 /// Returns the configuration and the directory, as far as they could be read, and their problems.
 pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Option<Config>, Option<Snapshot>, Problems) {
-    let (settings, snapshot, problems) = configuration::read(path, environment);
+    let (settings, snapshot, problems) = crate::daemon::configuration::read(path, environment);
     match settings.map(Settings::into_config).transpose() {
         Ok(config) => (config, snapshot, problems),
         Err(unsupported) => (None, snapshot, problems.and(unsupported)),

@@ -1,0 +1,49 @@
+//! Reachability checks that a route makes on its destination before it consumes a message.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::connections::Connections;
+use super::locator::known_machine;
+use crate::mqqb::wire::{FormatName, Guid};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a route's first message waits to learn the GUID of its destination.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Connections {
+    /// Resolves once a session with the destination is open.
+    pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) {
+        let mut addresses = self.locator.changes();
+        while let Err(unreachable) = self.open(&self.locator.session_key(name), name).await {
+            on_failure(describe(&unreachable.reason));
+            tokio::select! {
+                () = self.clock.sleep_until(unreachable.again_at) => {}
+                () = self.lanes.called_by(known_machine(name)) => {}
+                _ = addresses.changed() => {}
+            }
+        }
+    }
+
+    /// Keeps a session with the destination open, and resolves to the reason when that fails.
+    pub(crate) async fn wait_until_unreachable(self: Arc<Self>, name: FormatName) -> String {
+        loop {
+            match self.open(&self.locator.session_key(&name), &name).await {
+                Ok(lane) => lane.closed().await,
+                Err(unreachable) => return describe(&unreachable.reason),
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Connects to a destination to learn its queue manager GUID.
+    pub(crate) async fn identify(&self, name: &FormatName) -> Option<Guid> {
+        let key = self.locator.session_key(name);
+        let lane = tokio::time::timeout(IDENTIFY_TIMEOUT, self.open(&key, name)).await.ok()?.ok()?;
+        Some(lane.peer().queue_manager)
+    }
+}
+
+fn describe(reason: &str) -> String {
+    format!("the destination is unreachable, and messages stay in the broker: {reason}")
+}

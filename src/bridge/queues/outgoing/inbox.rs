@@ -1,0 +1,61 @@
+//! Order and final acknowledgments that wait to be applied to an outgoing queue.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use super::queue::OutgoingQueue;
+use crate::mqqb::wire::{FinalAckBody, MessageClass, OrderAckBody, TxSequenceId, UserKind, UserMessage};
+use crate::net::{Peer, Verdict};
+
+/// An acknowledgment of transactional messages that the bridge sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Acknowledgment {
+    /// All messages up to this one have arrived.
+    Order { id: TxSequenceId, number: u32 },
+    /// One message was read, refused or lost.
+    Final { body: FinalAckBody, class: MessageClass },
+}
+
+impl Acknowledgment {
+    pub(crate) fn read(message: &UserMessage) -> Option<Self> {
+        let body = &message.properties.body;
+        match message.kind() {
+            UserKind::OrderAck => OrderAckBody::decode(body)
+                .ok()
+                .map(|body| Self::Order { id: body.sequence_id, number: body.sequence_number }),
+            UserKind::FinalAck => {
+                FinalAckBody::decode(body).ok().map(|body| Self::Final { body, class: message.properties.class })
+            }
+            UserKind::Message => None,
+        }
+    }
+
+    pub(crate) const fn sequence(&self) -> TxSequenceId {
+        match self {
+            Self::Order { id, .. } => *id,
+            Self::Final { body, .. } => body.sequence_id,
+        }
+    }
+}
+
+/// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
+pub(crate) type Inbox = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
+
+impl OutgoingQueue {
+    /// Returns whether the caller has to process the inbox.
+    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
+        let mut inbox = self.inbox();
+        let was_idle = inbox.is_none();
+        inbox.get_or_insert_default().push((acknowledgment, peer, verdict));
+        was_idle
+    }
+
+    /// Takes all waiting acknowledgments. Returns `None`, and marks the inbox as idle, if there are none.
+    pub(crate) fn next_batch(&self) -> Inbox {
+        let mut inbox = self.inbox();
+        inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
+    }
+
+    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

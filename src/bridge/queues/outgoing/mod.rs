@@ -1,0 +1,362 @@
+//! The table of outgoing queues: one durable, ordered queue for each remote destination. `msmq_out` sends from them.
+
+mod askers;
+pub(crate) mod inbox;
+pub(crate) mod queue;
+mod replay;
+pub(crate) mod stall;
+pub(crate) mod state;
+pub(crate) mod status;
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use self::askers::Askers;
+use self::queue::{InUse, OutgoingQueue};
+use crate::bridge::ids::rollback::LivesWatch;
+use crate::bridge::peers::order_queue::is_order_queue;
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::services::Ground;
+use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
+use crate::bridge::services::reader_lock::Taken;
+use crate::config::check_sendable;
+use crate::mqqb::Moment;
+use crate::mqqb::sequence::Numbering;
+use crate::mqqb::wire::{FormatName, Guid};
+use crate::net::Clock;
+use crate::store::{QueueId, Store};
+use crate::telemetry::Counters;
+
+/// How often [`Outgoing::wait_for_progress`] checks its queue.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Yields each outgoing queue once, when it needs a sender task.
+pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
+
+/// All outgoing queues. Cheap to clone.
+#[derive(Clone)]
+pub struct Outgoing(Arc<Table>);
+
+struct Table {
+    /// Identifies the queues that are local to this machine.
+    admission: Arc<Admission>,
+    store: Store,
+    clock: Clock,
+    counters: Arc<Counters>,
+    lives: LivesWatch,
+    queues: Mutex<Queues>,
+    askers: Askers,
+    opened: mpsc::UnboundedSender<Arc<OutgoingQueue>>,
+}
+
+#[derive(Default)]
+struct Queues {
+    by_name: BTreeMap<Identity, Arc<OutgoingQueue>>,
+    by_number: HashMap<u32, Arc<OutgoingQueue>>,
+}
+
+/// The most outgoing queues in total. Messages can name their own destination, so the number needs a limit.
+const MOST_QUEUES: usize = 10_000;
+/// The limit on queues for acknowledgments, whose destinations peers choose. It leaves the rest to routes.
+const MOST_ASKED_FOR: usize = 1_000;
+
+/// The limit on queues for order acknowledgments to machines that send transactional messages.
+const MOST_WITH_SENDERS: usize = 9_000;
+
+/// Why an outgoing queue is requested, which selects the limit that applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Messages that a route sends.
+    Messages,
+    /// Acknowledgments that a sender requested.
+    Acknowledgments,
+    /// Order and final acknowledgments for machines that send transactional messages.
+    OrderAcknowledgments,
+    /// Final acknowledgments for messages refused on arrival. Any peer can cause these, under any machine's GUID.
+    Refusals,
+}
+
+/// Why an outgoing queue cannot be created for a destination.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NoQueue {
+    /// A permanent failure.
+    #[error("{0}")]
+    Never(String),
+    /// A temporary failure; a retry may succeed.
+    #[error("{0}")]
+    NotNow(String),
+}
+
+impl Outgoing {
+    /// Loads the outgoing queues that are in the store.
+    pub(crate) fn open(ground: &Ground, admission: Arc<Admission>, lives: LivesWatch) -> (Self, OpenedQueues) {
+        let (opened, queues) = mpsc::unbounded_channel();
+        let outgoing = Self(Arc::new(Table {
+            admission,
+            store: ground.store.clone(),
+            clock: ground.clock,
+            counters: Arc::clone(&ground.counters),
+            lives,
+            queues: Mutex::default(),
+            askers: Askers::new(),
+            opened,
+        }));
+        outgoing.load();
+        (outgoing, queues)
+    }
+
+    fn load(&self) {
+        let stored: BTreeMap<_, _> = self.0.store.queues().into_iter().collect();
+        for (name, id) in &stored {
+            let Some(text) = name.strip_prefix(PREFIX) else { continue };
+            match text.parse() {
+                Ok(destination) => {
+                    self.enter(destination, *id, stored.get(&format!("{FINAL_PREFIX}{text}")).copied(), None);
+                }
+                Err(error) => tracing::error!(
+                    event = "outgoing_queue_unreadable", queue = %name, reason = %error,
+                    "cannot parse the name of a stored outgoing queue; its messages stay in the store"
+                ),
+            }
+        }
+    }
+
+    /// Returns the outgoing queue of a destination. Creating a new one blocks for a store commit.
+    ///
+    /// # Errors
+    /// Fails if the destination is invalid or local, a limit is reached, or the store fails.
+    pub(crate) fn queue(&self, name: &FormatName, purpose: Purpose) -> Result<QueueId, NoQueue> {
+        if let Some(queue) = self.locked().by_name.get(&Identity::of(name)) {
+            queue.note_use(self.0.clock.now());
+            return Ok(queue.id);
+        }
+        // The order queue of a foreign computer has a suffix, which no other destination may have.
+        if !matches!(purpose, Purpose::OrderAcknowledgments | Purpose::Refusals) {
+            check_sendable(name).map_err(NoQueue::Never)?;
+        }
+        // Sending to ourselves would make messages loop.
+        if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
+            let why = format!("{name} is a queue of this machine; the destination must be on another machine");
+            return Err(NoQueue::Never(why));
+        }
+        let asker = self.place(name, purpose)?;
+        // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
+        let id = self.0.store.open_queue(&format!("{PREFIX}{name}"));
+        let id = id.map_err(|error| NoQueue::NotNow(error.to_string()))?;
+        if id.number() >= Numbering::QUEUES {
+            return Err(NoQueue::Never(format!("the store has run out of queue numbers after {} queues", id.number())));
+        }
+        self.enter(name.clone(), id, None, asker);
+        Ok(id)
+    }
+
+    /// Checks the limits for a new queue, and returns the peer that it counts against, if any. A peer may not hold more
+    /// queues than remain free, so that other peers can always get one.
+    fn place(&self, name: &FormatName, purpose: Purpose) -> Result<Option<IpAddr>, NoQueue> {
+        let queues = self.locked();
+        let alike = || queues.by_name.values().filter(|queue| is_order_queue(&queue.name) == is_order_queue(name));
+        let (there_are, most) = match purpose {
+            Purpose::Messages => (queues.by_name.len(), MOST_QUEUES),
+            Purpose::OrderAcknowledgments => (alike().count(), MOST_WITH_SENDERS),
+            Purpose::Acknowledgments | Purpose::Refusals => (alike().count(), MOST_ASKED_FOR),
+        };
+        let free = most.saturating_sub(there_are);
+        if free == 0 {
+            return Err(NoQueue::NotNow(format!("the limit of {most} destinations is reached")));
+        }
+        if matches!(purpose, Purpose::Messages | Purpose::OrderAcknowledgments) {
+            return Ok(None);
+        }
+        let asker = self.0.askers.of(name);
+        let held = alike().filter(|queue| queue.asker == Some(asker)).count();
+        if held >= free {
+            let why = format!(
+                "the requesting peer already has {held} destinations, and only {free} are left for other peers"
+            );
+            return Err(NoQueue::NotNow(why));
+        }
+        Ok(Some(asker))
+    }
+
+    /// Creates the queue that keeps this queue's sent messages until their final acknowledgments. The first call blocks
+    /// for a store commit.
+    ///
+    /// # Errors
+    /// Fails if the store cannot create the queue.
+    pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), NoQueue> {
+        let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
+        if queue.sent_queue.get().is_none() {
+            let made = self.0.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name));
+            let _ = queue.sent_queue.set(made.map_err(|error| NoQueue::NotNow(error.to_string()))?);
+        }
+        Ok(())
+    }
+
+    /// Returns the queue in which this queue's sent messages wait for their final acknowledgments, if it exists.
+    pub(crate) fn kept_until_final(&self, queue: QueueId) -> Option<QueueId> {
+        self.by_number(queue.number()).and_then(|queue| queue.sent_queue.get().copied())
+    }
+
+    pub(crate) fn by_number(&self, number: u32) -> Option<Arc<OutgoingQueue>> {
+        self.locked().by_number.get(&number).cloned()
+    }
+
+    fn enter(&self, name: FormatName, id: QueueId, sent_queue: Option<QueueId>, asker: Option<IpAddr>) {
+        let mut queues = self.locked();
+        let Queues { by_name, by_number } = &mut *queues;
+        by_name.entry(Identity::of(&name)).or_insert_with(|| {
+            let numbering = Numbering::new(self.0.lives.latest(), id.number());
+            let queue = Arc::new(OutgoingQueue::new(name, id, sent_queue, asker, numbering, self.0.clock.now()));
+            by_number.insert(id.number(), Arc::clone(&queue));
+            // Fails only during shutdown. The queue then gets its sender task after the next start.
+            let _ = self.0.opened.send(Arc::clone(&queue));
+            queue
+        });
+    }
+
+    /// Takes the reader lock of an outgoing queue, for an operator command.
+    pub(crate) async fn take_floor(&self, queue: QueueId) -> Option<Taken> {
+        let queue = self.by_number(queue.number())?;
+        Some(queue.floor.take().await)
+    }
+
+    /// Drops an empty queue that has been idle for long, unless it is used again meanwhile. Returns `true` if its
+    /// sender task should end.
+    pub(crate) async fn drop_idle(&self, queue: &Arc<OutgoingQueue>) -> bool {
+        if queue.sequence().unacknowledged() > 0 {
+            queue.note_use(self.0.clock.now());
+            return false;
+        }
+        let ids = std::iter::once(queue.id).chain(queue.sent_queue.get().copied()).collect();
+        let (outgoing, unused, now) = (self.clone(), Arc::clone(queue), self.0.clock.now());
+        let dropped = self.0.store.drop_queues(ids, Box::new(move || outgoing.forget_idle(&unused, now))).await;
+        if let Err(error) = &dropped {
+            tracing::debug!(event = "outgoing_queue_not_dropped", queue = %queue.name, reason = %error, "cannot drop an idle outgoing queue");
+        }
+        match self.by_number(queue.id.number()) {
+            Some(current) if Arc::ptr_eq(&current, queue) => {
+                queue.note_use(self.0.clock.now());
+                false
+            }
+            // The queue was recreated meanwhile, with a new sender task.
+            Some(_) => true,
+            None if dropped.is_ok() => {
+                tracing::debug!(
+                    event = "outgoing_queue_dropped", queue = %queue.name,
+                    "dropped an outgoing queue that was empty and unused for an hour; it is recreated on demand"
+                );
+                true
+            }
+            // The queue was unregistered but the disk write failed. It is still in the store, so it needs a sender
+            // task.
+            None => {
+                self.enter(queue.name.clone(), queue.id, queue.sent_queue.get().copied(), queue.asker);
+                true
+            }
+        }
+    }
+
+    /// Unregisters the queue if it is still idle, and returns whether the store may delete it. A later request
+    /// recreates it after that deletion. Called again if the disk write fails.
+    fn forget_idle(&self, queue: &Arc<OutgoingQueue>, now: Moment) -> bool {
+        let mut queues = self.locked();
+        match queues.by_number.get(&queue.id.number()) {
+            Some(current) if Arc::ptr_eq(current, queue) => {
+                let is_idle = queue.idle_from() <= now && queue.holders.load(Ordering::SeqCst) == 0;
+                if is_idle {
+                    queues.by_name.remove(&Identity::of(&queue.name));
+                    queues.by_number.remove(&queue.id.number());
+                }
+                is_idle
+            }
+            // The queue was recreated with the same number and is in use.
+            Some(_) => false,
+            None => true,
+        }
+    }
+
+    /// Keeps a queue from being dropped while the caller waits for free space in it.
+    pub(crate) fn hold(&self, queue: QueueId) -> Option<InUse> {
+        let queue = self.by_number(queue.number())?;
+        queue.holders.fetch_add(1, Ordering::SeqCst);
+        Some(InUse(queue))
+    }
+
+    /// Takes and releases the locks that every message needs, so that a liveness check blocks if they are deadlocked.
+    pub(crate) fn pass_locks(&self) {
+        let queues = self.all();
+        for queue in queues {
+            queue.state.get();
+            drop(queue.sequence());
+        }
+    }
+
+    /// Resolves once the destination has acknowledged a message, or none is left to send.
+    pub(crate) async fn wait_for_progress(&self, name: &FormatName) {
+        let Some(queue) = self.by_name(name) else { return };
+        let before = queue.sent.load(Ordering::Relaxed);
+        while queue.sent.load(Ordering::Relaxed) == before && queue.is_awaiting_destination() {
+            self.0.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the queue manager that last answered for a destination. Names cannot identify it: a machine has several.
+    pub(crate) fn machine_of(&self, name: &FormatName) -> Option<Guid> {
+        self.by_name(name)?.lane().machine()
+    }
+
+    /// Records that a message from `address` requests acknowledgments to `queue`.
+    pub(crate) fn note_asker(&self, queue: &FormatName, address: IpAddr) {
+        self.0.askers.note(queue, address);
+    }
+
+    /// Counts messages that the destination of `queue` has acknowledged.
+    pub(crate) fn count_sent(&self, queue: &OutgoingQueue, count: usize) {
+        queue.sent.fetch_add(count as u64, Ordering::Relaxed);
+        self.0.counters.outward.sent(count as u64);
+    }
+
+    fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {
+        self.locked().by_name.get(&Identity::of(name)).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<OutgoingQueue>> {
+        self.locked().by_name.values().cloned().collect()
+    }
+
+    fn locked(&self) -> MutexGuard<'_, Queues> {
+        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Outgoing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Outgoing").field("queues", &self.locked().by_name.len()).finish_non_exhaustive()
+    }
+}
+
+/// The lookup key of an outgoing queue. Text is lower-cased, because MSMQ compares names without regard to case.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Identity {
+    Text(String),
+    /// A private format name without a suffix. Every final acknowledgment looks one up, so it is not formatted as text.
+    Private(Guid, u32),
+}
+
+impl Identity {
+    fn of(name: &FormatName) -> Self {
+        match name {
+            FormatName::Private { machine, id, suffix: None } => Self::Private(*machine, *id),
+            name => Self::Text(name.to_string().to_lowercase()),
+        }
+    }
+}
+
+/// Placeholder for the local address of a connection: messages that originate here have none.
+pub(crate) const NO_CALLED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

@@ -1,0 +1,161 @@
+//! The state of one outgoing queue, shared by its sender task and the code that applies acknowledgments.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::inbox::Inbox;
+use super::stall::StallTimer;
+use super::state::{OutgoingState, State};
+use crate::bridge::services::reader_lock::Floor;
+use crate::mqqb::Moment;
+use crate::mqqb::sequence::{Numbering, OutgoingSequence};
+use crate::mqqb::wire::{FormatName, Guid, MessageId};
+use crate::net::{Lane, Peer};
+use crate::store::QueueId;
+use crate::telemetry::millis;
+
+/// The outgoing queue of one destination.
+#[derive(Debug)]
+pub(crate) struct OutgoingQueue {
+    pub(crate) name: FormatName,
+    pub(crate) id: QueueId,
+    pub(crate) state: State,
+    pub(crate) sent: AtomicU64,
+    pub(crate) expired: AtomicU64,
+    pub(super) stall: Mutex<StallTimer>,
+    sequence: Mutex<OutgoingSequence>,
+    /// The peer that transactional messages were last sent to since startup.
+    recipient: Mutex<Option<Peer>>,
+    /// The session in use.
+    open_lane: Mutex<OpenLane>,
+    pub(super) inbox: Mutex<Inbox>,
+    /// Wakes the sender task after an acknowledgment.
+    pub(crate) progress: Notify,
+    /// The queue that keeps sent messages until their final acknowledgment. Created on first use.
+    pub(crate) sent_queue: OnceLock<QueueId>,
+    /// The reader lock, which the sender task holds while messages are in flight.
+    pub(crate) floor: Floor,
+    /// When the queue was last looked up, or one of its messages was acknowledged.
+    last_used: Mutex<Moment>,
+    /// The number of guards that keep this queue from being dropped while a message waits to be stored in it.
+    pub(super) holders: AtomicUsize,
+    /// The peer that this queue counts against, if a peer chose the destination. Unknown for queues loaded at startup.
+    pub(super) asker: Option<IpAddr>,
+}
+
+/// A guard that keeps an outgoing queue from being dropped as idle.
+#[derive(Debug)]
+pub(crate) struct InUse(pub(super) Arc<OutgoingQueue>);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        self.0.holders.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// An empty queue that is unused for this long is dropped, because applications create single-use response queues.
+const IDLE: Duration = Duration::from_hours(1);
+
+impl OutgoingQueue {
+    pub(super) fn new(
+        name: FormatName,
+        id: QueueId,
+        sent_queue: Option<QueueId>,
+        asker: Option<IpAddr>,
+        numbering: Numbering,
+        now: Moment,
+    ) -> Self {
+        Self {
+            state: State::new(name.to_string()),
+            name,
+            id,
+            sent: AtomicU64::new(0),
+            expired: AtomicU64::new(0),
+            stall: Mutex::default(),
+            sequence: Mutex::new(OutgoingSequence::new(numbering)),
+            recipient: Mutex::default(),
+            open_lane: Mutex::default(),
+            inbox: Mutex::default(),
+            progress: Notify::new(),
+            sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
+            floor: Floor::new(),
+            last_used: Mutex::new(now),
+            holders: AtomicUsize::new(0),
+            asker,
+        }
+    }
+
+    /// Whether messages wait to be sent or acknowledged.
+    pub(super) fn is_awaiting_destination(&self) -> bool {
+        self.state.get() != OutgoingState::Idle || self.sequence().unacknowledged() > 0
+    }
+
+    pub(crate) fn note_use(&self, now: Moment) {
+        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = now;
+    }
+
+    /// Returns when the queue becomes idle if it is not used before then.
+    pub(crate) fn idle_from(&self) -> Moment {
+        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) + IDLE
+    }
+
+    pub(crate) fn recipient(&self) -> MutexGuard<'_, Option<Peer>> {
+        self.recipient.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn lane(&self) -> MutexGuard<'_, OpenLane> {
+        self.open_lane.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn log_sent(&self, message: MessageId, peer: Peer, elapsed: Duration) {
+        tracing::debug!(
+            event = "message_sent", queue = %self.name, message_id = %message, peer = %peer, elapsed_ms = millis(elapsed),
+            "the destination acknowledged a message"
+        );
+    }
+
+    pub(crate) fn sequence(&self) -> MutexGuard<'_, OutgoingSequence> {
+        // Poisoning is harmless, because each change is a single step.
+        self.sequence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The session that an outgoing queue currently uses.
+#[derive(Debug, Default)]
+pub(crate) struct OpenLane {
+    lane: Option<Lane>,
+    /// The machine's last known address when the session was chosen.
+    chosen_at: Option<IpAddr>,
+    /// No acknowledgments are sent directly before this time.
+    pub(crate) not_before: Moment,
+}
+
+impl OpenLane {
+    pub(crate) fn set(&mut self, lane: Lane, last: Option<IpAddr>) {
+        (self.lane, self.chosen_at) = (Some(lane), last);
+    }
+
+    /// Whether the machine has sent from another address since the session was chosen.
+    pub(crate) fn is_in_doubt(&self, last: Option<IpAddr>) -> bool {
+        self.chosen_at != last
+    }
+
+    /// Returns the queue manager of the last session, open or not.
+    pub(crate) fn machine(&self) -> Option<Guid> {
+        self.lane.as_ref().map(|lane| lane.peer().queue_manager)
+    }
+
+    /// Whether the session is open and its peer is this queue manager.
+    pub(crate) fn is_with(&self, machine: Guid) -> bool {
+        self.lane.as_ref().is_some_and(|lane| lane.is_open() && lane.peer().queue_manager == machine)
+    }
+
+    pub(crate) fn get(&self, now: Moment, last: Option<IpAddr>) -> Option<Lane> {
+        let is_good = |lane: &Lane| now >= self.not_before && lane.is_open() && !self.is_in_doubt(last);
+        self.lane.clone().filter(is_good)
+    }
+}

@@ -1,0 +1,109 @@
+//! Reports the outgoing queues for `status` and the metrics.
+
+use std::sync::atomic::Ordering;
+
+use serde::{Deserialize, Serialize};
+
+use super::Outgoing;
+use super::queue::OutgoingQueue;
+use super::state::OutgoingState;
+use crate::bridge::peers::order_queue::is_order_queue;
+use crate::bridge::services::queue_names::PREFIX;
+use crate::store::{QueueId, StoreError};
+
+/// The status of one outgoing queue.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OutgoingStatus {
+    /// The queue's name in the store.
+    pub queue: String,
+    /// The format name of the destination.
+    pub destination: String,
+    /// `idle`, `waiting`, `connected`, `failing` or `stopped`.
+    pub state: String,
+    /// Why sending is failing, if it is.
+    pub reason: Option<String>,
+    /// For how many seconds sending has been failing.
+    pub failing_for_s: Option<u64>,
+    /// Failures since the last success.
+    pub attempt: u32,
+    /// Messages that the destination has acknowledged since startup. Transactional ones count at their order
+    /// acknowledgment.
+    pub sent_messages: u64,
+    /// Messages that expired or could not be sent, since startup.
+    pub expired_messages: u64,
+    /// Messages waiting in the queue.
+    pub queue_messages: u64,
+    /// The total size of the waiting messages, in bytes.
+    pub queue_bytes: u64,
+    /// The age of the oldest waiting message, in seconds.
+    pub queue_oldest_seconds: u64,
+    /// The sequence number in the latest order acknowledgment since startup.
+    #[serde(default)]
+    pub last_acknowledged: Option<u32>,
+    /// Transactional messages that were sent and have no order acknowledgment yet.
+    #[serde(default)]
+    pub unacknowledged_messages: u64,
+    /// Transactional messages that have their order acknowledgment and are kept until their final acknowledgment.
+    #[serde(default)]
+    pub final_acks_awaited: u64,
+    /// Seconds until the messages without an order acknowledgment are resent.
+    #[serde(default)]
+    pub next_resend_s: Option<u64>,
+}
+
+impl Outgoing {
+    /// Returns the status of each outgoing queue, sorted by destination.
+    pub(crate) fn report(&self, now: u64) -> Vec<OutgoingStatus> {
+        let queues = self.all();
+        let mut report: Vec<_> = queues.iter().map(|queue| self.status_of(queue, now)).collect();
+        report.sort_by_cached_key(|queue| queue.destination.to_lowercase());
+        report
+    }
+
+    /// Returns the number of acknowledgments waiting to be sent to the senders of transactional messages.
+    pub(crate) fn final_acks_owed(&self) -> u64 {
+        let queues = self.all();
+        let owed = queues.iter().filter(|queue| is_order_queue(&queue.name));
+        owed.map(|queue| self.0.store.depth(queue.id).messages).sum()
+    }
+
+    fn status_of(&self, queue: &OutgoingQueue, now: u64) -> OutgoingStatus {
+        let depth = self.0.store.depth(queue.id);
+        let state = queue.state.get();
+        let (reason, since, attempt) = match &state {
+            OutgoingState::Failing { reason, since, attempt } => (Some(reason.clone()), Some(*since), *attempt),
+            _ => (None, None, 0),
+        };
+        let sequence = queue.sequence();
+        let kept = queue.sent_queue.get().map(|kept| self.0.store.depth(*kept).messages);
+        let resend_in = sequence.due().map(|due| due.saturating_since(self.0.clock.now()).as_secs());
+        OutgoingStatus {
+            last_acknowledged: sequence.last_acknowledged(),
+            unacknowledged_messages: sequence.unacknowledged() as u64,
+            final_acks_awaited: kept.unwrap_or(0),
+            next_resend_s: resend_in,
+            queue: format!("{PREFIX}{}", queue.name),
+            destination: queue.name.to_string(),
+            state: state.word().to_owned(),
+            reason,
+            failing_for_s: since.map(|since| now.saturating_sub(since)),
+            attempt,
+            sent_messages: queue.sent.load(Ordering::Relaxed),
+            expired_messages: queue.expired.load(Ordering::Relaxed),
+            queue_messages: depth.messages,
+            queue_bytes: depth.bytes,
+            queue_oldest_seconds: self.oldest(queue.id).map_or(0, |came| now.saturating_sub(came)),
+        }
+    }
+
+    fn oldest(&self, queue: QueueId) -> Option<u64> {
+        match self.0.store.oldest(queue) {
+            Ok(oldest) => oldest,
+            Err(StoreError::Closed) => None,
+            Err(error) => {
+                tracing::debug!(event = "queue_unreadable", reason = %error, "cannot read the head of a queue");
+                None
+            }
+        }
+    }
+}
