@@ -22,6 +22,6 @@ jobs:
           rustup toolchain install
           "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge --prefix "$RUNNER_TEMP/mamba" micromamba
           sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
-      # As root the tests install what they need.
+      # As root the tests install what they need. Ubuntu has no package chromium-headless-shell.
       - name: Test
-        run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CARGO_INCREMENTAL=0 cargo xtask test
+        run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CARGO_INCREMENTAL=0 cargo xtask test --ci --allow-skip chromium

@@ -67,6 +67,7 @@ folder=$(realpath "$1")
 shift
 [[ $EUID == 0 ]] || cannot "it takes root"
 [[ -x /lib/systemd/systemd ]] || cannot "systemd is not installed"
+unshare --mount --pid --uts --ipc --net --cgroup --fork true || cannot "this process may not create namespaces"
 groups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
 [[ -n $groups ]] || cannot "there is no unified hierarchy of control groups (cgroup2)"
 group=$groups$(awk -F : '$1 == 0 { print $3; exit }' /proc/self/cgroup)/trial-$$
@@ -93,7 +94,7 @@ touch "$folder/output"
 ) || true
 cat "$folder/output"
 if [[ ! -s $folder/code ]]; then
-    [[ -s $folder/output ]] || cannot "systemd did not come up"
+    [[ -s $folder/output ]] || { echo "systemd did not start" >&2; exit 1; }
     echo "the trial did not end in time"
     exit 124
 fi

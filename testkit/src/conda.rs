@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::TestkitError;
-use crate::process::{is_in_path, run};
+use crate::install::run_installer;
+use crate::process::is_in_path;
 use crate::scratch::user_root;
 
 /// What conda-forge is asked for, such as `mono=6.12`. Each has a directory of its own, which stays for later runs.
@@ -26,9 +27,9 @@ impl CondaPackage {
             let downloads = user_root()?.join("downloads");
             let mut create = Command::new("micromamba");
             create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-            let outcome = run(create.arg(prefix).arg(self.0).env("MAMBA_ROOT_PREFIX", &downloads));
+            let outcome = run_installer(create.arg(prefix).arg(self.0).env("MAMBA_ROOT_PREFIX", &downloads));
             remove(&downloads)?;
-            outcome.map(drop)
+            outcome
         })
     }
 }

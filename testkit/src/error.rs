@@ -75,6 +75,12 @@ pub enum TestkitError {
 }
 
 impl TestkitError {
+    /// Returns whether a tool is missing and could not be installed, which is a reason to skip a test. Every other error
+    /// is a failure.
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Install { .. } | Self::NoDomain(_))
+    }
+
     pub(crate) fn file(verb: &str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let what = format!("{verb} {}", path.into().display());
         move |source| Self::Io { what, source }

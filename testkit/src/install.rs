@@ -69,16 +69,26 @@ pub fn install_manual_judges_if_missing() -> Result<(), TestkitError> {
     programs.install_if_missing()
 }
 
+/// Installs systemd's journal and `unshare` if they are missing and this process may do so.
+pub fn install_journald_if_missing() -> Result<(), TestkitError> {
+    let programs = &["/lib/systemd/systemd-journald", "journalctl", "unshare"];
+    Programs { programs, packages: &["systemd", "util-linux"], instead: "" }.install_if_missing()
+}
+
 pub(crate) fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }
 
 fn apt(arguments: &[&str]) -> Result<(), TestkitError> {
-    let outcome = run(Command::new("apt-get")
-        .args(["-q", "-o", "DPkg::Lock::Timeout=300"])
-        .args(arguments)
-        .env("DEBIAN_FRONTEND", "noninteractive"));
-    match outcome {
+    let mut apt = Command::new("apt-get");
+    run_installer(
+        apt.args(["-q", "-o", "DPkg::Lock::Timeout=300"]).args(arguments).env("DEBIAN_FRONTEND", "noninteractive"),
+    )
+}
+
+/// Runs a package manager. If it fails, the error is [`TestkitError::Install`] with the end of its output.
+pub(crate) fn run_installer(command: &mut Command) -> Result<(), TestkitError> {
+    match run(command) {
         Ok(_) => Ok(()),
         Err(TestkitError::Command { command, output }) => {
             let lines: Vec<_> = output.lines().collect();

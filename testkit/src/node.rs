@@ -2,8 +2,7 @@ use std::process::Command;
 
 use crate::TestkitError;
 use crate::conda::install_once;
-use crate::install::Programs;
-use crate::process::run;
+use crate::install::{Programs, run_installer};
 use crate::scratch::user_root;
 
 const NODE: Programs = Programs { programs: &["node", "npm"], packages: &["nodejs", "npm"], instead: "" };
@@ -15,7 +14,7 @@ pub fn node_with_amqplib() -> Result<Command, TestkitError> {
     let prefix = user_root()?.join(CLIENT);
     install_once(&prefix, |prefix| {
         let mut npm = Command::new("npm");
-        run(npm.args(["install", "--ignore-scripts", "--no-audit", "--prefix"]).arg(prefix).arg(CLIENT)).map(drop)
+        run_installer(npm.args(["install", "--ignore-scripts", "--no-audit", "--prefix"]).arg(prefix).arg(CLIENT))
     })?;
     let mut node = Command::new("node");
     node.env("NODE_PATH", prefix.join("node_modules"));

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use testkit::{BrokerOptions, PortBlock, PrivateBroker, Proxy, Release, left_out};
+use testkit::{BrokerOptions, PortBlock, PrivateBroker, Proxy, Release, require};
 
 /// What an AMQP 0-9-1 client says first, and the size of the frame header in which the broker answers.
 const PROTOCOL_HEADER: &[u8] = b"AMQP\0\0\x09\x01";
@@ -56,14 +56,10 @@ fn the_newest_release_stands_beside_the_packaged_one() {
         number(version.split('.').next().unwrap())
     };
     assert!(version(&packaged.unwrap()) >= 3);
-    match newest {
-        Ok(newest) => {
-            assert!(version(&newest) >= 4);
-            newest.restart().unwrap();
-            assert!(speaks_amqp(newest.port(), PATIENCE));
-        }
-        Err(why) => left_out(&why),
-    }
+    let Some(newest) = require("rabbitmq-4", newest) else { return };
+    assert!(version(&newest) >= 4);
+    newest.restart().unwrap();
+    assert!(speaks_amqp(newest.port(), PATIENCE));
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn a_destructive_command_is_found() {
 
 #[test]
 fn every_block_of_powershell_parses_in_version_5() {
-    let Ok(powershell) = testkit::powershell().inspect_err(|why| testkit::left_out(why)) else { return };
+    let Some(powershell) = testkit::require("powershell", testkit::powershell()) else { return };
     let folder = tempfile::tempdir().unwrap();
     let mut files = Vec::new();
     for page in pages::all() {

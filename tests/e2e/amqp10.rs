@@ -1,4 +1,4 @@
-//! Routes over AMQP 1.0. `cargo xtask test` leaves modules out by their names.
+//! Routes over AMQP 1.0. `cargo xtask test` skips the module of a missing broker by its name.
 
 mod on_proton;
 mod on_rabbitmq4;
@@ -33,7 +33,7 @@ fn assert_command(site: &Site, arguments: &[&str], succeeds: bool, words: &[&str
 #[test]
 fn the_plugin_of_rabbitmq_3_is_refused() {
     if Release::of_this_run() != Release::Packaged {
-        return testkit::left_out(&"this run has no RabbitMQ 3");
+        return testkit::skip("rabbitmq-3", &"the shared broker of this run is RabbitMQ 4");
     }
     let site = site(&SharedBroker::uri().unwrap(), "", &[("orders", &route_to("orders", "orders", "", ""))]);
     assert_command(&site, &["check", "--online"], false, &["this is RabbitMQ 3.", "amqp091"]);

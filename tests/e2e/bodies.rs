@@ -8,7 +8,7 @@ use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
 use test_support::process::{RETURNING, Site, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
-use testkit::{Mono, SharedBroker, left_out};
+use testkit::{Mono, SharedBroker};
 
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::forms::python;
@@ -156,10 +156,7 @@ impl Drop for Consumer {
 }
 
 fn csharp_and(consumer: &mut Command, language: &str) {
-    let mono = match Mono::installed() {
-        Ok(mono) => mono,
-        Err(why) => return left_out(&why),
-    };
+    let Some(mono) = testkit::require("mono", Mono::installed()) else { return };
     let (uri, name) = (SharedBroker::uri().unwrap(), unique("shop"));
     consumer.args([&uri, &format!("{name}-orders"), &format!("{name}-receipts")]);
     let _consumer = Consumer(consumer.stdout(Stdio::null()).spawn().unwrap());
@@ -189,8 +186,6 @@ fn csharp_and_python_understand_each_other() {
 
 #[test]
 fn csharp_and_node_understand_each_other() {
-    match testkit::node_with_amqplib() {
-        Ok(mut node) => csharp_and(node.arg("examples/bodies/consumer.js"), "Node"),
-        Err(why) => left_out(&why),
-    }
+    let Some(mut node) = testkit::require("node", testkit::node_with_amqplib()) else { return };
+    csharp_and(node.arg("examples/bodies/consumer.js"), "Node");
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use mqbridge::config::Settings;
 use test_support::process::{Bridge, NO_BROKER, mqbridge, until};
 use test_support::projected_volume::{Projected, create_public_dir};
-use testkit::{SharedBroker, left_out};
+use testkit::{SharedBroker, skip};
 
 use crate::volume::Volume;
 
@@ -86,7 +86,7 @@ impl Pod {
     /// With the owners and modes of a pod that has just been scheduled, and loopback ports.
     fn new() -> Option<Self> {
         if !is_root() {
-            left_out(&"only root can run the bridge as another user");
+            skip("root", &"only root can run the bridge as another user");
             return None;
         }
         let mut pod = Self::unprivileged();

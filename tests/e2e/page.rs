@@ -6,7 +6,7 @@ mod stage;
 
 use serde_json::Value;
 use test_support::process::eventually;
-use testkit::{Browser, Screen, left_out};
+use testkit::{Browser, Screen, require};
 
 use stage::{HOSTILE, Scene, Stage};
 
@@ -18,11 +18,7 @@ const WALL: Screen = Screen { width: 2560, height: 1440, scale: 1.0, dark: true 
 
 /// A browser, or `None` where this machine can have none.
 fn browser() -> Option<Browser> {
-    if let Err(why) = Browser::install_if_missing() {
-        left_out(&why);
-        return None;
-    }
-    Some(Browser::running().unwrap())
+    require("chromium", Browser::running())
 }
 
 /// Waits until an expression is true in the page.

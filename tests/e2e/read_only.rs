@@ -11,7 +11,7 @@ use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
 use test_support::process::{NO_BROKER, Site, eventually, mqbridge, route};
 use test_support::sender::runtime;
-use testkit::{PortBlock, SharedBroker, left_out};
+use testkit::{PortBlock, SharedBroker};
 
 use crate::broker::{Application, Received, unique};
 use crate::copies::Copies;
@@ -31,7 +31,8 @@ fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
         }
         match &volume {
             Some(volume) => volume.become_read_only(),
-            None if is_root => return left_out(&"root may write to everything that is not on such a volume"),
+            // Root can write to any other directory. `Volume` has recorded the skip.
+            None if is_root => return,
             None => withdraw(&state),
         }
         let way = if volume.is_some() { "a volume that is mounted read-only" } else { "a directory of mode 500" };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use test_support::process::eventually;
-use testkit::left_out;
+use testkit::skip;
 
 /// A mounted volume, unmounted when dropped.
 pub(crate) struct Volume {
@@ -14,8 +14,8 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// A volume in memory at `directory`, which is made. `None`, with a word about that on standard error, where
-    /// mounting is not allowed.
+    /// A volume in memory at `directory`, which is made. Records a skip and returns `None` if mounting
+    /// is not allowed.
     pub(crate) fn in_memory(directory: &Path, mebibytes: u32) -> Option<Self> {
         std::fs::create_dir_all(directory).unwrap();
         let options = format!("size={mebibytes}m,mode=700");
@@ -23,7 +23,7 @@ impl Volume {
         match mounted {
             Ok(()) => Some(Self { directory: directory.to_owned(), device: None }),
             Err(why) => {
-                left_out(&format!("no volume can be mounted here: {why}"));
+                skip("mount", &why);
                 None
             }
         }
@@ -33,15 +33,21 @@ impl Volume {
     pub(crate) fn on_a_device(directory: &Path, image: &Path, mebibytes: u64) -> Option<Self> {
         std::fs::create_dir_all(directory).unwrap();
         std::fs::File::create(image).unwrap().set_len(mebibytes << 20).unwrap();
-        let device =
-            run("mkfs.ext4", &["-q", text(image)]).and_then(|()| ask("losetup", &["--find", "--show", text(image)]));
+        match Command::new("mkfs.ext4").arg("-q").arg(image).output() {
+            Ok(output) => assert!(output.status.success(), "{output:?}"),
+            Err(error) => {
+                skip("e2fsprogs", &format!("mkfs.ext4: {error}"));
+                return None;
+            }
+        }
+        let device = ask("losetup", &["--find", "--show", text(image)]);
         let volume = device.and_then(|device| {
             let volume = Self { directory: directory.to_owned(), device: Some(device) };
-            volume
-                .mount()
-                .and_then(|()| volume.trigger().exists().then_some(volume).ok_or("it can't be broken".to_owned()))
+            volume.mount().and_then(|()| {
+                volume.trigger().exists().then_some(volume).ok_or("the kernel cannot inject ext4 errors".to_owned())
+            })
         });
-        volume.inspect_err(|why| left_out(&format!("no device with a file system can be had here: {why}"))).ok()
+        volume.inspect_err(|why| skip("loop-device", why)).ok()
     }
 
     fn mount(&self) -> Result<(), String> {

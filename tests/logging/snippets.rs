@@ -135,9 +135,7 @@ fn snippets_of_configurations_can_be_read() {
         let faulty = ["a: [b", "a"].map(|text| parse_yaml(text).is_some_and(|read| read.is_err()));
         assert_eq!(faulty, [true, true]);
     } else {
-        println!(
-            "left out: the YAML in the documents; the Python package PyYAML, which reads it here, is not installed"
-        );
+        testkit::skip("pyyaml", &"the Python package PyYAML is not installed");
     }
     let mut count = 0;
     for (kind, body) in blocks() {

@@ -192,10 +192,10 @@ journalctl --namespace=mqbridge --no-pager -o json MQBRIDGE_ROUTE=orders + MQBRI
 fn the_real_journal_takes_it_as_it_is_meant() {
     let mut command = Command::new("timeout");
     let unshared = ["120", "unshare", "--mount", "sh", "-c"];
-    let works = Command::new("unshare").args(["--mount", "sh", "-c", "mount -t tmpfs none /run"]).output();
-    let is_there = Path::new("/lib/systemd/systemd-journald").exists();
-    if !is_there || !works.is_ok_and(|output| output.status.success()) {
-        return testkit::left_out(&"the journal of systemd is not installed, or this process may not mount anything");
+    let Some(()) = testkit::require("journald", testkit::install_journald_if_missing()) else { return };
+    let probe = Command::new("unshare").args(["--mount", "sh", "-c", "mount -t tmpfs none /run"]).output().unwrap();
+    if !probe.status.success() {
+        return testkit::skip("mount", &String::from_utf8_lossy(&probe.stderr));
     }
     let own = std::env::current_exe().unwrap();
     let output =

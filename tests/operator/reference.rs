@@ -93,10 +93,7 @@ fn run(command: impl FnOnce(&mut Surroundings<'_>) -> Exit) -> (Exit, String, St
 
 #[test]
 fn every_command_has_a_manual_page_that_the_tools_find_no_fault_with() {
-    let without_judges = testkit::install_manual_judges_if_missing().err();
-    if let Some(why) = &without_judges {
-        testkit::left_out(why);
-    }
+    let has_linters = testkit::require("mandoc", testkit::install_manual_judges_if_missing()).is_some();
     let directory = tempfile::tempdir().unwrap();
     let folder = directory.path().join("share/man1");
     let (exit, out, err) = run(|surroundings| cli::manual(&ManualArgs { folder: folder.clone() }, surroundings));
@@ -110,7 +107,7 @@ fn every_command_has_a_manual_page_that_the_tools_find_no_fault_with() {
         }
         let has_config = command.get_arguments().any(|argument| argument.get_long() == Some("config"));
         assert_eq!(page.contains(".SH FILES\n"), has_config || name == "mqbridge", "{name}");
-        if without_judges.is_some() {
+        if !has_linters {
             continue;
         }
         let checked = Process::new("mandoc").args(["-T", "lint", "-W", "warning"]).arg(&file).output().unwrap();

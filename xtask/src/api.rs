@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::step::{Failure, cargo_command, root, run, target};
+use crate::command::{TaskError, cargo_command, root, run, target};
 
 const CRATES: [&str; 7] =
     ["msmq", "msmq_bodies", "connector_api", "connector_amqp091", "connector_amqp10", "mqbridge", "testkit"];
@@ -14,13 +14,13 @@ const LISTING: &str = "tests/operator/released/api.rs";
 const WIDTH: usize = 120;
 
 /// Writes the listing for this work tree, or from a folder with rustdoc's JSON of another version.
-pub(crate) fn write(arguments: &[String]) -> Result<(), Failure> {
+pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
     let folder = arguments.first().map_or_else(document, |folder| Ok(folder.into()))?;
     let mut crates = BTreeMap::new();
     for name in CRATES {
         let path = folder.join(name).with_extension("json");
         let json = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        crates.insert(name, Crate(json.map_err(|source| Failure::File { path, source })?));
+        crates.insert(name, Crate(json.map_err(|source| TaskError::File { path, source })?));
     }
     let mut listing = Listing { crates: &crates, described: BTreeSet::new(), lines: Vec::new() };
     for name in CRATES {
@@ -30,10 +30,10 @@ pub(crate) fn write(arguments: &[String]) -> Result<(), Failure> {
     let lines = listing.lines.join("\n");
     let text = format!("//! Written by `cargo xtask api` at a release. Do not edit.\n\nreleased! {{\n{lines}\n}}\n");
     let path = root().join(LISTING);
-    fs::write(&path, text).map_err(|source| Failure::File { path, source })
+    fs::write(&path, text).map_err(|source| TaskError::File { path, source })
 }
 
-fn document() -> Result<PathBuf, Failure> {
+fn document() -> Result<PathBuf, TaskError> {
     let mut command = cargo_command(&["doc", "--workspace", "--no-deps", "--lib"]);
     command.env("RUSTDOC", root().join("xtask/unstable-rustdoc.sh"));
     run(command.env("RUSTDOCFLAGS", "-Zunstable-options --output-format=json --document-hidden-items"))?;
@@ -48,7 +48,7 @@ struct Listing<'a> {
 }
 
 impl<'a> Listing<'a> {
-    fn module(&mut self, path: &str, krate: &'a Crate, module: &'a Value) -> Result<(), Failure> {
+    fn module(&mut self, path: &str, krate: &'a Crate, module: &'a Value) -> Result<(), TaskError> {
         let mut items = BTreeSet::new();
         let (mut members, mut modules) = (Vec::new(), BTreeMap::new());
         for item in krate.exports(module) {
@@ -63,7 +63,7 @@ impl<'a> Listing<'a> {
             }
         }
         if items.is_empty() {
-            return Err(Failure::Because(format!("{path} has no items; has rustdoc's JSON format changed?")));
+            return Err(TaskError::Other(format!("{path} has no items; has rustdoc's JSON format changed?")));
         }
         self.lines.push(format!("    {path} {{"));
         self.wrap(&format!("[{}]", Vec::from_iter(items).join(" ")));

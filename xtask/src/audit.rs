@@ -1,24 +1,20 @@
-//! What the libraries are: their licences and sources, which come twice or may not come at all, and known defects.
+//! `cargo xtask audit`: checks the dependencies with cargo-deny.
 
 use std::process::Command;
 
-use crate::step::{Failure, cargo, headline, succeeds};
+use crate::command::{TaskError, cargo, succeeds};
+use crate::report::Report;
 use crate::tool;
 
-/// Checks them with cargo-deny.
-pub(crate) fn run_all() -> Result<(), Failure> {
-    if !tool::is_there("deny") {
-        println!("left out: cargo-deny is not installed and could not be; `cargo install cargo-deny` brings it");
+pub(crate) fn run(report: &mut Report) -> Result<(), TaskError> {
+    tool::install_cargo_subcommand("deny")?;
+    report.step("licences, sources, duplicate and banned crates", || {
+        cargo(&["deny", "--log-level", "error", "check", "bans", "licenses", "sources"])
+    })?;
+    let title = "security advisories (RustSec)";
+    if !succeeds(Command::new("cargo").args(["deny", "--log-level", "off", "fetch", "db"])) {
+        report.skip(title, "rustsec-database", &"`cargo deny fetch db` cannot download it");
         return Ok(());
     }
-    headline("licences, sources, duplicate and banned crates");
-    cargo(&["deny", "--log-level", "error", "check", "bans", "licenses", "sources"])?;
-    headline("known defects of libraries (RustSec)");
-    // The database is fetched from the network, which not every machine reaches.
-    if succeeds(Command::new("cargo").args(["deny", "--log-level", "off", "fetch", "db"])) {
-        cargo(&["deny", "--log-level", "error", "check", "--disable-fetch", "advisories"])
-    } else {
-        println!("left out: the database can't be fetched from here");
-        Ok(())
-    }
+    report.step(title, || cargo(&["deny", "--log-level", "error", "check", "--disable-fetch", "advisories"]))
 }

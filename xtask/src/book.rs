@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::step::{Failure, headline, root, run, succeeds};
+use crate::command::{TaskError, headline, root, run, succeeds};
 
 /// What the pages link to beside themselves.
 const BESIDE: [&str; 9] = [
@@ -20,9 +20,9 @@ const BESIDE: [&str; 9] = [
 ];
 
 /// Builds `docs/` into `target/book`, with what its pages link to beside it.
-pub(crate) fn build() -> Result<(), Failure> {
+pub(crate) fn build() -> Result<(), TaskError> {
     if !succeeds(Command::new("mdbook").arg("--version")) {
-        return Err(Failure::Because(
+        return Err(TaskError::Other(
             "mdbook is not installed. `cargo install --locked mdbook` brings it; on two cores that takes about four \
              minutes of processor time. The pages in docs/ can be read as they are, too"
                 .to_owned(),
@@ -39,10 +39,10 @@ pub(crate) fn build() -> Result<(), Failure> {
 }
 
 /// A file, or what is in a directory. Of Markdown there is a page of HTML, for mdBook lets links to it lead there.
-fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
+fn copy(from: &Path, to: &Path) -> Result<(), TaskError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
-        move |source| Failure::File { path, source }
+        move |source| TaskError::File { path, source }
     };
     if from.is_dir() {
         fs::create_dir_all(to).map_err(failed(to))?;

@@ -4,8 +4,8 @@ use std::process::Command;
 
 use testkit::Release;
 
+use crate::command::{TaskError, cargo_command, headline, run};
 use crate::released;
-use crate::step::{Failure, cargo_command, headline, run};
 
 const TO_AMQP: &str = "to-amqp";
 const TO_MSMQ: &str = "to-msmq";
@@ -107,8 +107,8 @@ fn number(what: &str, text: Option<&str>, least: u32) -> Result<u32, String> {
     number.ok_or_else(|| format!("{what} must be a number, {least} or more"))
 }
 
-pub(crate) fn run_all(arguments: &[String]) -> Result<(), Failure> {
-    let options = Options::parse(arguments).map_err(Failure::Because)?;
+pub(crate) fn run_all(arguments: &[String]) -> Result<(), TaskError> {
+    let options = Options::parse(arguments).map_err(TaskError::Other)?;
     run(options.cargo_test().arg("--no-run"))?;
     let steps = if options.cluster { on_cluster(&options) } else { on_single_nodes(&options) }?;
     // Each step takes minutes, so one failure does not cancel the others.
@@ -117,19 +117,20 @@ pub(crate) fn run_all(arguments: &[String]) -> Result<(), Failure> {
         headline(&title);
         failures.extend(run(&mut command).err().map(|failure| format!("{title}: {failure}")));
     }
-    if failures.is_empty() { Ok(()) } else { Err(Failure::Because(failures.join("\n"))) }
+    if failures.is_empty() { Ok(()) } else { Err(TaskError::Other(failures.join("\n"))) }
 }
 
 /// Commands with their titles.
 type Steps = Vec<(String, Command)>;
 
 /// On the oldest supported RabbitMQ and on the newest one.
-fn on_single_nodes(options: &Options) -> Result<Steps, Failure> {
+fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
     Release::Packaged.install_if_missing()?;
     let mut releases = vec![Release::Packaged];
     match Release::Newest.install_if_missing() {
         Ok(()) => releases.push(Release::Newest),
-        Err(why) => println!("left out: the newest RabbitMQ: {why}"),
+        Err(error) if error.is_unavailable() => println!("skipped: the runs on RabbitMQ 4: {error}"),
+        Err(error) => return Err(error.into()),
     }
     let mut steps = Steps::new();
     for release in releases {
@@ -142,7 +143,7 @@ fn on_single_nodes(options: &Options) -> Result<Steps, Failure> {
     Ok(steps)
 }
 
-fn on_cluster(options: &Options) -> Result<Steps, Failure> {
+fn on_cluster(options: &Options) -> Result<Steps, TaskError> {
     Release::Newest.install_if_missing()?;
     let test = |direction: &str| {
         let mut command = options.tests("chaos::cluster", options.messages);
@@ -158,7 +159,7 @@ fn on_cluster(options: &Options) -> Result<Steps, Failure> {
             command.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build()?);
             steps.push(("a rolling upgrade from the released version".to_owned(), command));
         } else {
-            println!("left out: the rolling upgrade: git does not have the released commit here");
+            println!("skipped: the rolling upgrade: this clone lacks the released commit");
         }
     }
     Ok(steps)

@@ -4,8 +4,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::package::{files, read};
-use crate::step::{Failure, root, run};
+use crate::command::{TaskError, read, root, run};
+use crate::package::files;
 
 /// A library that the program can't be without.
 const LIBRARY: &str = "redb";
@@ -22,20 +22,20 @@ const IN_ARCHIVE: [&str; 8] = [
 ];
 
 /// The file of a release whose name ends like this.
-pub(crate) fn file_of(release: &Path, end: &str) -> Result<PathBuf, Failure> {
+pub(crate) fn release_file(release: &Path, end: &str) -> Result<PathBuf, TaskError> {
     let is_it = |file: &PathBuf| file.to_string_lossy().ends_with(end);
-    let none = || Failure::Because(format!("there is no file *{end} in {}", release.display()));
+    let none = || TaskError::Other(format!("there is no file *{end} in {}", release.display()));
     files(release)?.into_iter().find(is_it).ok_or_else(none)
 }
 
 /// The bill of materials names a library of the program, with the version that it is built with.
-pub(crate) fn look_over_bill(release: &Path) -> Result<(), Failure> {
-    let file = file_of(release, ".cdx.json")?;
-    let wrong = |why: String| Failure::Because(format!("{}: {why}", file.display()));
+pub(crate) fn check_sbom(release: &Path) -> Result<(), TaskError> {
+    let file = release_file(release, ".cdx.json")?;
+    let wrong = |why: String| TaskError::Other(format!("{}: {why}", file.display()));
     let bill: Value = serde_json::from_str(&read(&file)?).map_err(|error| wrong(error.to_string()))?;
     let lock = read(&root().join("Cargo.lock"))?;
     let version =
-        locked(&lock, LIBRARY).ok_or_else(|| Failure::Because(format!("Cargo.lock has no version of {LIBRARY}")))?;
+        locked(&lock, LIBRARY).ok_or_else(|| TaskError::Other(format!("Cargo.lock has no version of {LIBRARY}")))?;
     let components = bill.get("components").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let has = |component: &Value, key: &str, value: &str| component.get(key).and_then(Value::as_str) == Some(value);
     if components.iter().any(|it| has(it, "name", LIBRARY) && has(it, "version", version)) {
@@ -54,31 +54,31 @@ fn locked<'a>(lock: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Unpacks the Debian package and the archive of a release, and looks whether all is in there that their documents speak of.
-pub(crate) fn look_over_packed(release: &Path, folder: &Path) -> Result<(), Failure> {
+pub(crate) fn check_unpacked(release: &Path, folder: &Path) -> Result<(), TaskError> {
     let (debian, archive) = (folder.join("debian"), folder.join("archive"));
     if folder.exists() {
-        fs::remove_dir_all(folder).map_err(|source| Failure::File { path: folder.to_owned(), source })?;
+        fs::remove_dir_all(folder).map_err(|source| TaskError::File { path: folder.to_owned(), source })?;
     }
-    fs::create_dir_all(&archive).map_err(|source| Failure::File { path: archive.clone(), source })?;
-    run(Command::new("dpkg-deb").arg("--extract").arg(file_of(release, ".deb")?).arg(&debian))?;
+    fs::create_dir_all(&archive).map_err(|source| TaskError::File { path: archive.clone(), source })?;
+    run(Command::new("dpkg-deb").arg("--extract").arg(release_file(release, ".deb")?).arg(&debian))?;
     let mut tar = Command::new("tar");
     run(tar
         .args(["--extract", "--strip-components", "1", "--file"])
-        .arg(file_of(release, ".tar.gz")?)
+        .arg(release_file(release, ".tar.gz")?)
         .arg("--directory")
         .arg(&archive))?;
     let missing: Vec<_> = IN_ARCHIVE.into_iter().filter(|file| !archive.join(file).is_file()).collect();
     if !missing.is_empty() {
-        return Err(Failure::Because(format!("the archive has no {}", missing.join(", "))));
+        return Err(TaskError::Other(format!("the archive has no {}", missing.join(", "))));
     }
     for documents in [debian.join("usr/share/doc/mqbridge"), archive] {
-        every_link_leads_somewhere(&documents)?;
+        check_links(&documents)?;
     }
     Ok(())
 }
 
 /// To a file in the same folder: where the documents are read there is no repository beside them.
-fn every_link_leads_somewhere(folder: &Path) -> Result<(), Failure> {
+fn check_links(folder: &Path) -> Result<(), TaskError> {
     let mut dead = Vec::new();
     let mut count = 0;
     for inner in [folder.to_owned(), folder.join("docs")] {
@@ -95,7 +95,7 @@ fn every_link_leads_somewhere(folder: &Path) -> Result<(), Failure> {
     if count < 50 {
         dead.push(format!("{} has only {count} links", folder.display()));
     }
-    if dead.is_empty() { Ok(()) } else { Err(Failure::Because(format!("dead links:\n{}", dead.join("\n")))) }
+    if dead.is_empty() { Ok(()) } else { Err(TaskError::Other(format!("dead links:\n{}", dead.join("\n")))) }
 }
 
 /// The files that a page's links lead to; tests/documentation looks at the headings in them.

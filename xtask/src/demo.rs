@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use testkit::{PrivateBroker, ScratchDir};
 
-use crate::step::{Failure, binary, cargo_command, clock, headline, missing, shown};
+use crate::command::{TaskError, binary, cargo_command, clock, command_line, headline, spawn_error};
 
 /// How long anything may take here.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -16,7 +16,7 @@ const SECRET: &str = "card 4711";
 const QUESTION: &str = "how many orders are there?";
 
 /// From nothing to messages that arrive in RabbitMQ, an answer that comes back, and both security modes.
-pub(crate) fn run_all() -> Result<(), Failure> {
+pub(crate) fn run_all() -> Result<(), TaskError> {
     headline("building the bridge (3 to 5 minutes the first time, then seconds)");
     let build = ["build", "--quiet", "--package", "mqbridge", "--bins", "--examples"];
     quietly(&mut cargo_command(&build), Stdio::inherit())?;
@@ -71,7 +71,7 @@ pub(crate) fn run_all() -> Result<(), Failure> {
     Ok(())
 }
 
-fn non_transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
+fn non_transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), TaskError> {
     headline("non-transparent mode: two messages with one AES key, encrypted for the bridge, which decrypts them");
     user.save(&["id", "--config", CONFIG], "bridge01.txt")?;
     user.send("orders", &["--label", "card", "--body", SECRET, "--encrypt", "aes256,bridge01.txt", "--count", "2"])?;
@@ -81,7 +81,7 @@ fn non_transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failur
     expect(arrived.matches(SECRET).count() == 2, "RabbitMQ has not received the plaintext", &arrived)
 }
 
-fn transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
+fn transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), TaskError> {
     headline("transparent mode: a message encrypted for the consumer, which the bridge passes on unread");
     user.run(&["key", "new", "consumer.pem", "--public", "consumer.pub"])?;
     user.send("sealed", &["--body", SECRET, "--encrypt", "aes256,consumer.pub"])?;
@@ -97,7 +97,7 @@ fn transparent(user: &User<'_>, broker: &PrivateBroker) -> Result<(), Failure> {
     Ok(())
 }
 
-fn key_cache(user: &User<'_>) -> Result<(), Failure> {
+fn key_cache(user: &User<'_>) -> Result<(), TaskError> {
     headline("the key cache: a miss for the first message, a hit for the second, nothing for the transparent one");
     let shown = user.run(&["status", "--keys", "--config", CONFIG])?;
     for line in shown.lines().skip_while(|line| !line.starts_with("key cache")) {
@@ -108,8 +108,8 @@ fn key_cache(user: &User<'_>) -> Result<(), Failure> {
     expect(cache["misses"] == 1 && cache["hits"] == 1, "the key cache has not counted one miss and one hit", &json)
 }
 
-fn expect(holds: bool, otherwise: &str, seen: &str) -> Result<(), Failure> {
-    holds.then_some(()).ok_or_else(|| Failure::Because(format!("{otherwise}:\n{seen}")))
+fn expect(holds: bool, otherwise: &str, seen: &str) -> Result<(), TaskError> {
+    holds.then_some(()).ok_or_else(|| TaskError::Other(format!("{otherwise}:\n{seen}")))
 }
 
 /// Runs commands in the bridge's folder, and shows them as a user would type them.
@@ -120,20 +120,20 @@ struct User<'a> {
 }
 
 impl User<'_> {
-    fn send(&self, queue: &str, more: &[&str]) -> Result<(), Failure> {
+    fn send(&self, queue: &str, more: &[&str]) -> Result<(), TaskError> {
         let to = format!(r"DIRECT=TCP:127.0.0.1\private$\{queue}");
         self.run(&[&["send", "--to", &to, "--port", &self.port], more].concat()).map(drop)
     }
 
-    fn run(&self, arguments: &[&str]) -> Result<String, Failure> {
-        println!("    {}", shown(Command::new("mqbridge").args(arguments)));
+    fn run(&self, arguments: &[&str]) -> Result<String, TaskError> {
+        println!("    {}", command_line(Command::new("mqbridge").args(arguments)));
         quietly(&mut self.command(arguments), Stdio::piped())
     }
 
-    fn save(&self, arguments: &[&str], file: &str) -> Result<(), Failure> {
-        println!("    {} > {file}", shown(Command::new("mqbridge").args(arguments)));
+    fn save(&self, arguments: &[&str], file: &str) -> Result<(), TaskError> {
+        println!("    {} > {file}", command_line(Command::new("mqbridge").args(arguments)));
         let (output, path) = (quietly(&mut self.command(arguments), Stdio::piped())?, self.folder.join(file));
-        fs::write(&path, output).map_err(|source| Failure::File { path, source })
+        fs::write(&path, output).map_err(|source| TaskError::File { path, source })
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -144,7 +144,7 @@ impl User<'_> {
 }
 
 /// The next messages in RabbitMQ, as the example `consumer` prints them.
-fn consume(broker: &PrivateBroker, count: usize) -> Result<String, Failure> {
+fn consume(broker: &PrivateBroker, count: usize) -> Result<String, TaskError> {
     quietly(&mut consumer(broker, &["--count", &count.to_string(), "--timeout", "30"]), Stdio::piped())
 }
 
@@ -162,24 +162,24 @@ fn show(printed: &str, names: &[&str]) {
 }
 
 /// Runs a command whose output matters only when it fails, and gives it.
-fn quietly(command: &mut Command, errors: Stdio) -> Result<String, Failure> {
+fn quietly(command: &mut Command, errors: Stdio) -> Result<String, TaskError> {
     if command.get_current_dir().is_none() {
-        command.current_dir(crate::step::root());
+        command.current_dir(crate::command::root());
     }
     let output = command.stdin(Stdio::null()).stderr(errors).output();
-    let output = output.map_err(|source| missing(command, source))?;
+    let output = output.map_err(|source| spawn_error(command, source))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(said);
     }
     println!("{said}{}", String::from_utf8_lossy(&output.stderr));
-    Err(Failure::Command { shown: shown(command), code: output.status.code() })
+    Err(TaskError::Command { line: command_line(command), code: output.status.code() })
 }
 
 /// Where the logs are, after the demo, too.
-fn logs() -> Result<PathBuf, Failure> {
+fn logs() -> Result<PathBuf, TaskError> {
     let logs = binary("demo");
-    fs::create_dir_all(&logs).map_err(|source| Failure::File { path: logs.clone(), source })?;
+    fs::create_dir_all(&logs).map_err(|source| TaskError::File { path: logs.clone(), source })?;
     Ok(logs)
 }
 
@@ -242,7 +242,7 @@ queue = 'DIRECT=OS:win01\private$\answers'
 /// Where the route `answers` leads.
 const ANSWERS: &str = r"DIRECT=OS:win01\private$\answers";
 
-fn configure(directory: &Path, uri: &str, win01: &str) -> Result<PathBuf, Failure> {
+fn configure(directory: &Path, uri: &str, win01: &str) -> Result<PathBuf, TaskError> {
     let mut process = String::new();
     let _ = write!(
         process,
@@ -268,7 +268,7 @@ format = "text"
     );
     let config = directory.join(CONFIG);
     let routes = directory.join("routes");
-    let file = |path: &Path, source| Failure::File { path: path.to_owned(), source };
+    let file = |path: &Path, source| TaskError::File { path: path.to_owned(), source };
     let write = |path: PathBuf, text: &str| fs::write(&path, text).map_err(|source| file(&path, source));
     fs::create_dir_all(&routes).map_err(|source| file(&routes, source))?;
     write(config.clone(), &process)?;
@@ -293,12 +293,12 @@ struct Running {
 
 impl Running {
     /// Starts it and waits until it has said `words`. Gives the word behind them, too.
-    fn start(name: &'static str, command: &mut Command, logs: &Path, words: &str) -> Result<(Self, String), Failure> {
+    fn start(name: &'static str, command: &mut Command, logs: &Path, words: &str) -> Result<(Self, String), TaskError> {
         let log = logs.join(name).with_extension("log");
-        let failed = |source| Failure::File { path: log.clone(), source };
+        let failed = |source| TaskError::File { path: log.clone(), source };
         let file = File::create(&log).map_err(failed)?;
         command.stdin(Stdio::null()).stdout(file.try_clone().map_err(failed)?).stderr(file);
-        let child = command.spawn().map_err(|source| missing(command, source))?;
+        let child = command.spawn().map_err(|source| spawn_error(command, source))?;
         let mut running = Self { name, child, log };
         let end = clock() + PATIENCE;
         while clock() < end && !running.has_ended()? {
@@ -311,36 +311,36 @@ impl Running {
             thread::sleep(LOOK_EVERY);
         }
         println!("{}", running.said()?);
-        Err(Failure::Because(format!("{name} did not start; what it said is above")))
+        Err(TaskError::Other(format!("{name} did not start; what it said is above")))
     }
 
     /// What it has said so far.
-    fn said(&self) -> Result<String, Failure> {
-        fs::read_to_string(&self.log).map_err(|source| Failure::File { path: self.log.clone(), source })
+    fn said(&self) -> Result<String, TaskError> {
+        fs::read_to_string(&self.log).map_err(|source| TaskError::File { path: self.log.clone(), source })
     }
 
-    fn has_ended(&mut self) -> Result<bool, Failure> {
-        let failed = |source| Failure::Missing { program: self.name.to_owned(), source, remedy: String::new() };
+    fn has_ended(&mut self) -> Result<bool, TaskError> {
+        let failed = |source| TaskError::Spawn { program: self.name.to_owned(), source };
         self.child.try_wait().map(|status| status.is_some()).map_err(failed)
     }
 
-    fn stop(&mut self) -> Result<(), Failure> {
+    fn stop(&mut self) -> Result<(), TaskError> {
         quietly(Command::new("kill").args(["-TERM", &self.child.id().to_string()]), Stdio::piped())?;
         self.wait()
     }
 
     /// Waits until it has ended, and well.
-    fn wait(&mut self) -> Result<(), Failure> {
+    fn wait(&mut self) -> Result<(), TaskError> {
         let end = clock() + 2 * PATIENCE;
         while !self.has_ended()? {
             if clock() > end {
-                return Err(Failure::Because(format!("{} does not end; see {}", self.name, self.log.display())));
+                return Err(TaskError::Other(format!("{} does not end; see {}", self.name, self.log.display())));
             }
             thread::sleep(LOOK_EVERY);
         }
-        let failed = |source| Failure::Missing { program: self.name.to_owned(), source, remedy: String::new() };
+        let failed = |source| TaskError::Spawn { program: self.name.to_owned(), source };
         let status = self.child.wait().map_err(failed)?;
-        let why = || Failure::Because(format!("{} ended with {status}; see {}", self.name, self.log.display()));
+        let why = || TaskError::Other(format!("{} ended with {status}; see {}", self.name, self.log.display()));
         status.success().then_some(()).ok_or_else(why)
     }
 }

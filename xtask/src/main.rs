@@ -5,52 +5,55 @@ mod api;
 mod audit;
 mod book;
 mod chaos;
+mod command;
 mod contents;
 mod demo;
+mod disk_space;
 mod fuzz;
 mod package;
 mod python;
 mod released;
-mod room;
-mod step;
+mod report;
 mod test;
 mod third_party;
 mod tool;
-mod windows;
 
 use std::process::ExitCode;
 
-use step::Failure;
+use command::TaskError;
+use report::with_report;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  demo     installs RabbitMQ from the system's packages if it is missing, starts a private broker and the bridge, sends
-           messages over the native MSMQ protocol, shows them arriving in RabbitMQ, and an answer coming back
-  test     installs what the tests need if it is missing, then runs every check and every test, the real broker's too
-  package  makes the Debian package of a debug build and tries it: installed, upgraded, removed, on a machine of its own with
-           systemd as its first process; looks over scripts, image and compose file (packaging/release.sh makes releases)
-  audit    the libraries' licences, sources and known defects, with cargo-deny
-  api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's JSON
-           from there
-  bench    the benchmarks of docs/performance.md (release builds; takes some minutes; needs valgrind);
-           `cargo xtask bench instructions` only counts the instructions and allocations per message
-  chaos    200,000 messages in each direction while bridge, broker and connection break, and a tenth as many between two
-           bridges back to back, on RabbitMQ 3.10 and 4.x (the release build of `bench`; a quarter of an hour or more);
-           `cargo xtask chaos MESSAGES` for more or fewer
+  demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
+  test     runs all tests and lints; installs missing tools if it can
+             --quick                               only formatting and the tests that need no broker or domain controller
+  package  packages a debug build, and tests installation, upgrade and removal under systemd in separate namespaces;
+           lints the shell scripts, the Dockerfile and the compose file (packaging/release.sh builds releases)
+  audit    checks the licences, sources and security advisories of the dependencies with cargo-deny
+           Options of test, package and audit:
+             --ci                                  a skip is a failure unless .ci/allowed-skips lists its requirement
+             --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
+  api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
+           JSON from that folder
+  bench    runs the benchmarks of docs/performance.md (release build; several minutes)
+  chaos    sends 200,000 messages in each direction while bridge, broker and connection fail, and a tenth as many between
+           two bridges, on RabbitMQ 3.10 and 4.x (release build; 15 minutes or more); `cargo xtask chaos MESSAGES` sets
+           the number
              --direction to-amqp|to-msmq           only this direction
              --acknowledge stored|safe|confirmed   only one bridge to AMQP, with only this setting
              --debug                               use the debug build of `test`
-             --runs N                              N runs, each with the next seed for its faults
+             --runs N                              N runs with consecutive seeds for the faults
              --seed N                              the seed of the first run
-             --cluster                             three bridges before three nodes of RabbitMQ 4.x, and their rolling upgrade
-  soak     the simulations with ever new seeds for an hour (release build); `cargo xtask soak MINUTES` for longer
-  book     the documentation as a book, into target/book (needs mdbook: `cargo install --locked mdbook`)
-  fuzz     each fuzz target for 60 seconds (needs the nightly toolchain); `cargo xtask fuzz SECONDS` for longer
+             --cluster                             three bridges and three RabbitMQ 4.x nodes, and a rolling upgrade
+  soak     runs the simulations with new seeds for an hour (release build); `cargo xtask soak MINUTES` sets the time
+  book     builds the manual as a book in target/book (needs mdbook: `cargo install --locked mdbook`)
+  fuzz     runs each fuzz target for 60 seconds (needs the nightly toolchain); `cargo xtask fuzz SECONDS` sets the time
   screenshot
-           docs/status-page.png anew: the status page of a bridge that is made up, in headless Chromium
+           regenerates docs/status-page.png from sample data, with headless Chromium
   third-party
-           the licences of the libraries in the program, into a file: `cargo xtask third-party FILE [TARGET]`";
+           writes the licences of the linked libraries to a file: `cargo xtask third-party FILE [TARGET]`";
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
@@ -58,10 +61,10 @@ fn main() -> ExitCode {
     let rest: Vec<String> = arguments.collect();
     let outcome = match command.as_deref() {
         Some("demo") => demo::run_all(),
-        Some("test") => test::run_all(),
-        Some("package") => package::build_and_try(),
+        Some("test") => test::run(&rest),
+        Some("package") => with_report(&rest, package::build_and_test),
         Some("api") => api::write(&rest),
-        Some("audit") => audit::run_all(),
+        Some("audit") => with_report(&rest, audit::run),
         Some("screenshot") => screenshot(),
         Some("bench") => bench(&rest),
         Some("chaos") => chaos::run_all(&rest),
@@ -76,8 +79,9 @@ fn main() -> ExitCode {
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            eprintln!("\nxtask: {failure}");
+        Err(TaskError::AlreadyReported) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("\nxtask: {error}");
             ExitCode::FAILURE
         }
     }
@@ -90,23 +94,23 @@ const BRIDGE_ROUND: u64 = 2_000;
 const FIRST_SEED: u64 = 1_000_000;
 
 /// The simulations, round after round, until the time is up or one fails.
-fn soak(arguments: &[String]) -> Result<(), Failure> {
+fn soak(arguments: &[String]) -> Result<(), TaskError> {
     let minutes = match arguments.first() {
         None => 60,
-        Some(text) => text.parse().map_err(|_| Failure::Because(format!("{text} is no number of minutes")))?,
+        Some(text) => text.parse().map_err(|_| TaskError::Other(format!("{text} is no number of minutes")))?,
     };
-    let until = step::clock() + std::time::Duration::from_secs(60 * minutes);
+    let until = command::clock() + std::time::Duration::from_secs(60 * minutes);
     // Each run of this program has seeds of its own.
     let mut first = FIRST_SEED + u64::from(std::process::id()) * ROUND * 1000;
     let mut rounds = 0_u64;
-    while step::clock() < until {
+    while command::clock() < until {
         for (target, seeds) in [
             (["--package", "msmq", "--test", "simulation"], ROUND),
             (["--package", "mqbridge", "--lib", "simulation::"], BRIDGE_ROUND),
         ] {
-            let mut command = step::cargo_command(&["test", "--release"]);
+            let mut command = command::cargo_command(&["test", "--release"]);
             command.args(target).env("MQBRIDGE_SEEDS", seeds.to_string()).env("MQBRIDGE_FIRST_SEED", first.to_string());
-            step::run(&mut command)?;
+            command::run(&mut command)?;
         }
         first += ROUND;
         rounds += 1;
@@ -116,27 +120,27 @@ fn soak(arguments: &[String]) -> Result<(), Failure> {
 }
 
 /// The test that looks at the page takes its picture, too.
-fn screenshot() -> Result<(), Failure> {
+fn screenshot() -> Result<(), TaskError> {
     testkit::Browser::install_if_missing()?;
-    let picture = step::root().join("docs/status-page.png");
-    let mut command = step::cargo_command(&["test", "--package", "mqbridge", "--test", "e2e", "page::it_fits"]);
-    step::run(command.env("MQBRIDGE_SCREENSHOT", &picture))?;
+    let picture = command::root().join("docs/status-page.png");
+    let mut command = command::cargo_command(&["test", "--package", "mqbridge", "--test", "e2e", "page::it_fits"]);
+    command::run(command.env("MQBRIDGE_SCREENSHOT", &picture))?;
     println!("\n{} is new; look at it", picture.display());
     Ok(())
 }
 
 /// Runs all benchmarks, or the named ones. `instructions` is the section of `end_to_end` that runs under callgrind.
-fn bench(names: &[String]) -> Result<(), Failure> {
+fn bench(names: &[String]) -> Result<(), TaskError> {
     testkit::PrivateBroker::install_if_missing()?;
     let all = ["codec", "forms", "security", "store", "end_to_end"].map(str::to_owned);
     for name in if names.is_empty() { all.as_slice() } else { names } {
         if name == "instructions" {
-            let mut command = step::cargo_command(&["bench", "--package", "mqbridge", "--bench", "end_to_end"]);
-            step::run(command.env("MQBRIDGE_BENCH_ONLY", name))?;
+            let mut command = command::cargo_command(&["bench", "--package", "mqbridge", "--bench", "end_to_end"]);
+            command::run(command.env("MQBRIDGE_BENCH_ONLY", name))?;
             continue;
         }
         let package = if name == "forms" { "msmq-bodies" } else { "mqbridge" };
-        step::cargo(&["bench", "--package", package, "--bench", name])?;
+        command::cargo(&["bench", "--package", package, "--bench", name])?;
     }
     Ok(())
 }

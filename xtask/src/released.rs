@@ -1,10 +1,10 @@
 //! The released version of the program, built from git's history.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-use crate::step::{Failure, binary, cargo_command, run, succeeds, target};
+use crate::command::{TaskError, binary, cargo_command, file_error, run, succeeds, target};
 
 const COMMIT: &str = "7886306";
 /// Under its own name it would replace the program of this work tree.
@@ -15,29 +15,25 @@ pub(crate) fn is_in_history() -> bool {
 }
 
 /// A debug build in the project's target folder, where most of its libraries are compiled already.
-pub(crate) fn build() -> Result<PathBuf, Failure> {
+pub(crate) fn build() -> Result<PathBuf, TaskError> {
     let source = target().join(format!("released-{COMMIT}"));
     let archive = source.join("source.tar");
-    fs::create_dir_all(&source).map_err(at(&source))?;
+    fs::create_dir_all(&source).map_err(file_error(&source))?;
     run(Command::new("git").args(["archive", COMMIT, "--output"]).arg(&archive))?;
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
 
     let manifest = source.join("Cargo.toml");
-    let text = fs::read_to_string(&manifest).map_err(at(&manifest))?;
+    let text = fs::read_to_string(&manifest).map_err(file_error(&manifest))?;
     // In one target folder only the version tells its crates from ours.
     if text.contains(concat!("\nversion = \"", env!("CARGO_PKG_VERSION"), "\"")) {
-        return Err(Failure::Because(format!("commit {COMMIT} has the version of this work tree: raise ours first")));
+        return Err(TaskError::Other(format!("commit {COMMIT} has the version of this work tree: raise ours first")));
     }
     let text = text.replace("default-run = \"mqbridge\"\n", "");
     fs::write(&manifest, format!("{text}\n[[bin]]\nname = \"{PROGRAM}\"\npath = \"src/main.rs\"\n"))
-        .map_err(at(&manifest))?;
+        .map_err(file_error(&manifest))?;
 
     let mut build = cargo_command(&["build", "--locked", "--workspace", "--bin", PROGRAM, "--manifest-path"]);
     build.arg(&manifest).arg("--target-dir").arg(target()).env("MQBRIDGE_COMMIT", COMMIT);
     run(&mut build)?;
     Ok(binary(PROGRAM))
-}
-
-fn at(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
-    move |source| Failure::File { path: path.to_owned(), source }
 }

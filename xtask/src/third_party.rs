@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::step::{Failure, cargo_command, missing, root, shown};
+use crate::command::{TaskError, cargo_command, command_line, root, spawn_error};
 
 /// What the program is built for when nobody says otherwise, in cargo's word for this machine: libraries of other systems are
 /// not in it.
@@ -14,16 +14,16 @@ const TARGET: &str = "host-tuple";
 const LICENCE_FILES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
 
 /// Writes down whose libraries are in the program, under which licences, with the texts that have to go with it.
-pub(crate) fn write(arguments: &[String]) -> Result<(), Failure> {
+pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
     let [file, target @ ..] = arguments else {
-        return Err(Failure::Because("cargo xtask third-party FILE [TARGET]: no file is named".to_owned()));
+        return Err(TaskError::Other("cargo xtask third-party FILE [TARGET]: no file is named".to_owned()));
     };
     let metadata = metadata(target.first().map_or(TARGET, String::as_str))?;
     let crates = crates_in_program(&metadata).ok_or_else(|| {
-        Failure::Because("what cargo metadata says has another form than this program knows".to_owned())
+        TaskError::Other("what cargo metadata says has another form than this program knows".to_owned())
     })?;
     let text = render(&crates)?;
-    std::fs::write(root().join(file), text).map_err(|source| Failure::File { path: file.into(), source })
+    std::fs::write(root().join(file), text).map_err(|source| TaskError::File { path: file.into(), source })
 }
 
 /// A library of somebody else.
@@ -36,14 +36,15 @@ struct Crate {
     folder: PathBuf,
 }
 
-fn metadata(target: &str) -> Result<Value, Failure> {
+fn metadata(target: &str) -> Result<Value, TaskError> {
     let mut command = cargo_command(&["metadata", "--format-version", "1", "--locked", "--filter-platform", target]);
-    let output = command.current_dir(root()).output().map_err(|source| missing(&command, source))?;
+    let output = command.current_dir(root()).output().map_err(|source| spawn_error(&command, source))?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure::Because(format!("{} failed: {}", shown(&command), why.trim())));
+        return Err(TaskError::Other(format!("{} failed: {}", command_line(&command), why.trim())));
     }
-    serde_json::from_slice(&output.stdout).map_err(|error| Failure::Because(format!("{}: {error}", shown(&command))))
+    serde_json::from_slice(&output.stdout)
+        .map_err(|error| TaskError::Other(format!("{}: {error}", command_line(&command))))
 }
 
 /// All that the program is linked with: what is needed only to build or to test it is not in it.
@@ -93,7 +94,7 @@ fn as_crate(package: &Value) -> Option<Crate> {
     })
 }
 
-fn render(crates: &[Crate]) -> Result<String, Failure> {
+fn render(crates: &[Crate]) -> Result<String, TaskError> {
     let mut text =
         "Libraries of others that are in the program mqbridge, and the texts that come with them.\n\n".to_owned();
     let mut licences: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -110,11 +111,11 @@ fn render(crates: &[Crate]) -> Result<String, Failure> {
 }
 
 /// Each text once. Those in folders, too: a library may hold what others wrote, as C sources.
-fn licence_texts(folder: &Path) -> Result<BTreeSet<String>, Failure> {
+fn licence_texts(folder: &Path) -> Result<BTreeSet<String>, TaskError> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
-        let file = |source| Failure::File { path: folder.clone(), source };
+        let file = |source| TaskError::File { path: folder.clone(), source };
         for entry in std::fs::read_dir(&folder).map_err(file)? {
             let entry = entry.map_err(file)?;
             let (path, kind) = (entry.path(), entry.file_type().map_err(file)?);
@@ -130,15 +131,13 @@ fn licence_texts(folder: &Path) -> Result<BTreeSet<String>, Failure> {
     }
     let read = |path: PathBuf| match std::fs::read_to_string(&path) {
         Ok(text) => Ok(text.replace("\r\n", "\n").trim_end().to_owned()),
-        Err(source) => Err(Failure::File { path, source }),
+        Err(source) => Err(TaskError::File { path, source }),
     };
     files.into_iter().map(read).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
     use serde_json::json;
 
     use super::*;

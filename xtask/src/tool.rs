@@ -1,16 +1,30 @@
+//! Cargo subcommands that tasks need.
+
 use std::process::Command;
 
-use crate::step::{headline, run, succeeds};
+use testkit::TestkitError;
 
-/// Whether cargo has this command, which is compiled when it has not.
-pub(crate) fn is_there(command: &str) -> bool {
-    let there = || succeeds(Command::new("cargo").args([command, "--version"]));
-    if there() {
-        return true;
+use crate::command::{headline, run, succeeds};
+
+/// Installs `cargo-NAME` unless cargo lists that subcommand, and checks that it starts.
+pub(crate) fn install_cargo_subcommand(name: &str) -> Result<(), TestkitError> {
+    let program = format!("cargo-{name}");
+    if !is_installed(name) {
+        headline(&format!("installing {program}; this takes a few minutes, once"));
+        // A debug build compiles in a quarter of the time and is fast enough.
+        if run(Command::new("cargo").args(["install", "--quiet", "--locked", "--debug", &program])).is_err() {
+            return Err(TestkitError::Missing { remedy: format!("`cargo install {program}`"), program });
+        }
     }
-    headline(&format!("cargo-{command} is missing and is compiled: some minutes, once"));
-    // Without optimisation it is here in a quarter of the time, and fast enough.
-    let mut install = Command::new("cargo");
-    install.args(["install", "--quiet", "--locked", "--debug"]).arg(format!("cargo-{command}"));
-    run(&mut install).is_ok() && there()
+    if succeeds(Command::new("cargo").args([name, "--version"])) {
+        return Ok(());
+    }
+    let output = format!("{program} is installed but does not start");
+    Err(TestkitError::Command { command: format!("cargo {name} --version"), output })
+}
+
+fn is_installed(name: &str) -> bool {
+    Command::new("cargo").arg("--list").output().is_ok_and(|list| {
+        String::from_utf8_lossy(&list.stdout).lines().any(|line| line.split_whitespace().next() == Some(name))
+    })
 }

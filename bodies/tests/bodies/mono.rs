@@ -69,10 +69,7 @@ fn mono_reads_what_is_written() {
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("bodies.exe");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/Bodies.cs");
-    let mono = match Mono::installed() {
-        Ok(mono) => mono,
-        Err(why) => return testkit::left_out(&why),
-    };
+    let Some(mono) = testkit::require("mono", Mono::installed()) else { return };
     let libraries = ["System.Messaging", "System.Data", "System.ServiceModel", "System.Runtime.Serialization"];
     mono.compile(source.as_ref(), &libraries, &program).expect("it compiles");
 

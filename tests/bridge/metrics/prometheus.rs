@@ -10,19 +10,15 @@ use serde_json::Value;
 use test_support::machine::Machine;
 use test_support::setup::{Running, Site, incoming, inward, route};
 use test_support::transactional_sender::Sender;
-use testkit::{PrivatePrometheus, left_out};
+use testkit::{PrivatePrometheus, require};
 
 use super::contract::expressions_of_dashboard;
 use super::endpoint::Served;
 use super::traffic::{express, message, send};
 
-/// Whether Prometheus can be asked here; else the test says that it was left out.
+/// Returns whether Prometheus is installed, and records a skip if it is not.
 fn is_there() -> bool {
-    let why = PrivatePrometheus::install_if_missing().err();
-    if let Some(why) = &why {
-        left_out(why);
-    }
-    why.is_none()
+    require("prometheus", PrivatePrometheus::install_if_missing()).is_some()
 }
 
 fn config() -> PathBuf {

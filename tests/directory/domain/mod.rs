@@ -1,6 +1,6 @@
 //! The bridge in a domain: a private Active Directory domain controller (Samba) on loopback.
 //!
-//! Where this machine can run none, the tests say on standard error that they were left out.
+//! The tests are skipped if this machine cannot run one.
 
 mod foreign;
 mod machine;

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use mqbridge::directory::digest;
-use testkit::{Domain, PrivateDomain, left_out};
+use testkit::{Domain, PrivateDomain, require};
 
 use super::world::{base64, domain, escaped};
 
@@ -38,9 +38,7 @@ fn a_user_is_found_by_the_digest_of_a_registered_certificate() {
 
 #[test]
 fn a_domain_keeps_its_entries_over_a_crash_and_leaves_nothing_behind() {
-    if let Err(why) = PrivateDomain::install_if_missing() {
-        return left_out(&why);
-    }
+    let Some(()) = require("samba", PrivateDomain::install_if_missing()) else { return };
     let controller = PrivateDomain::running().unwrap();
     let domain = controller.domain().clone();
     domain.add_user("yves").unwrap();

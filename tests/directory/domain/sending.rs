@@ -22,7 +22,7 @@ use mqbridge::security::{
 use test_support::bridge::{self, Running};
 use test_support::vectors::{key, message};
 use test_support::wait::{PATIENCE, until};
-use testkit::{Domain, PrivateDomain, left_out};
+use testkit::{Domain, PrivateDomain, require};
 
 use super::machine::{Machine, fixture, object_guid, value};
 use super::world::{base64, domain};
@@ -212,9 +212,7 @@ async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_the_domain_is_away_messages_stay_with_their_senders() {
-    if let Err(why) = PrivateDomain::install_if_missing() {
-        return left_out(&why);
-    }
+    let Some(()) = require("samba", PrivateDomain::install_if_missing()) else { return };
     let controller = PrivateDomain::running().unwrap();
     let domain = controller.domain();
     let alice = Sender::new(domain, "alice").register(domain, "alice");

@@ -5,17 +5,11 @@ use std::sync::OnceLock;
 
 use base64ct::{Base64, Encoding as _};
 use mqbridge::store::{NewMessage, QueueId};
-use testkit::{Domain, SharedDomain, left_out};
+use testkit::{Domain, SharedDomain, require};
 
-/// The shared domain, or `None` with a line on standard error where this machine can run none.
+/// Returns the shared domain, or records a skip if this machine cannot run one.
 pub(crate) fn domain() -> Option<Domain> {
-    match SharedDomain::open().unwrap() {
-        Ok(domain) => Some(domain),
-        Err(why) => {
-            left_out(&why);
-            None
-        }
-    }
+    require("samba", SharedDomain::open().unwrap())
 }
 
 /// A binary value as LDIF has it, behind the name and two colons.

@@ -14,7 +14,7 @@ use mqbridge::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest}
 use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
-use testkit::{Domain, SharedDomain, left_out};
+use testkit::{Domain, SharedDomain, require};
 
 use super::world::{certificate, descriptor, key, keys, path};
 
@@ -26,20 +26,14 @@ const LONG: &str = "ldap-orders-of-the-department-for-everything-that-has-a-long
 const LONG_COMPUTER: &str = "ldapwinlongname01";
 const LONG_HOST: &str = "ldapwinlongname01.test.lan";
 
-/// The domain with what these tests look for, made once, or `None` where this machine can run none.
+/// Returns the shared domain with the entries that these tests need, or records a skip if this machine cannot run one.
 fn domain() -> Option<&'static Domain> {
-    static DOMAIN: OnceLock<Option<Domain>> = OnceLock::new();
-    let domain = DOMAIN.get_or_init(|| match SharedDomain::open().unwrap() {
-        Ok(domain) => {
-            fill(&domain);
-            Some(domain)
-        }
-        Err(why) => {
-            left_out(&why);
-            None
-        }
-    });
-    domain.as_ref()
+    static FILLED: OnceLock<Domain> = OnceLock::new();
+    let domain = require("samba", SharedDomain::open().unwrap())?;
+    Some(FILLED.get_or_init(|| {
+        fill(&domain);
+        domain
+    }))
 }
 
 fn fill(domain: &Domain) {

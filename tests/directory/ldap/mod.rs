@@ -1,7 +1,7 @@
 //! Active Directory as the directory: what is absent, what is not known, and that the two are never mixed up.
 //!
 //! Most tests have a server of their own that says what they want; those in `domain` ask a real domain controller (Samba),
-//! and are left out, with a line on standard error, where this machine can run none.
+//! and are skipped if this machine cannot run one.
 
 mod answers;
 mod ber;

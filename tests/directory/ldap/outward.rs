@@ -9,7 +9,7 @@ use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::write_public_keys;
 use mqbridge::mqqb::wire::Guid;
 use test_support::machine::Machine;
-use testkit::left_out;
+use testkit::skip;
 
 use super::ber::entry;
 use super::bridge::Site;
@@ -69,7 +69,7 @@ async fn what_is_sent_finds_its_machine_and_the_key_in_the_domain() {
     // A bridge of this machine's may listen on all addresses.
     if let Err(why) = TcpListener::bind(machine.address) {
         assert_eq!(why.kind(), ErrorKind::AddrInUse, "{why}");
-        return left_out(&format!("{}: {why}", machine.address));
+        return skip("port-1801", &format!("{}: {why}", machine.address));
     }
     machine.switch_on().await;
     let server = FakeServer::new(but(win02(machine.guid)));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use testkit::{PrivateBroker, PrivateCluster, Release, left_out};
+use testkit::{PrivateBroker, PrivateCluster, Release, require};
 
 use super::host::{Host, program};
 use super::run::Run;
@@ -38,9 +38,7 @@ enum Fault {
 /// One test, because a cluster takes long to start.
 #[test]
 fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
-    if let Err(why) = Release::Newest.install_if_missing() {
-        return left_out(&why);
-    }
+    let Some(()) = require("rabbitmq-4", Release::Newest.install_if_missing()) else { return };
     let cluster = PrivateCluster::running().unwrap();
     if includes("to-amqp") {
         to_amqp(&cluster);

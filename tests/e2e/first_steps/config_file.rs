@@ -28,7 +28,7 @@ fn the_flag_comes_before_the_variable_and_that_before_the_current_folder() {
     assert!(!run(&["version"], "missing.toml").1.contains("MQBRIDGE_CONFIG"));
 
     if !matches!(Path::new("/etc/mqbridge/mqbridge.toml").try_exists(), Ok(false)) {
-        return testkit::left_out(&"./mqbridge.toml as the default: this machine has /etc/mqbridge");
+        return testkit::skip("no-system-config", &"/etc/mqbridge/mqbridge.toml takes precedence over ./mqbridge.toml");
     }
     assert!(run(&["check"], "").1.contains("queue manager of-mqbridge"));
     fs::remove_file(folder.path().join("mqbridge.toml")).unwrap();

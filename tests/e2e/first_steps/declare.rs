@@ -118,10 +118,8 @@ fn routes_create_what_is_missing_and_again_when_it_is_lost() {
 
 #[test]
 fn the_same_holds_on_rabbitmq_4() {
-    match Release::Newest.install_if_missing() {
-        Ok(()) => creates_and_repairs(Release::Newest),
-        Err(why) => testkit::left_out(&why),
-    }
+    let Some(()) = testkit::require("rabbitmq-4", Release::Newest.install_if_missing()) else { return };
+    creates_and_repairs(Release::Newest);
 }
 
 #[test]

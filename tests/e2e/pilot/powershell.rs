@@ -28,7 +28,7 @@ pub(super) fn error(code: &str) -> (Value, Bytes) {
 impl PowerShell {
     /// `None` where it can't be installed.
     pub(super) fn new() -> Option<Self> {
-        let program = testkit::powershell().inspect_err(|why| testkit::left_out(why)).ok()?;
+        let program = testkit::require("powershell", testkit::powershell())?;
         Some(Self { program, folder: tempfile::tempdir().unwrap() })
     }
 

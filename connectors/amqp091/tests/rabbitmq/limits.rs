@@ -97,11 +97,11 @@ async fn routes_within_the_limit_of_a_user_go_on_and_the_others_say_why_they_wai
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
 
-/// RabbitMQ has it since 3.13.
+/// RabbitMQ has this limit since 3.13, so `cargo xtask test` runs this test only on RabbitMQ 4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_within_the_limit_of_a_node_go_on_and_the_others_say_why_they_wait() {
     if Release::of_this_run() == Release::Packaged {
-        return;
+        return testkit::skip("rabbitmq-4", &format!("set {}=newest", Release::VARIABLE));
     }
     let fragile = Fragile::turn().await;
     let limit = async |most: &str| {

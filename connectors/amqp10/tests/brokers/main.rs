@@ -1,4 +1,4 @@
-//! The connector against RabbitMQ and Qpid Proton. `cargo xtask test` leaves modules out by their names.
+//! The connector against RabbitMQ and Qpid Proton. `cargo xtask test` skips the module of a missing broker by its name.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::step::{Failure, missing};
+use crate::command::{TaskError, spawn_error};
 
 /// What `cargo xtask test` needs beside an empty target directory, in KiB: 2.5 GiB that it leaves there, and half of one for
 /// what tests and linkers write meanwhile.
@@ -10,8 +10,8 @@ const WHOLE_BUILD: u64 = 3 << 20;
 const FOR_NEXT_BUILD: u64 = 3 << 20;
 
 /// A linker that runs out of room says so late, and not what it would have needed.
-pub(crate) fn for_whole_build() -> Result<(), Failure> {
-    let this = std::env::current_exe().map_err(|source| Failure::File { path: "xtask".into(), source })?;
+pub(crate) fn check() -> Result<(), TaskError> {
+    let this = std::env::current_exe().map_err(|source| TaskError::File { path: "xtask".into(), source })?;
     // target/debug, wherever that is.
     let Some(place) = this.parent() else { return Ok(()) };
     // What has been built needn't be built again.
@@ -21,7 +21,7 @@ pub(crate) fn for_whole_build() -> Result<(), Failure> {
     let whole = WHOLE_BUILD + if is_incremental { FOR_NEXT_BUILD } else { 0 };
     match shortage(whole, built, free) {
         None => Ok(()),
-        Some(needed) => Err(Failure::Because(format!(
+        Some(needed) => Err(TaskError::Other(format!(
             "the build needs about {} GiB more, {} has {} GiB; make room there, or set CARGO_TARGET_DIR to a place that has it",
             gibibytes(needed),
             place.display(),
@@ -37,12 +37,12 @@ fn shortage(whole: u64, built: u64, free: u64) -> Option<u64> {
 }
 
 /// One column of the last line that a command prints.
-fn number(command: &mut Command, column: usize, place: &Path) -> Result<u64, Failure> {
-    let output = command.output().map_err(|source| missing(command, source))?;
+fn number(command: &mut Command, column: usize, place: &Path) -> Result<u64, TaskError> {
+    let output = command.output().map_err(|source| spawn_error(command, source))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let word = text.lines().next_back().and_then(|line| line.split_whitespace().nth(column));
     word.and_then(|word| word.parse().ok()).ok_or_else(|| {
-        Failure::Because(format!(
+        TaskError::Other(format!(
             "{} can't say how much room there is in {}",
             command.get_program().display(),
             place.display()

@@ -1,26 +1,35 @@
+//! Helpers that all tasks share: paths, running commands, and the error type.
+
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// What went wrong in a chore.
+/// Why a task failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
-    /// A command failed; it has said why.
-    #[error("this failed: {shown}")]
-    Command { shown: String, code: Option<i32> },
-    /// A command could not be started.
-    #[error("cannot run {program}: {source}{remedy}")]
-    Missing { program: String, source: std::io::Error, remedy: String },
-    /// The broker.
+pub(crate) enum TaskError {
+    /// A command exited with an error, and has printed its own output.
+    #[error("`{line}` failed")]
+    Command { line: String, code: Option<i32> },
+    #[error("cannot run {program}: {source}")]
+    Spawn { program: String, source: std::io::Error },
     #[error(transparent)]
     Testkit(#[from] testkit::TestkitError),
-    /// A file.
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },
-    /// Something else.
+    /// The report lists the failures, and its counts must stay the last line of the output.
+    #[error("tests or checks failed")]
+    AlreadyReported,
     #[error("{0}")]
-    Because(String),
+    Other(String),
+}
+
+pub(crate) fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> TaskError {
+    move |source| TaskError::File { path: path.to_owned(), source }
+}
+
+pub(crate) fn read(path: &Path) -> Result<String, TaskError> {
+    std::fs::read_to_string(path).map_err(file_error(path))
 }
 
 /// The project's root.
@@ -44,7 +53,7 @@ pub(crate) fn headline(what: &str) {
 }
 
 /// Runs cargo in the root.
-pub(crate) fn cargo(arguments: &[&str]) -> Result<(), Failure> {
+pub(crate) fn cargo(arguments: &[&str]) -> Result<(), TaskError> {
     run(&mut cargo_command(arguments))
 }
 
@@ -62,14 +71,14 @@ pub(crate) fn cargo_command(arguments: &[&str]) -> Command {
 }
 
 /// Runs a command in the root, showing its output.
-pub(crate) fn run(command: &mut Command) -> Result<(), Failure> {
-    let shown = shown(command);
+pub(crate) fn run(command: &mut Command) -> Result<(), TaskError> {
+    let line = command_line(command);
     let started = clock();
-    println!("$ {shown}");
+    println!("$ {line}");
     let status =
-        command.current_dir(root()).stdin(Stdio::null()).status().map_err(|source| missing(command, source))?;
+        command.current_dir(root()).stdin(Stdio::null()).status().map_err(|source| spawn_error(command, source))?;
     println!("  ({:.1} s)", started.elapsed().as_secs_f64());
-    if status.success() { Ok(()) } else { Err(Failure::Command { shown, code: status.code() }) }
+    if status.success() { Ok(()) } else { Err(TaskError::Command { line, code: status.code() }) }
 }
 
 /// Whether a command can be run at all and succeeds; its output is not shown.
@@ -78,13 +87,13 @@ pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-pub(crate) fn missing(command: &Command, source: std::io::Error) -> Failure {
+pub(crate) fn spawn_error(command: &Command, source: std::io::Error) -> TaskError {
     let program = command.get_program().to_string_lossy().into_owned();
-    Failure::Missing { program, source, remedy: String::new() }
+    TaskError::Spawn { program, source }
 }
 
 /// A command as one would type it.
-pub(crate) fn shown(command: &Command) -> String {
+pub(crate) fn command_line(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(OsStr::to_string_lossy).map(|word| quoted(&word)).collect::<Vec<_>>().join(" ")
 }
@@ -102,4 +111,9 @@ fn quoted(word: &str) -> String {
 #[expect(clippy::disallowed_methods, reason = "chores run in real time")]
 pub(crate) fn clock() -> Instant {
     Instant::now()
+}
+
+/// Waits for a thread, and passes its panic on.
+pub(crate) fn joined<T>(thread: std::thread::ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -1,0 +1,60 @@
+//! The checks that run beside the tests: Clippy, rustdoc, the GitHub workflows and the build for Windows.
+
+use std::process::{Command, Stdio};
+
+use super::output;
+use crate::command::{TaskError, cargo_command, clock, command_line, root, spawn_error};
+use crate::report::Report;
+
+const WINDOWS: &str = "x86_64-pc-windows-msvc";
+
+pub(super) fn run() -> Report {
+    let mut report = Report::default();
+    let clippy =
+        cargo_command(&["clippy", "--workspace", "--all-targets", "--keep-going", "--quiet", "--", "-Dwarnings"]);
+    check(&mut report, "clippy", &clippy);
+    let mut rustdoc = cargo_command(&["doc", "--workspace", "--no-deps", "--quiet"]);
+    check(&mut report, "rustdoc", rustdoc.env("RUSTDOCFLAGS", "-D warnings"));
+    let name = "documentation tests";
+    match run_at_low_priority(name, &cargo_command(&["test", "--workspace", "--doc", "--quiet"])) {
+        Ok(text) => report.merge(output::parse_documentation_tests(&text)),
+        Err(error) => report.check(name, Err(error)),
+    }
+    if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
+        let workflows = [".github/workflows/test.yml", ".github/workflows/windows.yml"];
+        check(&mut report, "workflows", Command::new(program).args(workflows));
+    }
+    if let Some(sysroot) = report.require("msmq for Windows", "rust-std-windows", testkit::windows_sysroot()) {
+        let mut build = cargo_command(&["check", "--quiet", "--package", "msmq", "--lib", "--examples"]);
+        // With --target, cargo does not apply these flags to build scripts and macros.
+        build.args(["--target", WINDOWS]).env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
+        check(&mut report, "msmq for Windows", &build);
+    }
+    report
+}
+
+fn check(report: &mut Report, name: &str, command: &Command) {
+    report.check(name, run_at_low_priority(name, command).map(drop));
+}
+
+/// Runs a command under `nice`, so that it does not delay the tests. Returns its output, and prints it on failure.
+fn run_at_low_priority(name: &str, command: &Command) -> Result<String, TaskError> {
+    let mut nice = Command::new("nice");
+    nice.arg(command.get_program()).args(command.get_args()).current_dir(root()).stdin(Stdio::null());
+    for (variable, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(variable, value),
+            None => nice.env_remove(variable),
+        };
+    }
+    let started = clock();
+    let output = nice.output().map_err(|source| spawn_error(&nice, source))?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let seconds = started.elapsed().as_secs_f64();
+    if output.status.success() {
+        println!("{name:<24} passed ({seconds:.0} s)");
+        return Ok(text);
+    }
+    println!("\n{text}\n{name:<24} failed ({seconds:.0} s)");
+    Err(TaskError::Command { line: command_line(command), code: output.status.code() })
+}

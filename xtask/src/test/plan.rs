@@ -1,0 +1,106 @@
+//! Divides the test binaries into jobs, and orders the jobs.
+
+use super::build::TestBinary;
+
+/// The test binaries that need RabbitMQ, Qpid Proton or Samba.
+pub(super) const NEED_SERVERS: [&str; 5] = ["e2e", "rabbitmq", "brokers", "directory", "private_broker"];
+
+/// The slowest binaries start first, so that the run does not end with one of them running alone.
+const SLOWEST: [&str; 7] = ["rabbitmq", "e2e", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
+
+/// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
+const BROKER_FAULTS: [&str; 8] =
+    ["chaos::", "full_disk::", "prefetch::", "relay::", "replies::", "round_trip::", "standstill::", "storm::"];
+
+/// One run of a test binary.
+pub(super) struct Job<'a> {
+    pub(super) binary: &'a TestBinary,
+    pub(super) name: String,
+    /// Only tests whose names contain one of these run. If it is empty, all run.
+    pub(super) only: &'static [&'static str],
+    /// Tests whose names contain one of these do not run in this job.
+    pub(super) except: Vec<&'static str>,
+    /// Whether the shared broker is RabbitMQ 4 with quorum queues, instead of the packaged RabbitMQ 3.
+    pub(super) on_rabbitmq4: bool,
+}
+
+pub(super) fn full(binaries: &[TestBinary]) -> Vec<Job<'_>> {
+    let mut jobs: Vec<_> = binaries.iter().flat_map(jobs_of).collect();
+    jobs.sort_by_key(|job| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len()));
+    jobs
+}
+
+pub(super) fn quick(binaries: &[TestBinary]) -> Vec<Job<'_>> {
+    let mut jobs = full(binaries);
+    jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
+    for job in &mut jobs {
+        job.except.push("simulation::");
+    }
+    jobs
+}
+
+fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
+    let job = |suffix: &str, only: &'static [&'static str], except: &'static [&'static str]| Job {
+        binary,
+        name: format!("{}{suffix}", binary.name),
+        only,
+        except: except.to_vec(),
+        on_rabbitmq4: false,
+    };
+    match binary.name.as_str() {
+        "rabbitmq" => vec![
+            Job { on_rabbitmq4: true, ..job("-on-4", &[], &[]) },
+            // RabbitMQ 3.10 has no channel limit for a node.
+            job("", &[], &["limit_of_a_node"]),
+        ],
+        "e2e" => vec![
+            job("", &[], &BROKER_FAULTS),
+            job("-faults", &BROKER_FAULTS, &[]),
+            // The cluster consists of RabbitMQ 4 nodes in every run.
+            Job { on_rabbitmq4: true, ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster"]) },
+        ],
+        "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
+        _ => vec![job("", &[], &[])],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::command::root;
+
+    fn binaries(names: &[&str]) -> Vec<TestBinary> {
+        let binary = |name: &&str| TestBinary { name: (*name).to_owned(), path: PathBuf::new(), directory: root() };
+        names.iter().map(binary).collect()
+    }
+
+    #[test]
+    fn the_modules_that_run_on_rabbitmq_4_exist() {
+        for name in BROKER_FAULTS {
+            let file = root().join("tests/e2e").join(name.trim_end_matches("::")).with_extension("rs");
+            assert!(file.is_file(), "{}", file.display());
+        }
+    }
+
+    #[test]
+    fn every_test_is_in_a_job() {
+        let binaries = binaries(&["new_binary", "bridge", "e2e", "rabbitmq"]);
+        let jobs = full(&binaries);
+        for binary in &binaries {
+            let own: Vec<_> = jobs.iter().filter(|job| job.binary.name == binary.name).collect();
+            for test in own.iter().flat_map(|job| &job.except).chain(&["any_other"]) {
+                let matches = |filters: &[&str]| filters.iter().any(|filter| test.contains(filter));
+                let runs = |job: &&Job<'_>| (job.only.is_empty() || matches(job.only)) && !matches(&job.except);
+                assert!(own.iter().any(runs), "{}: {test}", binary.name);
+            }
+        }
+    }
+
+    #[test]
+    fn a_quick_run_starts_no_server_and_includes_new_binaries() {
+        let binaries = binaries(&["new_binary", "e2e", "store"]);
+        assert_eq!(quick(&binaries).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(), ["store", "new_binary"]);
+    }
+}
