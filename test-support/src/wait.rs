@@ -29,3 +29,11 @@ pub async fn pass(time: Duration) {
     tokio::time::resume();
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
+
+/// Returns the median of several measurements. Unlike a single one, it is not spoiled by a stall of a busy machine; unlike
+/// the minimum, it shows a delay that occurs most of the time.
+pub fn median(measurements: &[Duration]) -> Duration {
+    let mut sorted = measurements.to_vec();
+    sorted.sort_unstable();
+    sorted[sorted.len() / 2]
+}

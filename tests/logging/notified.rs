@@ -4,6 +4,8 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
+use test_support::wait::median;
+
 use super::PATIENCE;
 use super::process::{Site, Systemd, is_renewal};
 
@@ -65,30 +67,26 @@ fn an_abstract_name_is_a_name_too_and_the_line_is_renewed() {
     assert!(began.elapsed() >= Duration::from_secs(9), "not all the time");
 }
 
-/// Twice within the time that systemd waits, as long as the bridge is alive.
 #[test]
-fn the_watchdog_is_told_twice_in_its_time() {
+fn the_watchdog_is_pinged_twice_in_each_timeout_and_again_after_a_pause() {
     let site = Site::new("");
     let (systemd, path) = systemd_at(&site);
     let process = site.start(&[("NOTIFY_SOCKET", &path), ("WATCHDOG_USEC", "8000000")]);
-    systemd.words_until("WATCHDOG=1");
-    // Where this thread or the process was held up meanwhile, the time between two words says nothing.
-    let (mut last, mut took) = (Instant::now(), Vec::new());
-    while took.last().is_none_or(|took| !(Duration::from_secs(3)..Duration::from_secs(8)).contains(took)) {
-        assert!(took.len() < 10, "{took:?}");
+    let time_to_next_ping = || {
+        let started = Instant::now();
         systemd.words_until("WATCHDOG=1");
-        let now = Instant::now();
-        took.push(now - last);
-        last = now;
-    }
-    // One that hangs, says nothing.
+        started.elapsed()
+    };
+    time_to_next_ping();
+    let intervals: [_; 5] = std::array::from_fn(|_| time_to_next_ping());
+    assert!((Duration::from_secs(3)..Duration::from_secs(6)).contains(&median(&intervals)), "{intervals:?}");
+
+    // A paused process, as under a debugger, must not consider itself stuck afterwards.
     process.freeze();
     systemd.rest();
-    systemd.0.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    assert!(systemd.0.recv(&mut [0; 64]).is_err(), "it is stopped");
+    std::thread::sleep(Duration::from_secs(5));
     process.signal("CONT");
-    systemd.0.set_read_timeout(Some(PATIENCE)).unwrap();
-    systemd.words_until("WATCHDOG=1");
+    time_to_next_ping();
 }
 
 #[test]

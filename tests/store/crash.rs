@@ -295,14 +295,26 @@ fn for_each_seed(count: u64, test: impl Fn(u64) + Sync) {
     });
 }
 
+/// Opens a new store on a disk that loses power at operation `dies_at`. Returns `None` if that happens before the store is
+/// complete; such a file never gets its final name, so it need not open again.
+fn create_before_power_loss(dies_at: u64) -> Option<(Arc<Disk>, Store)> {
+    let disk = Disk::dying_at(dies_at);
+    match Store::open_on(disk.clone(), options()) {
+        Ok(store) => Some((disk, store)),
+        Err(error) => {
+            assert!(disk.operations() > dies_at, "the store does not open although the disk works: {error}");
+            None
+        }
+    }
+}
+
 #[test]
 fn after_a_loss_of_power_at_any_point_what_was_acknowledged_is_there() {
+    let checked = AtomicU64::new(0);
     for_each_seed(2000, |seed| {
         let mut random = Random(seed);
         // From when the file is made to after all the work.
-        let disk = Disk::dying_at(random.below(600) as u64);
-        // One that was never whole need not open: a file gets its name only then.
-        let Ok(store) = Store::open_on(disk.clone(), options()) else { return };
+        let Some((disk, store)) = create_before_power_loss(random.below(600) as u64) else { return };
         let known = work(&store, &mut random, 25);
         drop(store);
         for _ in 0..2 {
@@ -311,15 +323,20 @@ fn after_a_loss_of_power_at_any_point_what_was_acknowledged_is_there() {
             known.check(&store, true);
             known.check_what_comes_next(&store);
         }
+        checked.fetch_add(1, Ordering::Relaxed);
     });
+    let checked = checked.into_inner();
+    assert!(
+        (1200..2000).contains(&checked),
+        "most runs, but not all, lose power after the store is created: {checked}"
+    );
 }
 
 #[test]
 fn power_may_go_again_while_the_store_recovers() {
     for_each_seed(300, |seed| {
         let mut random = Random(seed ^ 0xABCD);
-        let disk = Disk::dying_at(200 + random.below(200) as u64);
-        let Ok(store) = Store::open_on(disk.clone(), options()) else { return };
+        let (disk, store) = create_before_power_loss(200 + random.below(200) as u64).expect("created in time");
         let known = work(&store, &mut random, 25);
         drop(store);
         let mut found = disk.after_power_loss(&mut random);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use mqbridge::identity::Identity;
 use test_support::process::Site;
+use test_support::wait::median;
 
 use super::{done, key, site, state};
 
@@ -61,12 +62,11 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
     assert!(made.key() == key(&state(&site, "qm.pem")).public());
 }
 
-/// It gives them up after ten seconds. Who stops before has not waited for that; one of three is enough, for the machine may
-/// stand still meanwhile.
+/// A reload waits up to ten seconds for a locked file. A shutdown must not wait for that.
 #[test]
 fn the_end_is_heard_while_files_are_waited_for() {
     let site = with_directory();
-    let stops_before = || {
+    let time_to_stop = || {
         let bridge = site.start();
         let busy = locked(&site);
         let began = Instant::now();
@@ -75,9 +75,10 @@ fn the_end_is_heard_while_files_are_waited_for() {
         assert!(bridge.stop().success());
         let took = began.elapsed();
         busy.unlock().unwrap();
-        took < Duration::from_secs(10)
+        took
     };
-    assert!((0..3).any(|_| stops_before()), "it waits for the files first");
+    let times: [_; 5] = std::array::from_fn(|_| time_to_stop());
+    assert!(median(&times) < Duration::from_secs(5), "the shutdown waits for the reload: {times:?}");
 }
 
 #[test]

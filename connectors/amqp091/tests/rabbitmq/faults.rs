@@ -232,18 +232,11 @@ async fn the_first_address_that_answers_is_taken() {
     let peer = Peer::shared().await;
     let nobody = testkit::Proxy::refusing(peer.port()).unwrap();
     let (dead, alive) = (nobody.uri(), peer.uri());
-    // A pause between addresses would be there each time; a machine that stands still does so now and then.
-    let end = Instant::now() + PATIENCE;
-    let (connector, mut outlet) = loop {
-        let connector = connector(&[&dead, alive, &dead]);
-        let started = Instant::now();
-        let outlet = open(&connector, "several").await;
-        if started.elapsed() < Duration::from_secs(2) {
-            break (connector, outlet);
-        }
-        assert!(Instant::now() < end, "no pause between addresses");
-        connector.close().await;
-    };
+    // With this many addresses, even the shortest backoff between them (50 ms) would exceed the limit.
+    let addresses = [vec![dead.as_str(); 600], vec![alive, &dead]].concat();
+    let connector = connector(&addresses);
+    let opening = timeout(Duration::from_secs(30), open(&connector, "several"));
+    let mut outlet = opening.await.expect("there is no delay between addresses");
     let status = await_status(&connector, is_up).await;
     assert_eq!(status, Status::Up { peer: format!("amqp://127.0.0.1:{}/%2f", peer.port()) });
     assert!(deliver_one(&mut *outlet, numbered(&peer.queue(&[]).await, 0)).await.is_ok());

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::conformance::{Arrived, ArrivedValue, numbered, numbers};
-use connector_api::{Address, Body, Connector, DeliveryError, Headers, Message, Outlet, Status, Value};
+use connector_api::{Address, Body, Connector, DeliveryError, Headers, Message, Status, Value};
 use lapin::options::{ExchangeDeleteOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
+use test_support::wait::median;
 use testkit::PrivateBroker;
 use tokio::time::{Instant, timeout};
 
@@ -69,30 +70,48 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
         assert_eq!(deliver_one(&mut *other, numbered(&queue, opened)).await, Ok(()), "the other route goes on");
     }
     assert!((2..9).contains(&opened), "opened {opened} times");
-    // The next one would have had to wait at least so long.
-    let skipped = Duration::from_millis(100) * 2_u32.pow(u32::try_from(opened - 1).unwrap()) / 2;
     assert!(matches!(*connector.status().borrow(), Status::Up { .. }), "the connection stays");
 
     peer.exchange(&missing.exchange, &queue).await;
-    connector.begin("failing");
-    let mut outlet = open_sooner(&connector, "failing", skipped, "a route that begins anew opens at once").await;
+    let mut outlet = open(&connector, "failing").await;
     assert!(deliver_one(&mut *outlet, numbered(&missing, 7)).await.is_ok());
-    open_sooner(&connector, "failing", skipped, "a route that works opens at once").await;
     connector.close().await;
 }
 
-/// An outlet that opens before a pause would be over. Whoever has to pause has to do so each time; a machine that stands still
-/// does so now and then.
-async fn open_sooner(connector: &dyn Connector, route: &str, pause: Duration, what: &str) -> Box<dyn Outlet> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let started = Instant::now();
-        let outlet = open(connector, route).await;
-        if started.elapsed() < pause {
-            return outlet;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backoff_of_a_route_ends_when_it_restarts_or_gets_a_confirm() {
+    /// The shortest delay once the backoff has reached its maximum of 10 s, which has a jitter of 50 %.
+    const BACKOFF: Duration = Duration::from_secs(5);
+    let peer = Peer::shared().await;
+    let queue = peer.queue(&[]).await;
+    let missing = Address { exchange: fresh_name(), routing_key: "key".to_owned() };
+    let connector = connector(&[peer.uri()]);
+    for restarts in [true, false] {
+        let mut times = Vec::new();
+        for _ in 0..3 {
+            let route = fresh_name();
+            // Outlets that are opened first and fail afterwards raise the backoff without waiting for it.
+            let mut outlets = Vec::new();
+            for _ in 0..12 {
+                outlets.push(open(&connector, &route).await);
+            }
+            let mut healthy = outlets.remove(0);
+            for outlet in &mut outlets {
+                assert!(deliver_one(&mut **outlet, numbered(&missing, 0)).await.is_err());
+            }
+            assert!(timeout(Duration::from_millis(500), open(&connector, &route)).await.is_err(), "no backoff");
+            if restarts {
+                connector.begin(&route);
+            } else {
+                assert_eq!(deliver_one(&mut *healthy, numbered(&queue, 0)).await, Ok(()));
+            }
+            let started = Instant::now();
+            open(&connector, &route).await;
+            times.push(started.elapsed());
         }
-        assert!(Instant::now() < deadline, "{what}, and not after {pause:?} each time");
+        assert!(median(&times) < BACKOFF, "restarts: {restarts}; {times:?}");
     }
+    connector.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
