@@ -13,35 +13,34 @@ use crate::process::{Watchdog, run, signal};
 use crate::scratch::private_dir;
 use crate::{Certificates, PortBlock, Release, ScratchDir, TestkitError};
 
-/// In the first of a release's directories.
+/// The start script, in the first of the release's program directories.
 const SERVER: &str = "rabbitmq-server";
-/// What a failure is of.
+/// The server's name in error messages.
 const NAME: &str = "the RabbitMQ node";
 
-/// A node starts in about five seconds on an idle machine; builds and other nodes that start may be running beside it.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// A node starts in about five seconds on an idle machine, but much more slowly beside builds and other nodes.
+const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(50);
-/// Erlang gives up a handshake between two nodes, of which `rabbitmqctl` is one, after seven seconds, and allows no more
-/// than this.
-const PATIENT: &str = "-kernel net_setuptime 120";
-/// Idle schedulers of `rabbitmqctl` would spin, and take the processors from the tests.
-const FRUGAL: &str = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none";
+/// Raises Erlang's handshake timeout between nodes, which include `rabbitmqctl`, from seven seconds to the maximum.
+const LONG_HANDSHAKE: &str = "-kernel net_setuptime 120";
+/// Keeps the idle schedulers of `rabbitmqctl` from spinning, which would take CPU time from the tests.
+const NO_BUSY_WAIT: &str = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none";
 
-/// Linux counts process times in hundredths of a second towards programs, whatever the kernel's own tick.
+/// `/proc` reports process times in hundredths of a second, whatever the kernel's own tick rate is.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// How a node is set up.
+/// The options of a RabbitMQ node.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerOptions {
     /// Plugins to enable, such as `rabbitmq_management` and `rabbitmq_shovel`; none by default.
     pub plugins: Vec<&'static str>,
-    /// Whether it also listens with TLS.
+    /// Whether the node also has a TLS listener.
     pub tls: Tls,
-    /// Which RabbitMQ it is; [`Release::of_this_run`] when not set.
+    /// The RabbitMQ version; [`Release::of_this_run`] if not set.
     pub release: Option<Release>,
 }
 
-/// TLS of a node. Its certificates are made with it.
+/// The TLS mode of a node. Its certificates are generated when the node is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tls {
     /// No TLS listener.
@@ -49,8 +48,8 @@ pub enum Tls {
     Off,
     /// A TLS listener that asks for no client certificate.
     Plain,
-    /// A TLS listener that insists on a client certificate and takes its common name, `guest`, as the user (SASL
-    /// mechanism EXTERNAL).
+    /// A TLS listener that requires a client certificate and uses its common name, `guest`, as the user (SASL mechanism
+    /// EXTERNAL).
     Mutual,
 }
 
@@ -61,33 +60,33 @@ pub(crate) mod port {
     pub(super) const MANAGEMENT: u16 = 2;
     pub(super) const DISTRIBUTION: u16 = 3;
     pub(crate) const EPMD: u16 = 4;
-    /// The first of those from which `rabbitmqctl` takes its own.
+    /// The first port of the range that `rabbitmqctl` uses.
     pub(super) const CONTROL: u16 = 5;
 }
 
-/// A RabbitMQ node of one's own, with its own Erlang port mapper, user `guest`/`guest`, on loopback only.
+/// A private RabbitMQ node on loopback, with its own Erlang port mapper and the user `guest`/`guest`.
 ///
-/// Dropping it stops it by SIGKILL and removes its directory; so does the end of this process in any way. The methods
-/// block: a start takes about five seconds.
+/// It is killed and its directory is removed when it is dropped, or when this process ends for any reason. The methods
+/// block; a start takes about five seconds.
 #[derive(Debug)]
 pub struct PrivateBroker {
-    // Fields are dropped in this order: processes, then what they use.
+    // Fields are dropped in order: the processes must stop before their ports and files are released.
     node: Mutex<Node>,
     ports: PortBlock,
     peers: Peers,
     certificates: Option<Certificates>,
     scratch: ScratchDir,
-    /// Its scripts are in the first one, and all are in its search path.
+    /// Directories for the node's `PATH`. The first one has the RabbitMQ scripts.
     programs: Vec<PathBuf>,
 }
 
 impl PrivateBroker {
-    /// Installs the RabbitMQ of this run when it is missing and this process may do so.
+    /// Installs this run's RabbitMQ version if it is missing and this process may do so.
     pub fn install_if_missing() -> Result<(), TestkitError> {
         Release::of_this_run().install_if_missing()
     }
 
-    /// A node without plugins and without TLS, started.
+    /// Starts a node without plugins and without TLS.
     pub fn running() -> Result<Self, TestkitError> {
         let broker = Self::new(BrokerOptions::default())?;
         broker.start()?;
@@ -131,23 +130,23 @@ impl PrivateBroker {
         Ok(Self { node, ports, peers: peers.clone(), certificates, scratch, programs })
     }
 
-    /// Starts the node and waits until it serves. Does nothing when it runs already.
+    /// Starts the node and waits until it accepts connections. Does nothing if it is already running.
     pub fn start(&self) -> Result<(), TestkitError> {
         let mut node = self.node();
         if node.beam.is_some() {
             return Ok(());
         }
         self.start_port_mapper(&mut node)?;
-        self.set_old_logs_aside()?;
+        self.rename_old_logs()?;
         let console = self.file("log/console.out")?;
         let mut server = Command::new(self.script(SERVER));
         self.environment(&mut server);
-        // With input allowed the script gives way to the Erlang machine (exec), so that its process is the node's.
+        // With input allowed, the script `exec`s the Erlang VM, so the child process is the node itself.
         server
             .env("RABBITMQ_ALLOW_INPUT", "1")
             .env(
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-                format!("-noinput -start_epmd false -kernel inet_dist_use_interface {{127,0,0,1}} {PATIENT}"),
+                format!("-noinput -start_epmd false -kernel inet_dist_use_interface {{127,0,0,1}} {LONG_HANDSHAKE}"),
             )
             .stdout(duplicate(&console)?)
             .stderr(console);
@@ -159,12 +158,12 @@ impl PrivateBroker {
         waited
     }
 
-    /// Starts its port mapper, which the other nodes of a cluster need as well.
+    /// Starts the node's port mapper, which the other nodes of a cluster also use.
     pub(crate) fn map_ports(&self) -> Result<(), TestkitError> {
         self.start_port_mapper(&mut self.node())
     }
 
-    /// Stops the node at once (SIGKILL), as a crash does. What it had on disk stays for [`start`](Self::start).
+    /// Kills the node with SIGKILL to simulate a crash. Its data is kept for the next [`start`](Self::start).
     pub fn kill(&self) -> Result<(), TestkitError> {
         self.node().kill_beam()
     }
@@ -180,7 +179,7 @@ impl PrivateBroker {
         signal("STOP", self.pid()?)
     }
 
-    /// Lets a frozen node go on (SIGCONT).
+    /// Resumes a paused node (SIGCONT).
     pub fn resume(&self) -> Result<(), TestkitError> {
         signal("CONT", self.pid()?)
     }
@@ -192,7 +191,7 @@ impl PrivateBroker {
         run(command.arg("-q").args(arguments))
     }
 
-    /// The processor time, in user and system mode, that the node has used since it started.
+    /// Returns the user and system CPU time that the node has used since it started.
     pub fn cpu_time(&self) -> Result<Duration, TestkitError> {
         let path = PathBuf::from(format!("/proc/{}/stat", self.pid()?));
         let stat = fs::read_to_string(&path).map_err(TestkitError::file("reading", &path))?;
@@ -203,12 +202,12 @@ impl PrivateBroker {
         Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
     }
 
-    /// Where it serves AMQP, with credentials.
+    /// Returns the AMQP URI, with credentials.
     pub fn uri(&self) -> String {
         format!("amqp://guest:guest@127.0.0.1:{}/%2f", self.port())
     }
 
-    /// Where it serves AMQP over TLS, with credentials.
+    /// Returns the URI for AMQP over TLS, with credentials.
     pub fn tls_uri(&self) -> String {
         format!("amqps://guest:guest@localhost:{}/%2f", self.tls_port())
     }
@@ -228,18 +227,18 @@ impl PrivateBroker {
         self.ports.port(port::MANAGEMENT)
     }
 
-    /// The certificates that belong to its TLS listener.
+    /// Returns the certificates of the TLS listener, if there is one.
     pub fn certificates(&self) -> Option<&Certificates> {
         self.certificates.as_ref()
     }
 
-    /// Its directory: `log/`, `rabbitmq.conf`, `mnesia/`.
+    /// Returns the node's directory, which has `log/`, `rabbitmq.conf` and `mnesia/`.
     pub fn directory(&self) -> &Path {
         self.scratch.path()
     }
 
     fn node(&self) -> MutexGuard<'_, Node> {
-        // A test that panicked while holding it left the processes as they were: they can still be stopped.
+        // Ignore poisoning: after a test has panicked, the processes must still be stopped.
         self.node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -256,7 +255,7 @@ impl PrivateBroker {
         let control = self.ports.port(port::CONTROL);
         let rest = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(self.programs.iter().cloned().chain(std::env::split_paths(&rest)));
-        // Nothing of the caller's environment may lead the node to other files or nodes.
+        // Clear the environment, so that no variable points the node to other files or nodes.
         command
             .env_clear()
             .env("PATH", path.unwrap_or(rest))
@@ -276,7 +275,7 @@ impl PrivateBroker {
             .env("RABBITMQ_DIST_PORT", self.ports.port(port::DISTRIBUTION).to_string())
             .env("RABBITMQ_CTL_DIST_PORT_MIN", control.to_string())
             .env("RABBITMQ_CTL_DIST_PORT_MAX", self.ports.port(PortBlock::SIZE - 1).to_string())
-            .env("RABBITMQ_CTL_ERL_ARGS", format!("{PATIENT} {FRUGAL}"))
+            .env("RABBITMQ_CTL_ERL_ARGS", format!("{LONG_HANDSHAKE} {NO_BUSY_WAIT}"))
             .env("ERL_EPMD_PORT", self.peers.port_mapper.to_string())
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")
             .current_dir(home)
@@ -306,8 +305,8 @@ impl PrivateBroker {
             }
             let ended = beam.try_wait().map_err(TestkitError::running(SERVER))?;
             let reason = match ended {
-                Some(status) => format!("it ended with {status}"),
-                None if started.elapsed() > PATIENCE => "it is still starting".to_owned(),
+                Some(status) => format!("it exited with {status}"),
+                None if started.elapsed() > TIMEOUT => "it is still starting".to_owned(),
                 None => {
                     thread::sleep(POLL);
                     continue;
@@ -320,7 +319,7 @@ impl PrivateBroker {
         }
     }
 
-    /// What the node has logged since its last start.
+    /// Returns what the node has logged since its last start.
     fn log(&self) -> String {
         self.logs().iter().filter_map(|path| fs::read_to_string(path).ok()).collect()
     }
@@ -335,8 +334,8 @@ impl PrivateBroker {
         logs
     }
 
-    /// So that a restarted node is not taken for ready by what it logged before.
-    fn set_old_logs_aside(&self) -> Result<(), TestkitError> {
+    /// Renames the old logs, so that their startup message is not mistaken for that of the restarted node.
+    fn rename_old_logs(&self) -> Result<(), TestkitError> {
         for path in self.logs() {
             fs::rename(&path, path.with_extension("log.old")).map_err(TestkitError::file("renaming", &path))?;
         }
@@ -360,7 +359,7 @@ struct Node {
 impl Node {
     fn spawn(&mut self, command: &mut Command) -> Result<Child, TestkitError> {
         let program = command.get_program().to_string_lossy().into_owned();
-        // A process group of its own: Ctrl-C at the terminal is for the test, not for the node.
+        // In its own process group, the node does not receive the terminal's Ctrl-C.
         let child = command.process_group(0).spawn().map_err(TestkitError::running(&program))?;
         self.watchdog.add(&child)?;
         Ok(child)
@@ -371,7 +370,7 @@ impl Node {
     }
 
     fn end(&mut self, mut process: Child) -> Result<(), TestkitError> {
-        // An error means that it has ended by itself.
+        // An error means that the process has already exited.
         let _ = process.kill();
         process.wait().map_err(TestkitError::running("the node"))?;
         self.watchdog.forget(process.id())
@@ -381,7 +380,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         for process in [self.beam.take(), self.port_mapper.take()].into_iter().flatten() {
-            // The watchdog does it when this does not.
+            // If this fails, the watchdog kills the process.
             let _ = self.end(process);
         }
     }
@@ -431,7 +430,7 @@ fn write(path: &Path, text: &str) -> Result<(), TestkitError> {
     fs::write(path, text).map_err(TestkitError::file("writing", path))
 }
 
-/// The node and `rabbitmqctl` trust whoever knows this; Erlang insists that nobody else can read it.
+/// Writes the shared secret of the node and `rabbitmqctl`. Erlang requires that only its owner can read the file.
 fn write_cookie(path: &Path, cookie: &str) -> Result<(), TestkitError> {
     OpenOptions::new()
         .write(true)

@@ -13,44 +13,44 @@ use crate::install::Programs;
 use crate::process::Watchdog;
 use crate::{ScratchDir, TestkitError};
 
-/// Not the script in the search path: what is started is what is stopped.
+/// The binary itself, not the wrapper script in `PATH`, so that killing the child process stops the browser.
 const PROGRAM: &str = "/usr/lib/chromium/chromium-headless-shell";
 const PROGRAMS: Programs =
     Programs { programs: &[PROGRAM], packages: &["chromium-headless-shell", "fonts-dejavu-core"], instead: "" };
 
-/// What a failure is of.
+/// The browser's name in error messages.
 const NAME: &str = "Chromium";
-/// It is there within a second; builds may be running beside it.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Chromium answers within a second on an idle machine, but much more slowly beside builds.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A headless Chromium of one's own, with an empty profile and no way to anywhere but loopback, driven by the `DevTools`
+/// A private headless Chromium with an empty profile that can reach only loopback. It is controlled with the `DevTools`
 /// protocol over two pipes.
 ///
-/// Dropping it ends it; so does the end of this process in any way. The methods block.
+/// It is killed when it is dropped, or when this process ends for any reason. The methods block.
 #[derive(Debug)]
 pub struct Browser {
     process: Child,
-    /// Closed, it ends the browser.
+    /// The pipe for `DevTools` commands. Closing it ends the browser.
     orders: Option<ChildStdin>,
     answers: Receiver<Value>,
     next_id: u64,
     events: Vec<Value>,
-    /// Evaluated in each page before its own scripts.
+    /// A script that runs in each page before the page's own scripts.
     first: String,
-    /// The open tab.
+    /// The `DevTools` session id of the open tab.
     tab: Option<String>,
     watchdog: Watchdog,
     _scratch: ScratchDir,
 }
 
-/// How large the window is, and what its user prefers.
+/// The size and colour scheme of the browser window.
 #[derive(Clone, Copy, Debug)]
 pub struct Screen {
-    /// CSS pixels.
+    /// The width in CSS pixels.
     pub width: u32,
-    /// CSS pixels.
+    /// The height in CSS pixels.
     pub height: u32,
-    /// Pixels of the screen for one of CSS.
+    /// Device pixels for each CSS pixel.
     pub scale: f64,
     /// Whether dark colours are preferred.
     pub dark: bool,
@@ -62,7 +62,7 @@ impl Browser {
         PROGRAMS.install_if_missing()
     }
 
-    /// A browser of its own, started.
+    /// Starts a browser.
     pub fn running() -> Result<Self, TestkitError> {
         Self::install_if_missing()?;
         let scratch = ScratchDir::new("browser")?;
@@ -71,7 +71,7 @@ impl Browser {
         watchdog.add(&process)?;
         let (told, answers) = mpsc::channel();
         if let Some(output) = process.stdout.take() {
-            // Ends with the browser, or when nobody listens any more.
+            // The thread ends when the browser exits or the receiver is dropped.
             thread::spawn(move || {
                 for message in BufReader::new(output).split(0).map_while(Result::ok) {
                     if serde_json::from_slice(&message).is_ok_and(|message| told.send(message).is_err()) {
@@ -96,14 +96,14 @@ impl Browser {
         Ok(browser)
     }
 
-    /// The timers of the pages that are opened from now on run so many times as fast as they ask for.
+    /// Speeds up `setTimeout` by this factor in the pages that are opened from now on.
     pub fn hurry(&mut self, times: u32) {
         self.first = format!(
             "{{ const wait = window.setTimeout; window.setTimeout = (then, after) => wait(then, after / {times}); }}"
         );
     }
 
-    /// Opens a page in a new tab, in place of the one before, and waits until it is loaded.
+    /// Closes the current tab, opens the page in a new one, and waits until it has loaded.
     pub fn open(&mut self, url: &str, screen: Screen) -> Result<(), TestkitError> {
         if let Some(session) = self.tab.take() {
             self.ask(Some(&session), "Page.close", &json!({}))?;
@@ -121,7 +121,7 @@ impl Browser {
         self.command("Page.addScriptToEvaluateOnNewDocument", &first)?;
         self.command("Page.setLifecycleEventsEnabled", &json!({ "enabled": true }))?;
         let loader = self.command("Page.navigate", &json!({ "url": url }))?["loaderId"].take();
-        // The empty page that the tab began with tells of its end, too, and on a busy machine only now.
+        // The tab's initial blank page also sends a load event, which can arrive late on a busy machine.
         let is_loaded = |event: &Value| {
             let about = &event["params"];
             event["method"] == "Page.lifecycleEvent" && about["name"] == "load" && about["loaderId"] == loader
@@ -134,7 +134,7 @@ impl Browser {
         Ok(())
     }
 
-    /// Gives the window another size.
+    /// Changes the window's size and colour scheme.
     pub fn resize(&mut self, screen: Screen) -> Result<(), TestkitError> {
         let Screen { width, height, scale, dark } = screen;
         let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": scale, "mobile": width < 700 });
@@ -144,7 +144,7 @@ impl Browser {
         Ok(())
     }
 
-    /// The value of an expression in the page.
+    /// Evaluates a JavaScript expression in the page and returns its value.
     pub fn evaluate(&mut self, expression: &str) -> Result<Value, TestkitError> {
         let question = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let mut answer = self.command("Runtime.evaluate", &question)?;
@@ -154,7 +154,7 @@ impl Browser {
         }
     }
 
-    /// A picture of the page from its top, so many CSS pixels high (PNG).
+    /// Returns a PNG screenshot of the top of the page, of this size in CSS pixels.
     pub fn picture(&mut self, width: u32, height: u32) -> Result<Vec<u8>, TestkitError> {
         let clip = json!({ "x": 0, "y": 0, "width": width, "height": height, "scale": 1 });
         let question = json!({ "format": "png", "clip": clip, "captureBeyondViewport": true });
@@ -163,13 +163,13 @@ impl Browser {
         Base64::decode_vec(data).map_err(|error| failed("Page.captureScreenshot", &json!(error.to_string())))
     }
 
-    /// What the page has asked for since it was opened.
+    /// Returns the URLs that the page has requested since it was opened.
     pub fn requests(&mut self) -> Vec<String> {
         let sent = self.events_of("Network.requestWillBeSent");
         sent.iter().filter_map(|event| event["request"]["url"].as_str()).map(ToOwned::to_owned).collect()
     }
 
-    /// Errors and warnings of the console, and exceptions, since the page was opened.
+    /// Returns the console errors, warnings and exceptions since the page was opened.
     pub fn complaints(&mut self) -> Vec<String> {
         let mut complaints: Vec<String> =
             self.events_of("Runtime.exceptionThrown").iter().map(ToString::to_string).collect();
@@ -185,7 +185,7 @@ impl Browser {
         found.map(|event| event["params"].clone()).collect()
     }
 
-    /// Of the open tab, or of the browser when there is none.
+    /// Sends a command to the open tab, or to the browser if no tab is open.
     fn command(&mut self, method: &str, parameters: &Value) -> Result<Value, TestkitError> {
         let session = self.tab.clone();
         self.ask(session.as_deref(), method, parameters)
@@ -222,7 +222,7 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         drop(self.orders.take());
-        // An error means that it has ended by itself; the watchdog does it when this does not.
+        // Killing fails only if the browser has already exited. If waiting fails, the watchdog kills it.
         let _ = self.process.kill();
         if self.process.wait().is_ok() {
             let _ = self.watchdog.forget(self.process.id());
@@ -231,22 +231,22 @@ impl Drop for Browser {
 }
 
 fn deadline() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
 fn failed(what: &str, why: &Value) -> TestkitError {
     TestkitError::Command { command: what.to_owned(), output: why.to_string() }
 }
 
-/// Chromium reads orders from descriptor 3 and writes answers to descriptor 4; the shell makes those of our two pipes and
-/// then becomes Chromium.
+/// Builds the command that starts Chromium. Chromium reads commands from descriptor 3 and writes replies to descriptor
+/// 4, so a shell redirects our two pipes to those before it `exec`s Chromium.
 fn command(scratch: &Path) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "exec \"$@\" 3<&0 4>&1 </dev/null >/dev/null", "sh", PROGRAM]);
     command.args([
         "--headless",
         "--remote-debugging-pipe",
-        // Its own sandbox needs privileges that a container does not give, and root can't have it.
+        // Chromium's sandbox does not work as root or in most containers.
         "--no-sandbox",
         "--disable-gpu",
         "--disable-quic",
@@ -256,13 +256,13 @@ fn command(scratch: &Path) -> Command {
         "--disable-sync",
         "--disable-breakpad",
         "--hide-scrollbars",
-        // Memory that containers have little of.
+        // `/dev/shm` is small in containers.
         "--disable-dev-shm-usage",
         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ]);
     command.arg(format!("--user-data-dir={}", scratch.join("profile").display()));
     command.env("HOME", scratch).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    // A process group of its own: Ctrl-C at the terminal is for the test.
+    // In its own process group, the browser does not receive the terminal's Ctrl-C.
     command.process_group(0);
     command
 }

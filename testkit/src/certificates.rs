@@ -6,24 +6,24 @@ use crate::TestkitError;
 use crate::process::run;
 use crate::scratch::{private_dir, random};
 
-/// P-256 keys are made in a moment; the files are not encrypted.
+/// P-256 keys are fast to generate. The key files are not encrypted.
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 const VALIDITY: &str = "-days 30";
 
-/// A certificate authority of one's own with a server and a client certificate, made by the `openssl` command.
+/// A private certificate authority with a server and a client certificate, generated with the `openssl` command.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     directory: PathBuf,
 }
 
 impl Certificates {
-    /// Makes all of them in `directory`. The server's certificate names `localhost` and 127.0.0.1, the client's common
-    /// name is `client`.
+    /// Generates the certificates in `directory`. The server certificate is for `localhost` and 127.0.0.1, and the
+    /// client certificate has the common name `client`.
     pub fn make(directory: &Path, client: &str) -> Result<Self, TestkitError> {
         Self::make_for(directory, "DNS:localhost,IP:127.0.0.1", client)
     }
 
-    /// The same with the names of another server, as `openssl` takes them: `DNS:NAME,IP:ADDRESS`.
+    /// Like [`make`](Self::make), with other server names in OpenSSL's syntax: `DNS:NAME,IP:ADDRESS`.
     pub(crate) fn make_for(directory: &Path, server: &str, client: &str) -> Result<Self, TestkitError> {
         private_dir(directory)?;
         let made = Self { directory: directory.to_owned() };
@@ -59,7 +59,7 @@ impl Certificates {
     }
 
     fn authority(&self) -> Result<(), TestkitError> {
-        // Authorities differ in name, as real ones do.
+        // Each authority gets its own name, as real ones have.
         let name = format!("testkit-authority-{:08x}", random());
         self.openssl(&format!(
             "req -x509 {NEW_KEY} -keyout ca.key -out ca.pem {VALIDITY} -subj /CN={name} \

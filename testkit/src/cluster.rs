@@ -3,8 +3,8 @@ use std::thread;
 use crate::broker::port;
 use crate::{BrokerOptions, PortBlock, PrivateBroker, Release, TestkitError};
 
-/// A cluster of the newest RabbitMQ, each node with its own ports and directory. Its nodes can be killed, paused and started
-/// again, as a [`PrivateBroker`] can; a majority goes on without the rest.
+/// A private cluster of the newest RabbitMQ. Each node is a [`PrivateBroker`] that can be killed, paused and restarted
+/// while the majority keeps running.
 #[derive(Debug)]
 pub struct PrivateCluster {
     nodes: Vec<PrivateBroker>,
@@ -12,17 +12,17 @@ pub struct PrivateCluster {
 }
 
 impl PrivateCluster {
-    /// The fewest nodes that can do without one.
+    /// The smallest cluster that survives the loss of one node.
     pub const SIZE: usize = 3;
 
-    /// Starts its nodes, which find each other.
+    /// Starts the nodes, which then form the cluster.
     pub fn running() -> Result<Self, TestkitError> {
         let ports = (0..Self::SIZE).map(|_| PortBlock::claim()).collect::<Result<Vec<_>, _>>()?;
         let peers = Peers::at(&ports)?;
         let options = BrokerOptions { release: Some(Release::Newest), ..BrokerOptions::default() };
         let nodes = ports.into_iter().map(|ports| PrivateBroker::one_of(&peers, ports, options.clone()));
         let cluster = Self { nodes: nodes.collect::<Result<Vec<_>, _>>()?, names: peers.names };
-        // The others need the port mapper of the first one.
+        // All nodes use the first node's port mapper.
         cluster.nodes.iter().take(1).try_for_each(PrivateBroker::map_ports)?;
         thread::scope(|scope| {
             let starting: Vec<_> = cluster.nodes.iter().map(|node| scope.spawn(|| node.start())).collect();
@@ -33,47 +33,47 @@ impl PrivateCluster {
         Ok(cluster)
     }
 
-    /// Its nodes, in the same order always.
+    /// Returns the nodes, always in the same order.
     pub fn nodes(&self) -> &[PrivateBroker] {
         &self.nodes
     }
 
-    /// Cuts a node off from the others, while clients still reach it. It expects a wrong cookie from them, so no firewall is
-    /// needed.
+    /// Partitions a node from the others, while clients can still reach it. The node is made to expect a wrong Erlang
+    /// cookie from them, so no firewall is needed.
     pub fn cut_off(&self, node: usize) -> Result<(), TestkitError> {
         self.for_each_other(node, "erlang:set_cookie(Other, node()), erlang:disconnect_node(Other)")
     }
 
-    /// Lets a node that was cut off talk to the others again.
+    /// Ends the partition that [`cut_off`](Self::cut_off) started.
     pub fn rejoin(&self, node: usize) -> Result<(), TestkitError> {
         self.for_each_other(node, "erlang:set_cookie(Other, erlang:get_cookie()), net_adm:ping(Other)")
     }
 
-    /// Has a node evaluate Erlang expressions for each `Other` node.
+    /// Evaluates Erlang expressions on a node, once with each other node bound to `Other`.
     fn for_each_other(&self, node: usize, expressions: &str) -> Result<(), TestkitError> {
         let code = format!("[begin {expressions} end || Other <- ['{}'] -- [node()]].", self.names.join("', '"));
         self.nodes[node].rabbitmqctl(&["eval", &code]).map(drop)
     }
 }
 
-/// What the nodes of a cluster have in common. A node by itself is a cluster of one.
+/// The settings that the nodes of a cluster share. A single node is a cluster of one.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    /// Whoever knows it is trusted.
+    /// The Erlang cookie: the secret with which the nodes authenticate each other.
     pub(crate) cookie: String,
-    /// The port where one asks for the ports of nodes.
+    /// The port of `epmd`, which maps node names to ports.
     pub(crate) port_mapper: u16,
     pub(crate) names: Vec<String>,
 }
 
 impl Peers {
-    /// A node in each block; the port mapper is in the first one.
+    /// Creates the settings for one node in each port block. The port mapper uses the first block.
     pub(crate) fn at(ports: &[PortBlock]) -> Result<Self, TestkitError> {
         let port_mapper = ports.first().map_or(0, |first| first.port(port::EPMD));
         Ok(Self { cookie: cookie()?, port_mapper, names: ports.iter().map(name).collect() })
     }
 
-    /// How a node finds the others when it starts for the first time.
+    /// Returns the configuration lines with which a node discovers the others at its first start.
     pub(crate) fn configuration(&self) -> Vec<String> {
         if self.names.len() < 2 {
             return Vec::new();
@@ -83,7 +83,7 @@ impl Peers {
     }
 }
 
-/// What Erlang calls the node with these ports.
+/// Returns the Erlang name of the node with these ports.
 pub(crate) fn name(ports: &PortBlock) -> String {
     format!("mqb{}@localhost", ports.port(port::AMQP))
 }

@@ -9,11 +9,12 @@ use crate::install::run_installer;
 use crate::process::is_in_path;
 use crate::scratch::user_root;
 
-/// What conda-forge is asked for, such as `mono=6.12`. Each has a directory of its own, which stays for later runs.
+/// A conda-forge package specification, such as `mono=6.12`. Each package is installed into its own directory, which is
+/// kept for later runs.
 pub(crate) struct CondaPackage(pub(crate) &'static str);
 
 impl CondaPackage {
-    /// Where it is when it is installed. Its programs are in `bin`.
+    /// Returns the installation directory. The programs are in its `bin`.
     pub(crate) fn prefix(&self) -> Result<PathBuf, TestkitError> {
         Ok(user_root()?.join(self.0))
     }
@@ -34,7 +35,8 @@ impl CondaPackage {
     }
 }
 
-/// Has `install` make a directory, unless an earlier run has completed it. One process at a time installs.
+/// Calls `install` to create the directory `prefix`, unless an earlier run has completed it. A lock file lets only one
+/// process install at a time.
 pub(crate) fn install_once(
     prefix: &Path,
     install: impl FnOnce(&Path) -> Result<(), TestkitError>,
@@ -46,7 +48,7 @@ pub(crate) fn install_once(
     if complete.is_file() {
         return Ok(());
     }
-    // What an interrupted installation left.
+    // Remove the remains of an interrupted installation.
     remove(prefix)?;
     install(prefix)?;
     File::create(&complete).map(drop).map_err(TestkitError::file("creating", &complete))

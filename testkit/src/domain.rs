@@ -30,36 +30,36 @@ const PROGRAMS: Programs = Programs {
     instead: "",
 };
 
-/// What a failure is of.
+/// The server's name in error messages.
 const NAME: &str = "the domain controller";
 const REALM: &str = "TEST.LAN";
 const SHORT_NAME: &str = "TEST";
 const HOST: &str = "dc1";
-/// Samba has no setting for them: LDAP, LDAPS, and both of the global catalog.
+/// The ports of LDAP, LDAPS and the global catalog, which Samba does not let us change.
 const PORTS: [u16; 4] = [389, 636, 3268, 3269];
 const LDAPS: u16 = 636;
-/// Where the address is written down for [`Domain::at`].
+/// The file from which [`Domain::at`] reads the controller's address.
 const ADDRESS_FILE: &str = "address";
 
-/// A controller is there half a second after its start; builds may be running beside it.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// A controller starts in half a second on an idle machine, but much more slowly beside builds.
+const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
 
-/// An Active Directory domain of one's own, `test.lan`: Samba's domain controller with LDAP alone, on a loopback address
-/// that nobody else has, for its ports are fixed.
+/// A private Active Directory domain, `test.lan`: a Samba domain controller that serves only LDAP. Its ports are fixed,
+/// so each domain gets its own loopback address.
 ///
-/// Dropping it stops it by SIGKILL and removes its directory; so does the end of this process in any way. The methods
-/// block: making one takes about five seconds.
+/// It is killed and its directory is removed when it is dropped, or when this process ends for any reason. The methods
+/// block; creating a domain takes about five seconds.
 #[derive(Debug)]
 pub struct PrivateDomain {
-    // Fields are dropped in this order: the process, then what it uses.
+    // Fields are dropped in order: the process must stop before its address and files are released.
     server: Mutex<Server>,
     domain: Domain,
     _address: Claim,
     _scratch: ScratchDir,
 }
 
-/// Where a domain is, and the tools of an administrator there.
+/// A handle to a running domain: its address, and administrative commands for it.
 #[derive(Clone, Debug)]
 pub struct Domain {
     directory: PathBuf,
@@ -67,10 +67,11 @@ pub struct Domain {
 }
 
 impl PrivateDomain {
-    /// Whether this machine can run one: it takes root, for the ports are below 1024, and Samba or a way to install it.
+    /// Checks that this machine can run a domain: that needs root, because the ports are below 1024, and Samba or a way
+    /// to install it.
     fn available() -> Result<(), TestkitError> {
         if !is_root() {
-            return Err(TestkitError::NoDomain("root, for the ports of LDAP are below 1024"));
+            return Err(TestkitError::NoDomain("root, because the LDAP ports are below 1024"));
         }
         PROGRAMS.are_installable()
     }
@@ -81,7 +82,7 @@ impl PrivateDomain {
         PROGRAMS.install_if_missing()
     }
 
-    /// A domain of its own, started.
+    /// Creates a domain and starts its controller.
     pub fn running() -> Result<Self, TestkitError> {
         Self::install_if_missing()?;
         let scratch = ScratchDir::new("domain")?;
@@ -95,7 +96,7 @@ impl PrivateDomain {
         Ok(made)
     }
 
-    /// Starts the controller and waits until it serves. Does nothing when it runs already.
+    /// Starts the controller and waits until it accepts connections. Does nothing if it is already running.
     pub fn start(&self) -> Result<(), TestkitError> {
         let mut server = self.server();
         if server.process.is_some() {
@@ -106,7 +107,7 @@ impl PrivateDomain {
         let console = console.map_err(TestkitError::file("opening", &path))?;
         let errors = console.try_clone().map_err(TestkitError::running("samba"))?;
         let mut command = self.domain.program("samba");
-        // One process for everything, in the foreground. A process group of its own: Ctrl-C at the terminal is for the test.
+        // Run as a single foreground process. In its own process group, it does not receive the terminal's Ctrl-C.
         command.args(["-i", "-M", "single", "-s"]).arg(self.domain.configuration_file());
         command.stdin(Stdio::null()).stdout(console).stderr(errors).process_group(0);
         let process = command.spawn().map_err(TestkitError::running("samba"))?;
@@ -119,7 +120,7 @@ impl PrivateDomain {
         waited
     }
 
-    /// Stops the controller at once (SIGKILL), as a crash does. What it had on disk stays for [`start`](Self::start).
+    /// Kills the controller with SIGKILL to simulate a crash. Its data is kept for the next [`start`](Self::start).
     pub fn kill(&self) -> Result<(), TestkitError> {
         self.server().end()
     }
@@ -129,18 +130,18 @@ impl PrivateDomain {
         signal("STOP", self.pid()?)
     }
 
-    /// Lets a frozen controller go on (SIGCONT).
+    /// Resumes a paused controller (SIGCONT).
     pub fn resume(&self) -> Result<(), TestkitError> {
         signal("CONT", self.pid()?)
     }
 
-    /// Where it is.
+    /// Returns the handle to the domain.
     pub const fn domain(&self) -> &Domain {
         &self.domain
     }
 
     fn server(&self) -> MutexGuard<'_, Server> {
-        // A test that panicked while holding it left the process as it was: it can still be stopped.
+        // Ignore poisoning: after a test has panicked, the process must still be stopped.
         self.server.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -150,14 +151,14 @@ impl PrivateDomain {
 }
 
 impl Domain {
-    /// Where entries are.
+    /// The base DN of the domain.
     pub const BASE_DN: &str = "DC=test,DC=lan";
-    /// Who may do everything.
+    /// The administrator's login name.
     pub const ADMINISTRATOR: &str = "Administrator@test.lan";
     /// The administrator's password.
     pub const PASSWORD: &str = "Passw0rd.1";
 
-    /// The domain in this directory, which some other process runs.
+    /// Opens the domain that another process runs in this directory.
     pub fn at(directory: &Path) -> Result<Self, TestkitError> {
         let path = directory.join(ADDRESS_FILE);
         let text = fs::read_to_string(&path).map_err(TestkitError::file("reading", &path))?;
@@ -166,27 +167,27 @@ impl Domain {
         Ok(Self { directory: directory.to_owned(), address })
     }
 
-    /// Where it serves LDAP over TLS.
+    /// Returns the URI for LDAP over TLS.
     pub fn uri(&self) -> String {
         format!("ldaps://{}", self.address)
     }
 
-    /// Where it serves LDAP that can become TLS (`StartTLS`), and that takes no password before.
+    /// Returns the URI for plain LDAP, which accepts a password only after `StartTLS`.
     pub fn plain_uri(&self) -> String {
         format!("ldap://{}", self.address)
     }
 
-    /// Its loopback address.
+    /// Returns the controller's loopback address.
     pub const fn address(&self) -> Ipv4Addr {
         self.address
     }
 
-    /// The certificate of the authority that its own is from (PEM).
+    /// Returns the certificate (PEM) of the authority that issued the controller's certificate.
     pub fn authority_file(&self) -> PathBuf {
         self.directory.join("tls/ca.pem")
     }
 
-    /// Its directory: `log/`, `smb.conf`, `tls/`, `private/`.
+    /// Returns the domain's directory, which has `log/`, `smb.conf`, `tls/` and `private/`.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -202,27 +203,27 @@ impl Domain {
         self.samba_tool(&["user", "create", name, Self::PASSWORD]).map(drop)
     }
 
-    /// Has `ldapmodify` apply changes in LDIF, as the administrator; an entry without `changetype` is added.
+    /// Applies LDIF changes with `ldapmodify` as the administrator. An entry without `changetype` is added.
     pub fn ldapmodify(&self, ldif: &str) -> Result<String, TestkitError> {
         let path = self.directory.join(format!("changes-{:08x}.ldif", random()));
         fs::write(&path, ldif).map_err(TestkitError::file("writing", &path))?;
         let outcome = run(self.ldap("ldapmodify", Self::ADMINISTRATOR).arg("-a").arg("-f").arg(&path));
-        // It is removed with the directory otherwise.
+        // If this fails, the file is removed later with the directory.
         let _ = fs::remove_file(&path);
         outcome
     }
 
-    /// Has `ldapsearch` look for entries, as the administrator, and returns them in LDIF without folded lines.
+    /// Searches with `ldapsearch` as the administrator, and returns the entries as LDIF without folded lines.
     pub fn ldapsearch(&self, filter: &str, attributes: &[&str]) -> Result<String, TestkitError> {
         self.ldapsearch_as(Self::ADMINISTRATOR, filter, attributes)
     }
 
-    /// The same as somebody else, `NAME@test.lan`, with the same password.
+    /// Like [`ldapsearch`](Self::ldapsearch), as the user `NAME@test.lan` with [`PASSWORD`](Self::PASSWORD).
     pub fn ldapsearch_as(&self, who: &str, filter: &str, attributes: &[&str]) -> Result<String, TestkitError> {
         self.search(who, Self::BASE_DN, filter, attributes)
     }
 
-    /// The same as the administrator, below another name.
+    /// Like [`ldapsearch`](Self::ldapsearch), with another search base.
     pub fn ldapsearch_below(&self, base: &str, filter: &str, attributes: &[&str]) -> Result<String, TestkitError> {
         self.search(Self::ADMINISTRATOR, base, filter, attributes)
     }
@@ -238,7 +239,7 @@ impl Domain {
         command
     }
 
-    /// A program that nothing of the caller's environment leads to other files or servers.
+    /// Prepares a command with a cleared environment, so that no variable points it to other files or servers.
     fn program(&self, name: &str) -> Command {
         let mut command = Command::new(name);
         command
@@ -255,13 +256,13 @@ impl Domain {
         self.directory.join("smb.conf")
     }
 
-    /// Makes the domain's files and certificates.
+    /// Creates the domain's database, configuration and certificates.
     fn provision(&self) -> Result<(), TestkitError> {
         let home = &self.directory;
         for name in ["cache", "lock", "log", "run", "run/ncalrpc", "run/winbindd", "run/ntp"] {
             private_dir(&home.join(name))?;
         }
-        // Keeps the system's own configuration out of it.
+        // An empty configuration keeps Samba from reading the system's `smb.conf`.
         let base = home.join("base.conf");
         write(&base, "[global]\n")?;
         run(self
@@ -274,7 +275,7 @@ impl Domain {
         let names = format!("DNS:{HOST}.test.lan,DNS:localhost,IP:{}", self.address);
         let certificates = Certificates::make_for(&home.join("tls"), &names, "guest")?;
         let key = certificates.server_key_file();
-        // Samba refuses a key that anybody else could read.
+        // Samba refuses a key that other users can read.
         fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).map_err(TestkitError::file("protecting", &key))?;
         write(&home.join(ADDRESS_FILE), &format!("{}\n", self.address))
     }
@@ -318,8 +319,8 @@ impl Domain {
             }
             let ended = process.try_wait().map_err(TestkitError::running("samba"))?;
             let reason = match ended {
-                Some(status) => format!("it ended with {status}"),
-                None if started.elapsed() > PATIENCE => "it is still starting".to_owned(),
+                Some(status) => format!("it exited with {status}"),
+                None if started.elapsed() > TIMEOUT => "it is still starting".to_owned(),
                 None => {
                     thread::sleep(POLL);
                     continue;
@@ -343,7 +344,7 @@ struct Server {
 impl Server {
     fn end(&mut self) -> Result<(), TestkitError> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
-        // An error means that it has ended by itself.
+        // An error means that the process has already exited.
         let _ = process.kill();
         process.wait().map_err(TestkitError::running("samba"))?;
         self.watchdog.forget(process.id())
@@ -352,16 +353,16 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The watchdog does it when this does not.
+        // If this fails, the watchdog kills the process.
         let _ = self.end();
     }
 }
 
-/// Holds an address as long as this lives.
+/// A lock file that reserves a loopback address until it is dropped.
 #[derive(Debug)]
-struct Claim(#[expect(dead_code, reason = "the lock ends with the file")] File);
+struct Claim(#[expect(dead_code, reason = "closing the file releases the lock")] File);
 
-/// An address whose ports are free, claimed by a lock file so that two test runs at once choose different ones.
+/// Finds a loopback address whose LDAP ports are free, and locks it so that concurrent test runs use different ones.
 fn claim_address() -> Result<(Ipv4Addr, Claim), TestkitError> {
     const ADDRESSES: u32 = 254;
     let locks = user_root()?.join("addresses");

@@ -1,31 +1,31 @@
 use std::io;
 use std::path::PathBuf;
 
-/// What kept a real peer from running, in a sentence that says what to do.
+/// Why a server or tool for the tests could not be installed, started or used.
 #[derive(Debug, thiserror::Error)]
 pub enum TestkitError {
     /// A program that the tests need is not on this machine.
-    #[error("{program} is not here: install it with {remedy}")]
+    #[error("{program} is not installed; install it with {remedy}")]
     Missing {
         /// Path or name of the program.
         program: String,
-        /// The command that installs it, and what one can do instead.
+        /// The command that installs it, and any alternative.
         remedy: String,
     },
     /// The package manager could not install what is missing.
     #[error("`{command}` failed: {output}")]
     Install {
-        /// What was run.
+        /// The command line.
         command: String,
-        /// The end of what it said.
+        /// The last lines of its output.
         output: String,
     },
     /// A command ended with a failure.
     #[error("`{command}` failed: {output}")]
     Command {
-        /// What was run.
+        /// The command line.
         command: String,
-        /// What it said.
+        /// Its output.
         output: String,
     },
     /// No free range of ports was found.
@@ -38,14 +38,14 @@ pub enum TestkitError {
         /// Last port tried.
         to: u16,
     },
-    /// The server ended, or did not report for duty in time.
+    /// The server exited during startup, or did not become ready in time.
     #[error("{server} did not start within {seconds} s: {reason}; the end of its log:\n{log}")]
     NotStarted {
-        /// What did not start.
+        /// The server's name.
         server: &'static str,
-        /// How long it was waited for.
+        /// How long its start was awaited.
         seconds: u64,
-        /// Ended, or still starting.
+        /// Whether it exited or is still starting.
         reason: String,
         /// The last lines it logged.
         log: String,
@@ -61,7 +61,7 @@ pub enum TestkitError {
         "no loopback address between 127.0.53.1 and 127.0.53.254 has its LDAP ports free: other test runs hold them all"
     )]
     NoAddress,
-    /// What the tests of this process share did not start; every test that wants it hears the same.
+    /// A server that the tests of this process share did not start. Every test that needs it gets this error.
     #[error("{0}")]
     Shared(String),
     /// A file or process operation failed.

@@ -7,24 +7,24 @@ use crate::TestkitError;
 use crate::process::{is_in_path, run};
 use crate::scratch::user_root;
 
-/// While this file says no, Debian's packages do not start the daemons they install.
+/// Debian packages do not start their daemons while this script forbids it.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 
-/// Programs that tests need, and the packages that bring them.
+/// Programs that tests need, and the Debian packages that contain them.
 pub(crate) struct Programs {
-    /// Their names, or paths where they are not in the search path.
+    /// Program names, or absolute paths for those that are not in `PATH`.
     pub(crate) programs: &'static [&'static str],
     /// Debian's packages.
     pub(crate) packages: &'static [&'static str],
-    /// What one can do instead of installing them; empty for nothing.
+    /// An alternative to installing them, appended to the error message; may be empty.
     pub(crate) instead: &'static str,
 }
 
 impl Programs {
-    /// Installs the packages when a program is missing, this process is root's and `apt-get` is there.
+    /// Installs the packages if a program is missing, this process runs as root, and `apt-get` exists.
     pub(crate) fn install_if_missing(&self) -> Result<(), TestkitError> {
-        // Several test processes may come here at once. Whoever finds the programs while another one installs them waits, too:
-        // packages are unpacked some time before they are set up.
+        // Several test processes can get here at once. Lock before checking, because the programs of a package that
+        // another process is installing exist before they are configured.
         let path = user_root()?.join("install");
         let lock = File::create(&path).map_err(TestkitError::file("creating", &path))?;
         lock.lock().map_err(TestkitError::file("locking", &path))?;
@@ -32,13 +32,13 @@ impl Programs {
         if self.first_missing().is_none() {
             return Ok(());
         }
-        let _policy = DaemonsStayDown::declare()?;
+        let _policy = NoDaemonsPolicy::declare()?;
         apt(&["update"])?;
         apt(&[&["install", "--yes", "--no-install-recommends"], self.packages].concat())?;
         self.first_missing().map_or(Ok(()), |program| Err(self.missing(program)))
     }
 
-    /// Whether they are there, or could be; else the first one that is not.
+    /// Checks that the programs are installed or can be installed. The error names the first missing one.
     pub(crate) fn are_installable(&self) -> Result<(), TestkitError> {
         match self.first_missing() {
             Some(program) if !is_root() || !is_in_path("apt-get") => Err(self.missing(program)),
@@ -58,12 +58,12 @@ impl Programs {
     }
 }
 
-/// Installs `jq`, which judges the log in JSON and the queries in the documents, when it is missing and this process may do so.
+/// Installs `jq`, which checks the JSON log and the queries in the manual, if it is missing and this process may do so.
 pub fn install_jq_if_missing() -> Result<(), TestkitError> {
     Programs { programs: &["jq"], packages: &["jq"], instead: "" }.install_if_missing()
 }
 
-/// Installs `mandoc` and `groff`, which judge the manual pages, when one is missing and this process may do so.
+/// Installs `mandoc` and `groff`, which lint the man pages, if one is missing and this process may do so.
 pub fn install_manual_judges_if_missing() -> Result<(), TestkitError> {
     let programs = Programs { programs: &["mandoc", "groff"], packages: &["mandoc", "groff-base"], instead: "" };
     programs.install_if_missing()
@@ -99,13 +99,13 @@ pub(crate) fn run_installer(command: &mut Command) -> Result<(), TestkitError> {
     }
 }
 
-/// Keeps the package's own start script from running a broker on the public port. The system's own policy, when it
-/// has one, is left alone.
-struct DaemonsStayDown {
+/// A temporary `policy-rc.d` that keeps packages from starting their daemons on public ports during the installation.
+/// An existing policy is left unchanged.
+struct NoDaemonsPolicy {
     ours: bool,
 }
 
-impl DaemonsStayDown {
+impl NoDaemonsPolicy {
     fn declare() -> Result<Self, TestkitError> {
         use std::io::{ErrorKind, Write};
         match File::options().write(true).create_new(true).mode(0o755).open(POLICY) {
@@ -120,7 +120,7 @@ impl DaemonsStayDown {
     }
 }
 
-impl Drop for DaemonsStayDown {
+impl Drop for NoDaemonsPolicy {
     fn drop(&mut self) {
         if self.ours {
             let _ = fs::remove_file(POLICY);

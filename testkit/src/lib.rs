@@ -1,9 +1,9 @@
-//! Real peers for tests, benchmarks and the demo: a private RabbitMQ node or cluster, a private Active Directory domain, their
-//! certificates, a Prometheus server, a headless browser, a TCP proxy that misbehaves on demand, and what packages are tried with.
+//! Real servers and tools for tests, benchmarks and the demo: RabbitMQ nodes and clusters, an Active Directory domain,
+//! certificates, Prometheus, a headless browser, a TCP proxy that injects faults, and the packaging tools.
 //!
-//! Everything lives in a temporary directory, listens on loopback only, and is stopped by process id. A node does
-//! not outlive the process that started it, even when that is killed.
-#![allow(clippy::disallowed_methods, reason = "it runs beside real peers, in real time")]
+//! Each server has a temporary directory, listens only on loopback, and is stopped by its process id. It does not
+//! outlive the process that started it, even if that process is killed.
+#![allow(clippy::disallowed_methods, reason = "real servers run in real time")]
 
 mod broker;
 mod browser;

@@ -5,7 +5,7 @@ use crate::TestkitError;
 use crate::conda::CondaPackage;
 use crate::process::run;
 
-/// 620 MB.
+/// The package needs 620 MB.
 const PACKAGE: CondaPackage = CondaPackage("mono=6.12");
 
 /// Compiles and runs C#, with the serializers and message formatters of .NET Framework.
@@ -15,7 +15,7 @@ pub struct Mono {
 }
 
 impl Mono {
-    /// Installs it from conda-forge when it is missing.
+    /// Returns Mono, after installing it from conda-forge if it is missing.
     pub fn installed() -> Result<Self, TestkitError> {
         PACKAGE.install_if_missing()?;
         Ok(Self { programs: PACKAGE.prefix()?.join("bin") })
@@ -28,7 +28,7 @@ impl Mono {
         run(compiler.arg(format!("-out:{}", program.display())).arg(source)).map(drop)
     }
 
-    /// The command that runs a compiled program.
+    /// Returns the command that runs a compiled program.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(self.programs.join("mono"));
         command.arg(program).env("LC_ALL", "C.UTF-8");

@@ -8,7 +8,7 @@ use crate::scratch::user_root;
 const NODE: Programs = Programs { programs: &["node", "npm"], packages: &["nodejs", "npm"], instead: "" };
 const CLIENT: &str = "amqplib@2.4.4";
 
-/// The command `node`, for scripts that require the RabbitMQ client `amqplib`. Installs what is missing.
+/// Returns a `node` command that can load the RabbitMQ client `amqplib`. Installs both if they are missing.
 pub fn node_with_amqplib() -> Result<Command, TestkitError> {
     NODE.install_if_missing()?;
     let prefix = user_root()?.join(CLIENT);

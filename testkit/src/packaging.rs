@@ -7,7 +7,7 @@ const PROGRAMS: Programs = Programs {
     instead: "",
 };
 
-/// Debian's programs that packages are made, looked over and tried with.
+/// The Debian programs that build, lint and test packages.
 #[derive(Clone, Copy, Debug)]
 pub struct PackagingTools;
 

@@ -4,13 +4,13 @@ use std::net::{Ipv4Addr, TcpListener};
 use crate::TestkitError;
 use crate::scratch::{random, user_root};
 
-/// Below the range from which Linux takes the local ports of outgoing connections (32768 and up by default), so that
-/// no client socket sits on a port between its choice and its use.
+/// The range lies below Linux's ephemeral ports (32768 and up by default), so that no outgoing connection takes a port
+/// between its allocation and its use.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
 
-/// A run of consecutive loopback ports that are free and stay ours: claimed by a lock file as long as this lives, so
-/// that two test runs at once choose different ones.
+/// A block of consecutive free loopback ports. A lock file reserves it until it is dropped, so that concurrent test
+/// runs use different ports.
 #[derive(Debug)]
 pub struct PortBlock {
     base: u16,
@@ -18,7 +18,7 @@ pub struct PortBlock {
 }
 
 impl PortBlock {
-    /// Ports in a block.
+    /// The number of ports in a block.
     pub const SIZE: u16 = 16;
 
     /// Claims a block.
@@ -38,7 +38,7 @@ impl PortBlock {
         Err(TestkitError::NoPorts { wanted: Self::SIZE, from: FIRST, to: LAST })
     }
 
-    /// A port of the block; `offset` below [`SIZE`](Self::SIZE).
+    /// Returns a port of the block. `offset` must be less than [`SIZE`](Self::SIZE).
     pub fn port(&self, offset: u16) -> u16 {
         debug_assert!(offset < Self::SIZE, "a block has {} ports", Self::SIZE);
         self.base + offset
@@ -46,7 +46,7 @@ impl PortBlock {
 }
 
 fn all_free(base: u16) -> bool {
-    // Held together, so that the whole block is free at one moment.
+    // Keep all listeners open, to check that the whole block is free at the same time.
     let held: Vec<_> =
         (base..base + PortBlock::SIZE).map_while(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()).collect();
     held.len() == usize::from(PortBlock::SIZE)

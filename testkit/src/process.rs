@@ -5,16 +5,16 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 
 use crate::TestkitError;
 
-/// Kills what it was told about and removes a directory when this process ends, however it ends: a shell that waits
-/// on a pipe which the kernel closes with us.
+/// Kills the registered processes and removes a directory when this process ends for any reason. It is a shell that
+/// waits on a pipe, which the kernel closes when this process exits.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     shell: Child,
     orders: Option<ChildStdin>,
 }
 
-/// Reads `add PID` and `drop PID` until the pipe closes. Ignores the signals that a terminal or a test runner sends to
-/// everybody, because its work begins after them.
+/// Reads `add PID` and `drop PID` until the pipe closes. It ignores the signals that a terminal or test runner sends to
+/// all processes, because it must clean up after them.
 const WATCHDOG: &str = r#"
 trap '' INT TERM HUP
 pids=
@@ -48,7 +48,7 @@ impl Watchdog {
         self.order("add", process.id())
     }
 
-    /// To be called only for a process that has been waited for: its number may be given to another one.
+    /// Unregisters a process. Call it only after waiting for the process, when its id can be reused.
     pub(crate) fn forget(&mut self, pid: u32) -> Result<(), TestkitError> {
         self.order("drop", pid)
     }
@@ -66,12 +66,12 @@ impl Drop for Watchdog {
     }
 }
 
-/// Sends a signal by name (`STOP`, `CONT`, ...). The shell's own `kill` is there on every system.
+/// Sends a signal by name, such as `STOP`. Uses the shell's `kill`, which exists on every system.
 pub(crate) fn signal(name: &str, pid: u32) -> Result<(), TestkitError> {
     run(Command::new("sh").args(["-c", "kill -$0 $1", name, &pid.to_string()])).map(drop)
 }
 
-/// Runs a command to its end; what it said is the error when it fails.
+/// Runs a command and returns its standard output. If it fails, the error contains all of its output.
 pub(crate) fn run(command: &mut Command) -> Result<String, TestkitError> {
     let words: Vec<_> = std::iter::once(command.get_program())
         .chain(command.get_args())
@@ -87,7 +87,7 @@ pub(crate) fn run(command: &mut Command) -> Result<String, TestkitError> {
     Err(TestkitError::Command { command: line, output: output.trim().to_owned() })
 }
 
-/// Whether a program is found in the search path.
+/// Returns whether a program is in `PATH`.
 pub(crate) fn is_in_path(program: &str) -> bool {
     std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|dir| dir.join(program).is_file()))
 }

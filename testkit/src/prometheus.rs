@@ -14,18 +14,19 @@ use crate::{PortBlock, ScratchDir, TestkitError};
 const PROGRAM: &str = "prometheus";
 const PROGRAMS: Programs = Programs { programs: &[PROGRAM, "promtool"], packages: &["prometheus"], instead: "" };
 
-/// What a failure is of.
+/// The server's name in error messages.
 const NAME: &str = "Prometheus";
-/// It is there within two seconds; builds may be running beside it.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Prometheus starts within two seconds on an idle machine, but much more slowly beside builds.
+const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A Prometheus server of one's own, on loopback only.
+/// A private Prometheus server on loopback.
 ///
-/// Dropping it ends it and removes its directory; so does the end of this process in any way. The methods block.
+/// It is killed and its directory is removed when it is dropped, or when this process ends for any reason. The methods
+/// block.
 #[derive(Debug)]
 pub struct PrivatePrometheus {
-    // Fields are dropped in this order: the process, then what it uses.
+    // Fields are dropped in order: the process must stop before its ports and files are released.
     server: Child,
     ports: PortBlock,
     watchdog: Watchdog,
@@ -39,7 +40,8 @@ impl PrivatePrometheus {
         PROGRAMS.install_if_missing()
     }
 
-    /// Runs `promtool` in a directory; a file of it can be its input. What it says is the error when it finds anything.
+    /// Runs `promtool` in a directory, optionally with a file as its standard input. If it finds problems, the error
+    /// contains its output.
     pub fn promtool(directory: &Path, arguments: &[&str], input: Option<&Path>) -> Result<String, TestkitError> {
         Self::install_if_missing()?;
         let input = input.unwrap_or(Path::new("/dev/null"));
@@ -48,7 +50,7 @@ impl PrivatePrometheus {
         run(&mut shell)
     }
 
-    /// A server with these files, of which `prometheus.yml` is its configuration, started.
+    /// Starts a server with these files in its directory. `prometheus.yml` is its configuration.
     pub fn running(files: &[(&str, &str)]) -> Result<Self, TestkitError> {
         Self::install_if_missing()?;
         let scratch = ScratchDir::new("prometheus")?;
@@ -78,12 +80,12 @@ impl PrivatePrometheus {
         Ok(prometheus)
     }
 
-    /// What it answers to a request of its HTTP interface, such as `/api/v1/alerts`: the body.
+    /// Sends a GET request for a path such as `/api/v1/alerts`, and returns the body of the response.
     pub fn ask(&self, path: &str) -> Result<String, TestkitError> {
         let exchange = || -> std::io::Result<String> {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports.port(0)))?;
-            stream.set_read_timeout(Some(PATIENCE))?;
-            // Without chunks.
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            // HTTP/1.0 avoids a chunked response.
             stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer)?;
@@ -97,7 +99,7 @@ impl PrivatePrometheus {
     }
 
     fn wait_until_ready(&mut self, log: &Path) -> Result<(), TestkitError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if self.ask("/-/ready").is_ok() {
                 return Ok(());
@@ -108,16 +110,16 @@ impl PrivatePrometheus {
                 continue;
             }
             let reason =
-                ended.map_or_else(|| "it is still starting".to_owned(), |status| format!("it ended: {status}"));
+                ended.map_or_else(|| "it is still starting".to_owned(), |status| format!("it exited with {status}"));
             let log = fs::read_to_string(log).unwrap_or_default();
-            return Err(TestkitError::NotStarted { server: NAME, seconds: PATIENCE.as_secs(), reason, log });
+            return Err(TestkitError::NotStarted { server: NAME, seconds: TIMEOUT.as_secs(), reason, log });
         }
     }
 }
 
 impl Drop for PrivatePrometheus {
     fn drop(&mut self) {
-        // An error means that it has ended by itself; the watchdog does it when this does not.
+        // Killing fails only if the server has already exited. If waiting fails, the watchdog kills it.
         let _ = self.server.kill();
         if self.server.wait().is_ok() {
             let _ = self.watchdog.forget(self.server.id());

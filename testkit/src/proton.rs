@@ -16,7 +16,7 @@ const PROTON: Programs = Programs {
     instead: "",
 };
 
-/// A small AMQP 1.0 broker on Qpid Proton. `proton_broker.py` lists its orders and habits. The login is `guest`, `guest`.
+/// A small AMQP 1.0 broker built on Qpid Proton, with the login `guest`/`guest`. `proton_broker.py` lists its commands.
 #[derive(Debug)]
 pub struct ProtonBroker {
     process: Mutex<Child>,
@@ -30,7 +30,7 @@ impl ProtonBroker {
         PROTON.install_if_missing()
     }
 
-    /// Started, without queues.
+    /// Starts a broker without queues.
     pub fn running() -> Result<Self, TestkitError> {
         Self::install_if_missing()?;
         let (directory, ports) = (ScratchDir::new("proton")?, PortBlock::claim()?);
@@ -39,17 +39,17 @@ impl ProtonBroker {
         Ok(broker)
     }
 
-    /// Its port on loopback.
+    /// Returns the broker's port on loopback.
     pub fn port(&self) -> u16 {
         self.ports.port(0)
     }
 
-    /// Its address, with the login.
+    /// Returns the broker's URI, with credentials.
     pub fn uri(&self) -> String {
         format!("amqp://guest:guest@127.0.0.1:{}", self.port())
     }
 
-    /// Returns when the order is carried out.
+    /// Sends a command to the broker, and waits until it has been executed.
     pub fn order(&self, order: &Value) -> Result<(), TestkitError> {
         let mut process = self.process();
         let Child { stdin: Some(input), stdout: Some(output), .. } = &mut *process else {
@@ -62,7 +62,8 @@ impl ProtonBroker {
         }
     }
 
-    /// Kills it, and starts another that listens after its first order. Only [`accepted`](Self::accepted) survives.
+    /// Kills the broker and starts a new one, which listens once it has received its first command. Only the record of
+    /// [`accepted`](Self::accepted) messages is kept.
     pub fn restart(&self) -> Result<(), TestkitError> {
         let mut process = self.process();
         process.kill().and_then(|()| process.wait()).map_err(TestkitError::running(NAME))?;
@@ -70,11 +71,11 @@ impl ProtonBroker {
         Ok(())
     }
 
-    /// The messages that it has stored, as Proton reads them.
+    /// Returns the messages that the broker has accepted, as Proton decoded them.
     pub fn accepted(&self) -> Result<Vec<Value>, TestkitError> {
         let path = self.directory.path().join("journal");
         let journal = fs::read_to_string(&path).map_err(TestkitError::file("reading", &path))?;
-        // A line may be half written.
+        // The last line may still be incomplete.
         Ok(journal.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 

@@ -1,8 +1,8 @@
-"""An AMQP 1.0 broker for tests, on Qpid Proton's engine. It ends with its standard input.
+"""An AMQP 1.0 broker for tests, on Qpid Proton's engine. It exits when its standard input closes.
 
-Each line of input is an order in JSON:
+Each line of input is a command in JSON:
 
-  queue: NAME    declares a queue or changes its habits, which are the other keys:
+  queue: NAME    declares a queue or changes its behaviour, which the other keys set:
                    max_size     announces this max-message-size
                    hidden_size  closes the link over a larger message
                    answer       "release", "modify", "silence", or a condition to reject with

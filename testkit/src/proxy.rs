@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::{PortBlock, TestkitError};
 
-/// How long it takes at most until a copying thread notices a change of state.
-const NOTICE: Duration = Duration::from_millis(20);
+/// The longest time until a forwarding thread notices a stall or a close.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A TCP proxy on loopback that cuts, refuses or stalls connections on demand, so that a test can break one client's
 /// connection without breaking the broker that others use.
@@ -43,14 +43,14 @@ impl Connection {
 }
 
 impl Proxy {
-    /// A proxy for a port on loopback, accepting connections.
+    /// Starts a proxy that forwards connections to a loopback port.
     pub fn to(port: u16) -> Result<Self, TestkitError> {
         let proxy = Self::refusing(port)?;
         proxy.heal()?;
         Ok(proxy)
     }
 
-    /// A proxy that refuses connections until it is [healed](Self::heal): a peer that is not there yet.
+    /// Creates a proxy that refuses connections until it is [healed](Self::heal), like a peer that has not started yet.
     pub fn refusing(port: u16) -> Result<Self, TestkitError> {
         let shared = Shared {
             target: (Ipv4Addr::LOCALHOST, port).into(),
@@ -62,12 +62,12 @@ impl Proxy {
         Ok(Self { shared: Arc::new(shared), ports: PortBlock::claim()? })
     }
 
-    /// The port on loopback where it accepts.
+    /// Returns the loopback port on which the proxy listens.
     pub fn port(&self) -> u16 {
         self.ports.port(0)
     }
 
-    /// Where it is, for a RabbitMQ behind it.
+    /// Returns an AMQP URI that connects through the proxy.
     pub fn uri(&self) -> String {
         format!("amqp://guest:guest@127.0.0.1:{}/%2f", self.port())
     }
@@ -83,7 +83,7 @@ impl Proxy {
             accepting.store(false, Ordering::SeqCst);
             // Wakes the accepting thread, which then closes the listening socket.
             let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port()));
-            // That thread waits for nothing but a connection to the target, which the kernel gives up after a while.
+            // The wait is bounded: that thread blocks only while it connects to the target, which times out.
             while Arc::strong_count(&accepting) > 1 {
                 thread::sleep(Duration::from_millis(1));
             }
@@ -98,7 +98,7 @@ impl Proxy {
         }
     }
 
-    /// Accepts connections again and passes bytes on again.
+    /// Accepts connections and forwards data again.
     pub fn heal(&self) -> Result<(), TestkitError> {
         self.shared.stalled.store(false, Ordering::SeqCst);
         let mut accepting = lock(&self.shared.accepting);
@@ -117,7 +117,7 @@ impl Proxy {
         Ok(())
     }
 
-    /// Keeps connections open and takes new ones but passes nothing on, until [`heal`](Self::heal).
+    /// Stops forwarding data until [`heal`](Self::heal). Connections stay open, and new ones are accepted.
     pub fn stall(&self) {
         self.shared.stalled.store(true, Ordering::SeqCst);
     }
@@ -135,11 +135,11 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>, accepting: &AtomicBool) {
         if !accepting.load(Ordering::SeqCst) {
             return;
         }
-        // A peer that is gone closes the client's connection, as if it had ended right after accepting.
+        // If the target is down, close the client's connection right after accepting it.
         let Ok(server) = TcpStream::connect(shared.target) else { continue };
         let _ = (client.set_nodelay(true), server.set_nodelay(true));
         let connection = Connection { client, server, closed: Arc::new(AtomicBool::new(false)) };
-        // Held until it is on the list: a connection that passes anything on is one that can be dropped.
+        // Hold the lock until the connection is in the list, so that any connection that forwards data can be dropped.
         let mut connections = lock(&shared.connections);
         for (from, to) in [(&connection.client, &connection.server), (&connection.server, &connection.client)] {
             let (Ok(from), Ok(to)) = (from.try_clone(), to.try_clone()) else { break };
@@ -152,16 +152,16 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>, accepting: &AtomicBool) {
 
 fn copy(mut from: TcpStream, mut to: TcpStream, shared: &Shared, closed: &AtomicBool) {
     let mut buffer = vec![0; 64 * 1024];
-    let _ = from.set_read_timeout(Some(NOTICE));
+    let _ = from.set_read_timeout(Some(POLL_INTERVAL));
     while !closed.load(Ordering::SeqCst) {
         match from.read(&mut buffer) {
             Ok(0) => break,
             Ok(read) => {
-                // What comes in while it stalls is held, so that a stall holds from the moment it is asked for.
+                // Hold data that was read during a stall, so that the stall takes effect immediately.
                 while shared.stalled.load(Ordering::SeqCst) && !closed.load(Ordering::SeqCst) {
-                    thread::sleep(NOTICE);
+                    thread::sleep(POLL_INTERVAL);
                 }
-                // What is held when its connection is dropped is lost with it, and does not slip through.
+                // Discard the held data if the connection was dropped meanwhile.
                 if closed.load(Ordering::SeqCst) || to.write_all(&buffer[..read]).is_err() {
                     break;
                 }

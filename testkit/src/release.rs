@@ -4,16 +4,16 @@ use crate::TestkitError;
 use crate::conda::CondaPackage;
 use crate::install::Programs;
 
-/// Which RabbitMQ a private broker is.
+/// The RabbitMQ version of a private broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
     /// Debian's package: the oldest version that is supported.
     Packaged,
-    /// The newest version that conda-forge has, with an Erlang of its own.
+    /// A recent version from conda-forge, with its own Erlang.
     Newest,
 }
 
-/// The scripts of Debian's package that do not change user and keep the environment. Those in `/usr/sbin` do both.
+/// The Debian package's own scripts. The wrappers in `/usr/sbin` would switch the user and clear the environment.
 const PACKAGED_SCRIPTS: &str = "/usr/lib/rabbitmq/bin";
 
 const PACKAGED: Programs = Programs {
@@ -22,18 +22,18 @@ const PACKAGED: Programs = Programs {
     instead: ", or set MQBRIDGE_TEST_AMQP to the URI of a running broker",
 };
 
-/// For the certificates of a node; the rest comes from conda-forge.
+/// Generates a node's certificates. Everything else comes from conda-forge.
 const OPENSSL: Programs = Programs { programs: &["openssl"], packages: &["openssl"], instead: "" };
 
-/// 330 MB, in half a minute.
+/// The package needs 330 MB and installs in half a minute.
 const NEWEST: CondaPackage = CondaPackage("rabbitmq-server=4.2");
 
 impl Release {
-    /// Has the [word](Self::word) for what brokers are unless their options say otherwise; [`Packaged`](Self::Packaged) when it is
-    /// not set.
+    /// The environment variable that selects the default release by its [name](Self::word). Without it, the default is
+    /// [`Packaged`](Self::Packaged).
     pub const VARIABLE: &str = "MQBRIDGE_TEST_RABBITMQ";
 
-    /// What [`VARIABLE`](Self::VARIABLE) calls it.
+    /// Returns the release's name in [`VARIABLE`](Self::VARIABLE).
     pub const fn word(self) -> &'static str {
         match self {
             Self::Packaged => "packaged",
@@ -41,7 +41,7 @@ impl Release {
         }
     }
 
-    /// The one that this run of the tests is about.
+    /// Returns the release that [`VARIABLE`](Self::VARIABLE) selects.
     pub fn of_this_run() -> Self {
         match std::env::var(Self::VARIABLE) {
             Ok(word) if word == Self::Newest.word() => Self::Newest,
@@ -49,7 +49,7 @@ impl Release {
         }
     }
 
-    /// Installs it when it is missing and this process may do so.
+    /// Installs this release if it is missing and this process may do so.
     pub fn install_if_missing(self) -> Result<(), TestkitError> {
         match self {
             Self::Packaged => PACKAGED.install_if_missing(),
@@ -60,7 +60,7 @@ impl Release {
         }
     }
 
-    /// Where its scripts are, and other programs that they need.
+    /// Returns the directories of the release's scripts and of the programs that they need.
     pub(crate) fn directories(self) -> Result<Vec<PathBuf>, TestkitError> {
         Ok(match self {
             Self::Packaged => vec![PACKAGED_SCRIPTS.into()],

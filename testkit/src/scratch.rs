@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::TestkitError;
 
-/// A directory of one's own under the system's temporary directory, removed when dropped.
+/// A private directory under the system's temporary directory, removed when dropped.
 #[derive(Debug)]
 pub struct ScratchDir(PathBuf);
 
@@ -22,7 +22,7 @@ impl ScratchDir {
         Ok(Self(path))
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -30,13 +30,13 @@ impl ScratchDir {
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        // What can't be removed now is removed with the system's temporary files.
+        // Anything that cannot be removed is left to the system's cleanup of temporary files.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// The directory shared by all test runs of this user. Its name holds the user's number, so that a run as root does
-/// not lock others out.
+/// Returns the directory that all test runs of this user share. Its name contains the user id, so that a run as root
+/// does not lock other users out.
 pub(crate) fn user_root() -> Result<PathBuf, TestkitError> {
     let owner = fs::metadata("/proc/self").map_err(TestkitError::file("reading", "/proc/self"))?.uid();
     let root = std::env::temp_dir().join(format!("mqbridge-testkit-{owner}"));
@@ -48,7 +48,7 @@ pub(crate) fn private_dir(path: &Path) -> Result<(), TestkitError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(TestkitError::file("creating", path))
 }
 
-/// Good enough to keep two runs apart; not for secrets.
+/// Returns a number that is random enough to tell runs apart, but not for secrets.
 pub(crate) fn random() -> u32 {
     let mixed = RandomState::new().hash_one(process::id());
     (mixed ^ (mixed >> 32)) as u32

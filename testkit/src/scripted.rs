@@ -14,31 +14,31 @@ const POLL: Duration = Duration::from_millis(20);
 /// Class and method of AMQP 0-9-1, by number.
 type Method = (u16, u16);
 
-/// What a client has called.
+/// An AMQP 0-9-1 method that a client has sent.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The channel; 0 for what concerns the connection.
+    /// The channel number; 0 for methods of the connection.
     pub channel: u16,
     /// Class and method.
     pub method: Method,
-    /// As they came.
+    /// The encoded arguments.
     pub arguments: Vec<u8>,
 }
 
 impl Call {
-    /// A method frame on its channel.
+    /// Encodes a method frame on the same channel.
     pub fn answer(&self, method: Method, arguments: &[u8]) -> Vec<u8> {
         let payload = [&method.0.to_be_bytes(), &method.1.to_be_bytes(), arguments].concat();
         self.frame(METHOD, &payload)
     }
 
-    /// Any frame on its channel: 2 is a content header, 3 a piece of a body.
+    /// Encodes a frame of any type on the same channel: 2 is a content header, 3 a body frame.
     pub fn frame(&self, kind: u8, payload: &[u8]) -> Vec<u8> {
         let size = (payload.len() as u32).to_be_bytes();
         [&[kind], &self.channel.to_be_bytes()[..], &size, payload, &[FRAME_END]].concat()
     }
 
-    /// Closes the channel over it.
+    /// Encodes a `channel.close` that refuses this method.
     pub fn refuse(&self, code: u16, text: &str) -> Vec<u8> {
         let (class, method) = self.method;
         let place = [class.to_be_bytes(), method.to_be_bytes()].concat();
@@ -46,14 +46,14 @@ impl Call {
     }
 }
 
-/// A short string.
+/// Encodes an AMQP short string.
 fn short(text: &[u8]) -> Vec<u8> {
     let text = &text[..text.len().min(0xFF)];
     [&[text.len() as u8], text].concat()
 }
 
-/// Plays a broker that can't be had here. It speaks as much AMQP 0-9-1 as a consumer needs, and a script may answer in its
-/// place.
+/// A fake broker for behaviour that the installed RabbitMQ versions do not show. It implements enough AMQP 0-9-1 for a
+/// consumer, and a script can override its replies.
 #[derive(Debug)]
 pub struct ScriptedBroker {
     port: u16,
@@ -61,8 +61,8 @@ pub struct ScriptedBroker {
 }
 
 impl ScriptedBroker {
-    /// Listens on loopback. The script is asked about each call of every client, and gives the frames to answer with; `None`
-    /// leaves it to the broker.
+    /// Starts listening on loopback. The script is called for each method that a client sends, and returns the reply
+    /// frames, or `None` for the default reply.
     pub fn start(script: impl Fn(&Call) -> Option<Vec<u8>> + Send + Sync + 'static) -> Result<Self, TestkitError> {
         let failed = || TestkitError::running("a scripted broker");
         let listener = TcpListener::bind("127.0.0.1:0").map_err(failed())?;
@@ -77,14 +77,14 @@ impl ScriptedBroker {
                     continue;
                 };
                 let script = Arc::clone(&script);
-                // Ends with its client.
+                // The thread ends when the client disconnects.
                 thread::spawn(move || serve(stream, &*script));
             }
         });
         Ok(Self { port, is_over })
     }
 
-    /// Where it is, with credentials.
+    /// Returns the broker's URI, with credentials.
     pub fn uri(&self) -> String {
         format!("amqp://guest:guest@127.0.0.1:{}/%2f", self.port)
     }
@@ -100,7 +100,7 @@ fn serve(mut stream: TcpStream, script: &dyn Fn(&Call) -> Option<Vec<u8>>) -> io
     stream.set_nonblocking(false)?;
     stream.read_exact(&mut [0; 8])?;
     let whole = Call { channel: 0, method: (0, 0), arguments: Vec::new() };
-    // Version, no properties, mechanisms, locales.
+    // `connection.start`: version, empty server properties, mechanisms and locales.
     let start = [&[0, 9, 0, 0, 0, 0, 0, 0, 0, 5][..], b"PLAIN", &[0, 0, 0, 5], b"en_US"].concat();
     stream.write_all(&whole.answer((10, 10), &start))?;
     loop {
@@ -120,19 +120,19 @@ fn serve(mut stream: TcpStream, script: &dyn Fn(&Call) -> Option<Vec<u8>>) -> io
     }
 }
 
-/// What any broker answers.
+/// Returns the default reply to a method.
 fn usual(call: &Call) -> Vec<u8> {
-    // Behind two bytes that mean nothing: the queue, and where one consumes the tag.
+    // After two reserved bytes come the queue name and, in `basic.consume`, the consumer tag.
     let texts = call.arguments.get(2..).unwrap_or_default();
     let (queue, rest) = texts.split_at(texts.len().min(1 + usize::from(texts.first().copied().unwrap_or_default())));
     let (class, method) = call.method;
     match call.method {
-        // Channels, size of a frame, no heartbeats.
+        // `connection.tune`: maximum channels, maximum frame size, and no heartbeats.
         (10, 11) => call.answer((10, 30), &[0x07, 0xFF, 0, 2, 0, 0, 0, 0]),
         (10, 40) => call.answer((10, 41), &[0]),
         (20, 10) => call.answer((20, 11), &[0; 4]),
         (10, 50) | (20, 40) | (40 | 60 | 85, 10) => call.answer((class, method + 1), &[]),
-        // Empty, and with one consumer.
+        // `queue.declare-ok`: no messages and one consumer.
         (50, 10) => call.answer((50, 11), &[queue, &[0, 0, 0, 0, 0, 0, 0, 1]].concat()),
         (60, 20) => {
             let tag = rest.get(..1 + usize::from(rest.first().copied().unwrap_or_default())).unwrap_or(&[0]);

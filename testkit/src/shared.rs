@@ -2,25 +2,25 @@ use std::sync::OnceLock;
 
 use crate::{BrokerOptions, Domain, PrivateBroker, PrivateDomain, Release, TestkitError};
 
-/// One broker for all tests that leave it as they found it.
+/// A broker shared by all tests that do not stop or reconfigure it.
 #[derive(Debug)]
 pub struct SharedBroker(());
 
 impl SharedBroker {
-    /// When set, the URI of a broker that the test runner started for the whole run.
+    /// The environment variable with the URI of a broker that the test runner has started for the whole run.
     pub const VARIABLE: &str = "MQBRIDGE_TEST_AMQP";
 
-    /// The same for the newest release.
+    /// Like [`VARIABLE`](Self::VARIABLE), for the newest release.
     pub const NEWEST_VARIABLE: &str = "MQBRIDGE_TEST_AMQP_NEWEST";
 
-    /// Where the shared broker is: the runner's, or else one that is started on first use and lives as long as this
-    /// process. Tests that break their broker start a [`PrivateBroker`] instead.
+    /// Returns the URI of the test runner's broker, or else of one that starts on first use and lives as long as this
+    /// process. Tests that break their broker use a [`PrivateBroker`] instead.
     pub fn uri() -> Result<String, TestkitError> {
         static OURS: OnceLock<Result<PrivateBroker, String>> = OnceLock::new();
         Self::find(Self::VARIABLE, Release::of_this_run(), &OURS)
     }
 
-    /// The same for tests that need the newest release in every run.
+    /// Like [`uri`](Self::uri), for tests that always need the newest release.
     pub fn newest_uri() -> Result<String, TestkitError> {
         static OURS: OnceLock<Result<PrivateBroker, String>> = OnceLock::new();
         Self::find(Self::NEWEST_VARIABLE, Release::Newest, &OURS)
@@ -49,16 +49,17 @@ impl SharedBroker {
     }
 }
 
-/// One domain for all tests that write below names of their own only.
+/// A domain shared by all tests that change only their own entries.
 #[derive(Debug)]
 pub struct SharedDomain(());
 
 impl SharedDomain {
-    /// When set, the directory of a domain that the test runner started for the whole run.
+    /// The environment variable with the directory of a domain that the test runner has started for the whole run.
     pub const VARIABLE: &str = "MQBRIDGE_TEST_DOMAIN";
 
-    /// The shared domain: the runner's, or else one that is started on first use and lives as long as this process.
-    /// `Ok(Err(why))` where this machine can run none. Tests that stop their domain start a [`PrivateDomain`] instead.
+    /// Returns the test runner's domain, or else one that starts on first use and lives as long as this process.
+    /// Returns `Ok(Err(reason))` if this machine cannot run one. Tests that stop their domain use a [`PrivateDomain`]
+    /// instead.
     pub fn open() -> Result<Result<Domain, TestkitError>, TestkitError> {
         static OURS: OnceLock<Result<PrivateDomain, String>> = OnceLock::new();
         if let Some(directory) = std::env::var(Self::VARIABLE).ok().filter(|directory| !directory.is_empty()) {

@@ -1,16 +1,17 @@
-//! What checks the work for Windows and GitHub. Each function installs its package if that is missing.
+//! Tools that check the PowerShell scripts, the build for Windows and the GitHub workflows. Each function installs its
+//! package if it is missing.
 
 use std::path::PathBuf;
 
 use crate::TestkitError;
 use crate::conda::CondaPackage;
 
-/// The program `pwsh`.
+/// Returns the path of `pwsh`.
 pub fn powershell() -> Result<PathBuf, TestkitError> {
     Ok(installed(&CondaPackage("powershell=7.6"))?.join("bin/pwsh"))
 }
 
-/// The program `actionlint`.
+/// Returns the path of `actionlint`.
 pub fn actionlint() -> Result<PathBuf, TestkitError> {
     Ok(installed(&CondaPackage("actionlint=1.7"))?.join("bin/actionlint"))
 }

@@ -1,4 +1,4 @@
-//! The documentation as a book.
+//! `cargo xtask book`: builds the manual with mdBook.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::process::Command;
 
 use crate::command::{TaskError, headline, root, run, succeeds};
 
-/// What the pages link to beside themselves.
-const BESIDE: [&str; 9] = [
+/// The files and folders outside `docs/` that the manual links to.
+const LINKED: [&str; 9] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -19,26 +19,27 @@ const BESIDE: [&str; 9] = [
     "windows",
 ];
 
-/// Builds `docs/` into `target/book`, with what its pages link to beside it.
+/// Builds `docs/` into `target/book`, and copies the linked files there.
 pub(crate) fn build() -> Result<(), TaskError> {
     if !succeeds(Command::new("mdbook").arg("--version")) {
         return Err(TaskError::Other(
-            "mdbook is not installed. `cargo install --locked mdbook` brings it; on two cores that takes about four \
-             minutes of processor time. The pages in docs/ can be read as they are, too"
+            "mdbook is not installed; install it with `cargo install --locked mdbook`, which takes about four \
+             minutes of CPU time, or read the Markdown files in docs/"
                 .to_owned(),
         ));
     }
     headline("the book");
     run(Command::new("mdbook").arg("build"))?;
     let to = root().join("target/book");
-    for name in BESIDE.into_iter().filter(|name| root().join(name).exists()) {
+    for name in LINKED.into_iter().filter(|name| root().join(name).exists()) {
         copy(&root().join(name), &to.join(name))?;
     }
-    println!("\nthe book begins at {}", to.join("docs/index.html").display());
+    println!("\nthe book's first page is {}", to.join("docs/index.html").display());
     Ok(())
 }
 
-/// A file, or what is in a directory. Of Markdown there is a page of HTML, for mdBook lets links to it lead there.
+/// Copies a file or a directory tree. Markdown files become HTML pages, because mdBook rewrites links from `.md` to
+/// `.html`.
 fn copy(from: &Path, to: &Path) -> Result<(), TaskError> {
     let failed = |path: &Path| {
         let path = path.to_owned();

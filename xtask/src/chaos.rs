@@ -1,4 +1,5 @@
-//! The chaos tests, with more messages and longer faults than the ordinary tests have time for.
+//! `cargo xtask chaos`: runs the fault injection tests with more messages and longer faults than `cargo xtask test`
+//! does.
 
 use std::process::Command;
 
@@ -65,12 +66,12 @@ impl Options {
         self.direction.is_none_or(|chosen| chosen == direction)
     }
 
-    /// The filters of the tests on a single node, each with its number of messages.
+    /// Returns the test filters for a single broker node, each with its number of messages.
     fn single_node_tests(&self) -> Vec<(&'static str, u32)> {
         let tests = [
             self.includes(TO_AMQP).then_some(("chaos::one_bridge", self.messages)),
             self.includes(TO_MSMQ).then_some(("chaos::to_msmq", self.messages)),
-            // Its publishers wait for each confirm, and its broker is down much of the time.
+            // Fewer messages, because this test waits for each confirm and its broker is down much of the time.
             self.direction.is_none().then_some(("chaos::back_to_back", self.messages.div_ceil(10))),
         ];
         tests.into_iter().flatten().collect()
@@ -123,7 +124,7 @@ pub(crate) fn run_all(arguments: &[String]) -> Result<(), TaskError> {
 /// Commands with their titles.
 type Steps = Vec<(String, Command)>;
 
-/// On the oldest supported RabbitMQ and on the newest one.
+/// Returns the steps for the oldest supported RabbitMQ and for the newest.
 fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
     Release::Packaged.install_if_missing()?;
     let mut releases = vec![Release::Packaged];

@@ -32,36 +32,36 @@ pub(crate) fn read(path: &Path) -> Result<String, TaskError> {
     std::fs::read_to_string(path).map_err(file_error(path))
 }
 
-/// The project's root.
+/// Returns the root of the repository.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().map_or_else(PathBuf::new, Path::to_path_buf)
 }
 
-/// Where cargo builds.
+/// Returns cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-/// A program of a debug build: `mqbridge`, `examples/responder`.
+/// Returns the path of a debug binary, such as `mqbridge` or `examples/responder`.
 pub(crate) fn binary(name: &str) -> PathBuf {
     target().join("debug").join(name)
 }
 
-/// Says what comes next.
+/// Prints the title of the next step.
 pub(crate) fn headline(what: &str) {
     println!("\n==> {what}");
 }
 
-/// Runs cargo in the root.
+/// Runs cargo in the root of the repository.
 pub(crate) fn cargo(arguments: &[&str]) -> Result<(), TaskError> {
     run(&mut cargo_command(arguments))
 }
 
-/// A command of cargo, to be run.
+/// Prepares a cargo command.
 pub(crate) fn cargo_command(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments);
-    // Cargo has set these for xtask. Build scripts watch them, and would compile libraries again that a plain `cargo` has built.
+    // Cargo sets these variables for xtask itself. Build scripts watch them, so passing them on would cause rebuilds.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
@@ -70,7 +70,7 @@ pub(crate) fn cargo_command(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a command in the root, showing its output.
+/// Runs a command in the root of the repository, and shows its output and duration.
 pub(crate) fn run(command: &mut Command) -> Result<(), TaskError> {
     let line = command_line(command);
     let started = clock();
@@ -81,7 +81,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), TaskError> {
     if status.success() { Ok(()) } else { Err(TaskError::Command { line, code: status.code() }) }
 }
 
-/// Whether a command can be run at all and succeeds; its output is not shown.
+/// Returns whether a command starts and succeeds. Its output is discarded.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     let command = command.current_dir(root()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
@@ -92,13 +92,13 @@ pub(crate) fn spawn_error(command: &Command, source: std::io::Error) -> TaskErro
     TaskError::Spawn { program, source }
 }
 
-/// A command as one would type it.
+/// Formats a command as it would be typed in a shell.
 pub(crate) fn command_line(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(OsStr::to_string_lossy).map(|word| quoted(&word)).collect::<Vec<_>>().join(" ")
 }
 
-/// As a shell wants it.
+/// Quotes a word for the shell if it needs that.
 fn quoted(word: &str) -> String {
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
     if !word.is_empty() && word.chars().all(plain) {
@@ -108,7 +108,7 @@ fn quoted(word: &str) -> String {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "chores run in real time")]
+#[expect(clippy::disallowed_methods, reason = "tasks run in real time")]
 pub(crate) fn clock() -> Instant {
     Instant::now()
 }

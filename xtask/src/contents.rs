@@ -1,3 +1,5 @@
+//! Checks the contents of the release files.
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,9 +9,9 @@ use serde_json::Value;
 use crate::command::{TaskError, read, root, run};
 use crate::package::files;
 
-/// A library that the program can't be without.
+/// A dependency that the SBOM must list.
 const LIBRARY: &str = "redb";
-/// What the archive holds beside its documents.
+/// The files that the archive must contain besides the manual.
 const IN_ARCHIVE: [&str; 8] = [
     "mqbridge",
     "man/mqbridge.1",
@@ -21,14 +23,14 @@ const IN_ARCHIVE: [&str; 8] = [
     "THIRD-PARTY",
 ];
 
-/// The file of a release whose name ends like this.
+/// Returns the release file whose name ends with `end`.
 pub(crate) fn release_file(release: &Path, end: &str) -> Result<PathBuf, TaskError> {
     let is_it = |file: &PathBuf| file.to_string_lossy().ends_with(end);
     let none = || TaskError::Other(format!("there is no file *{end} in {}", release.display()));
     files(release)?.into_iter().find(is_it).ok_or_else(none)
 }
 
-/// The bill of materials names a library of the program, with the version that it is built with.
+/// Checks that the SBOM lists a known dependency with its version from `Cargo.lock`.
 pub(crate) fn check_sbom(release: &Path) -> Result<(), TaskError> {
     let file = release_file(release, ".cdx.json")?;
     let wrong = |why: String| TaskError::Other(format!("{}: {why}", file.display()));
@@ -53,7 +55,7 @@ fn locked<'a>(lock: &'a str, name: &str) -> Option<&'a str> {
     value(lines.nth(1)?, "version")
 }
 
-/// Unpacks the Debian package and the archive of a release, and looks whether all is in there that their documents speak of.
+/// Unpacks the Debian package and the archive into `folder`, and checks their files and the links in their documents.
 pub(crate) fn check_unpacked(release: &Path, folder: &Path) -> Result<(), TaskError> {
     let (debian, archive) = (folder.join("debian"), folder.join("archive"));
     if folder.exists() {
@@ -77,7 +79,7 @@ pub(crate) fn check_unpacked(release: &Path, folder: &Path) -> Result<(), TaskEr
     Ok(())
 }
 
-/// To a file in the same folder: where the documents are read there is no repository beside them.
+/// Checks that every link points to a file below `folder`, because an installed manual has no repository beside it.
 fn check_links(folder: &Path) -> Result<(), TaskError> {
     let mut dead = Vec::new();
     let mut count = 0;
@@ -98,7 +100,7 @@ fn check_links(folder: &Path) -> Result<(), TaskError> {
     if dead.is_empty() { Ok(()) } else { Err(TaskError::Other(format!("dead links:\n{}", dead.join("\n")))) }
 }
 
-/// The files that a page's links lead to; tests/documentation looks at the headings in them.
+/// Returns the files that a Markdown page links to. `tests/documentation` checks the anchors.
 fn links(page: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut is_code = false;
@@ -109,7 +111,7 @@ fn links(page: &str) -> Vec<String> {
         if is_code {
             continue;
         }
-        // What stands between backticks is no link.
+        // Ignore inline code.
         let prose: String = line.split('`').step_by(2).collect();
         let targets = prose.split("](").skip(1).filter_map(|behind| behind.split(')').next());
         let files = targets.map(|target| target.split('#').next().unwrap_or_default());

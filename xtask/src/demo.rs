@@ -1,3 +1,5 @@
+//! `cargo xtask demo`: shows the bridge at work with a private RabbitMQ.
+
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,13 +11,13 @@ use testkit::{PrivateBroker, ScratchDir};
 
 use crate::command::{TaskError, binary, cargo_command, clock, command_line, headline, spawn_error};
 
-/// How long anything may take here.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// The timeout for a process of the demo to start.
+const TIMEOUT: Duration = Duration::from_mins(1);
 const MESSAGES: usize = 3;
 const SECRET: &str = "card 4711";
 const QUESTION: &str = "how many orders are there?";
 
-/// From nothing to messages that arrive in RabbitMQ, an answer that comes back, and both security modes.
+/// Runs the demo: messages to RabbitMQ, a reply back to MSMQ, and both security modes.
 pub(crate) fn run_all() -> Result<(), TaskError> {
     headline("building the bridge (3 to 5 minutes the first time, then seconds)");
     let build = ["build", "--quiet", "--package", "mqbridge", "--bins", "--examples"];
@@ -58,7 +60,7 @@ pub(crate) fn run_all() -> Result<(), TaskError> {
 
     headline("what win01 has received");
     win01.wait()?;
-    show(&win01.said()?, &["queue", "body"]);
+    show(&win01.output()?, &["queue", "body"]);
 
     non_transparent(&user, &broker)?;
     transparent(&user, &broker)?;
@@ -115,7 +117,7 @@ fn expect(holds: bool, otherwise: &str, seen: &str) -> Result<(), TaskError> {
 /// Runs commands in the bridge's folder, and shows them as a user would type them.
 struct User<'a> {
     folder: &'a Path,
-    /// Of the bridge.
+    /// The bridge's MSMQ port.
     port: String,
 }
 
@@ -148,7 +150,7 @@ fn consume(broker: &PrivateBroker, count: usize) -> Result<String, TaskError> {
     quietly(&mut consumer(broker, &["--count", &count.to_string(), "--timeout", "30"]), Stdio::piped())
 }
 
-/// The lines of these names, as the examples print them.
+/// Prints the values of the named fields in the output of an example program, one row for each message.
 fn show(printed: &str, names: &[&str]) {
     let line = |name: &&str| {
         printed.lines().filter(|line| line.trim_start().starts_with(*name)).map(str::trim).collect::<Vec<_>>()
@@ -161,7 +163,7 @@ fn show(printed: &str, names: &[&str]) {
     }
 }
 
-/// Runs a command whose output matters only when it fails, and gives it.
+/// Runs a command and returns its output, which is printed only if the command fails.
 fn quietly(command: &mut Command, errors: Stdio) -> Result<String, TaskError> {
     if command.get_current_dir().is_none() {
         command.current_dir(crate::command::root());
@@ -176,7 +178,7 @@ fn quietly(command: &mut Command, errors: Stdio) -> Result<String, TaskError> {
     Err(TaskError::Command { line: command_line(command), code: output.status.code() })
 }
 
-/// Where the logs are, after the demo, too.
+/// Creates the directory for the logs, which is kept after the demo.
 fn logs() -> Result<PathBuf, TaskError> {
     let logs = binary("demo");
     fs::create_dir_all(&logs).map_err(|source| TaskError::File { path: logs.clone(), source })?;
@@ -239,7 +241,7 @@ queue = 'DIRECT=OS:win01\private$\answers'
     ),
 ];
 
-/// Where the route `answers` leads.
+/// The destination of the route `answers`.
 const ANSWERS: &str = r"DIRECT=OS:win01\private$\answers";
 
 fn configure(directory: &Path, uri: &str, win01: &str) -> Result<PathBuf, TaskError> {
@@ -284,7 +286,7 @@ fn consumer(broker: &PrivateBroker, options: &[&str]) -> Command {
     command
 }
 
-/// A program that runs, with all that it says in a file.
+/// A child process whose output goes to a log file. It is killed when this is dropped.
 struct Running {
     name: &'static str,
     child: Child,
@@ -292,7 +294,7 @@ struct Running {
 }
 
 impl Running {
-    /// Starts it and waits until it has said `words`. Gives the word behind them, too.
+    /// Starts the process and waits until it prints `words`. Also returns the word that follows them.
     fn start(name: &'static str, command: &mut Command, logs: &Path, words: &str) -> Result<(Self, String), TaskError> {
         let log = logs.join(name).with_extension("log");
         let failed = |source| TaskError::File { path: log.clone(), source };
@@ -300,22 +302,22 @@ impl Running {
         command.stdin(Stdio::null()).stdout(file.try_clone().map_err(failed)?).stderr(file);
         let child = command.spawn().map_err(|source| spawn_error(command, source))?;
         let mut running = Self { name, child, log };
-        let end = clock() + PATIENCE;
+        let end = clock() + TIMEOUT;
         while clock() < end && !running.has_ended()? {
-            let said = running.said()?;
-            // The line may not be whole yet.
+            let said = running.output()?;
+            // The last line may still be incomplete.
             let told = said.split_once(words).and_then(|(_, told)| Some(told.split_once('\n')?.0));
             if let Some(word) = told.map(|told| told.split(' ').next().unwrap_or_default().to_owned()) {
                 return Ok((running, word));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
-        println!("{}", running.said()?);
-        Err(TaskError::Other(format!("{name} did not start; what it said is above")))
+        println!("{}", running.output()?);
+        Err(TaskError::Other(format!("{name} did not start; its output is above")))
     }
 
-    /// What it has said so far.
-    fn said(&self) -> Result<String, TaskError> {
+    /// Returns the output so far.
+    fn output(&self) -> Result<String, TaskError> {
         fs::read_to_string(&self.log).map_err(|source| TaskError::File { path: self.log.clone(), source })
     }
 
@@ -329,14 +331,18 @@ impl Running {
         self.wait()
     }
 
-    /// Waits until it has ended, and well.
+    /// Waits until the process exits, and checks that it succeeded.
     fn wait(&mut self) -> Result<(), TaskError> {
-        let end = clock() + 2 * PATIENCE;
+        let end = clock() + 2 * TIMEOUT;
         while !self.has_ended()? {
             if clock() > end {
-                return Err(TaskError::Other(format!("{} does not end; see {}", self.name, self.log.display())));
+                return Err(TaskError::Other(format!(
+                    "{} did not exit in time; see {}",
+                    self.name,
+                    self.log.display()
+                )));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         let failed = |source| TaskError::Spawn { program: self.name.to_owned(), source };
         let status = self.child.wait().map_err(failed)?;
@@ -345,12 +351,11 @@ impl Running {
     }
 }
 
-/// How often a program is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Ended already when all went well.
+        // After a successful demo the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

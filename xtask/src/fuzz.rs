@@ -1,9 +1,11 @@
+//! `cargo xtask fuzz`: runs the fuzz targets.
+
 use std::process::Command;
 
 use crate::command::{TaskError, headline, root, run, succeeds};
 
-/// Runs every fuzz target for a while, from its committed corpus. New inputs go to a directory under `target/`, so that
-/// the corpus grows only on purpose.
+/// Runs each fuzz target, starting from its committed corpus. New inputs go to `target/`, so that the committed corpus
+/// changes only on purpose.
 pub(crate) fn run_all(arguments: &[String]) -> Result<(), TaskError> {
     let seconds = match arguments.first() {
         None => 60,

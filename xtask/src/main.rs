@@ -1,4 +1,4 @@
-//! The project's chores. `cargo xtask` lists them.
+//! Development tasks: tests, demo, packaging and more. `cargo xtask` lists them.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
 mod api;
@@ -87,20 +87,20 @@ fn main() -> ExitCode {
     }
 }
 
-/// Seeds of one round, for the protocol and for the bridge.
+/// Seeds in each soak round, for the protocol simulation and for the bridge simulation.
 const ROUND: u64 = 50_000;
 const BRIDGE_ROUND: u64 = 2_000;
-/// The tests have seen those below.
+/// The ordinary tests use the seeds below this one.
 const FIRST_SEED: u64 = 1_000_000;
 
-/// The simulations, round after round, until the time is up or one fails.
+/// Runs the simulations with new seeds until the time is up or one fails.
 fn soak(arguments: &[String]) -> Result<(), TaskError> {
     let minutes = match arguments.first() {
         None => 60,
-        Some(text) => text.parse().map_err(|_| TaskError::Other(format!("{text} is no number of minutes")))?,
+        Some(text) => text.parse().map_err(|_| TaskError::Other(format!("{text} is not a number of minutes")))?,
     };
     let until = command::clock() + std::time::Duration::from_secs(60 * minutes);
-    // Each run of this program has seeds of its own.
+    // The process id gives each run its own range of seeds.
     let mut first = FIRST_SEED + u64::from(std::process::id()) * ROUND * 1000;
     let mut rounds = 0_u64;
     while command::clock() < until {
@@ -119,13 +119,13 @@ fn soak(arguments: &[String]) -> Result<(), TaskError> {
     Ok(())
 }
 
-/// The test that looks at the page takes its picture, too.
+/// Runs the layout test of the status page, which saves a screenshot when asked to.
 fn screenshot() -> Result<(), TaskError> {
     testkit::Browser::install_if_missing()?;
     let picture = command::root().join("docs/status-page.png");
     let mut command = command::cargo_command(&["test", "--package", "mqbridge", "--test", "e2e", "page::it_fits"]);
     command::run(command.env("MQBRIDGE_SCREENSHOT", &picture))?;
-    println!("\n{} is new; look at it", picture.display());
+    println!("\n{} was updated; check it before you commit it", picture.display());
     Ok(())
 }
 

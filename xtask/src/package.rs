@@ -75,13 +75,13 @@ fn lint_container_files(linters: &Path) -> Result<(), TaskError> {
     run(Command::new(linters.join("hadolint")).args(["--failure-threshold", "style", "packaging/Dockerfile"]))?;
     let mut compose = Command::new(linters.join("docker-compose"));
     run(compose.args(["--file", "packaging/compose.yaml", "config", "--quiet"]))?;
-    // What the compose file mounts is a configuration that the bridge takes.
+    // The configuration that the compose file mounts must be valid.
     let mut check = Command::new(binary("mqbridge"));
     check.env("RABBIT_URI", "amqp://mqbridge:change-me@rabbitmq:5672/%2f");
     run(check.args(["check", "--config", "packaging/compose/mqbridge.toml"]))
 }
 
-/// The shell scripts of `packaging/`, those of the package among them.
+/// Returns the shell scripts in `packaging/`, including the package's maintainer scripts.
 fn scripts() -> Result<Vec<PathBuf>, TaskError> {
     let mut found = files(&root().join("packaging"))?;
     found.append(&mut files(&root().join("packaging/tests"))?);
@@ -90,7 +90,7 @@ fn scripts() -> Result<Vec<PathBuf>, TaskError> {
     Ok(found)
 }
 
-/// Puts together what a machine is to find in `/shared`.
+/// Copies the package, the test scripts and the compose configuration to the test machine's shared folder.
 fn prepare(folder: &Path, package: &Path) -> Result<(), TaskError> {
     let failed = |source| TaskError::File { path: folder.to_owned(), source };
     fs::create_dir_all(folder.join("compose/routes")).map_err(failed)?;
@@ -104,7 +104,7 @@ fn prepare(folder: &Path, package: &Path) -> Result<(), TaskError> {
     Ok(())
 }
 
-/// The regular files of a folder, in the order of their names.
+/// Returns the regular files in a folder, sorted by name.
 pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>, TaskError> {
     let failed = |source| TaskError::File { path: folder.to_owned(), source };
     let entries = fs::read_dir(folder).map_err(failed)?.collect::<Result<Vec<_>, _>>().map_err(failed)?;

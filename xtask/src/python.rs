@@ -1,3 +1,5 @@
+//! Python packages that tasks need, in virtual environments under `target/`.
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -32,7 +34,7 @@ fn needs_python(cause: impl std::fmt::Display) -> TaskError {
     ))
 }
 
-/// Programs that Python's packages bring, in a virtual environment under `target/`: the folder that they are in.
+/// Installs Python packages that contain programs into a virtual environment, and returns the folder of the programs.
 pub(crate) fn with_programs(programs: &[&str], packages: &[&str]) -> Result<PathBuf, TaskError> {
     let ours = root().join("target/python-programs");
     let folder = ours.join("bin");
@@ -43,11 +45,15 @@ pub(crate) fn with_programs(programs: &[&str], packages: &[&str]) -> Result<Path
     if are_there() {
         Ok(folder)
     } else {
-        Err(TaskError::Other(format!("{} are not in {}", programs.join(", "), folder.display())))
+        Err(TaskError::Other(format!(
+            "{} are missing from {} after the installation",
+            programs.join(", "),
+            folder.display()
+        )))
     }
 }
 
-/// Makes a virtual environment and installs packages into it; as they are published, for nothing here builds Python's.
+/// Creates a virtual environment and installs prebuilt packages into it.
 fn install(environment: &Path, packages: &[&str]) -> Result<(), TaskError> {
     headline(&format!("installing the Python packages {}", packages.join(" and ")));
     run(Command::new("python3").args(["-m", "venv"]).arg(environment))?;

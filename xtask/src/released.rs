@@ -7,14 +7,14 @@ use std::process::Command;
 use crate::command::{TaskError, binary, cargo_command, file_error, run, succeeds, target};
 
 const COMMIT: &str = "7886306";
-/// Under its own name it would replace the program of this work tree.
+/// The released program needs another name, or its build would overwrite the current `mqbridge`.
 const PROGRAM: &str = "mqbridge-released";
 
 pub(crate) fn is_in_history() -> bool {
     succeeds(Command::new("git").args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]))
 }
 
-/// A debug build in the project's target folder, where most of its libraries are compiled already.
+/// Builds the released version in our target folder, where most of its dependencies are already compiled.
 pub(crate) fn build() -> Result<PathBuf, TaskError> {
     let source = target().join(format!("released-{COMMIT}"));
     let archive = source.join("source.tar");
@@ -24,9 +24,11 @@ pub(crate) fn build() -> Result<PathBuf, TaskError> {
 
     let manifest = source.join("Cargo.toml");
     let text = fs::read_to_string(&manifest).map_err(file_error(&manifest))?;
-    // In one target folder only the version tells its crates from ours.
+    // In a shared target folder, cargo tells the released crates from ours only by their version.
     if text.contains(concat!("\nversion = \"", env!("CARGO_PKG_VERSION"), "\"")) {
-        return Err(TaskError::Other(format!("commit {COMMIT} has the version of this work tree: raise ours first")));
+        return Err(TaskError::Other(format!(
+            "commit {COMMIT} has the version of this work tree: raise the version in Cargo.toml first"
+        )));
     }
     let text = text.replace("default-run = \"mqbridge\"\n", "");
     fs::write(&manifest, format!("{text}\n[[bin]]\nname = \"{PROGRAM}\"\npath = \"src/main.rs\"\n"))

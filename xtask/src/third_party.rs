@@ -1,3 +1,5 @@
+//! `cargo xtask third-party`: lists the licences of the linked libraries.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -6,31 +8,29 @@ use serde_json::Value;
 
 use crate::command::{TaskError, cargo_command, command_line, root, spawn_error};
 
-/// What the program is built for when nobody says otherwise, in cargo's word for this machine: libraries of other systems are
-/// not in it.
+/// The default target: cargo's name for the host platform. Dependencies of other platforms are not listed.
 const TARGET: &str = "host-tuple";
 
-/// How the names of files begin that a library's licence is in.
+/// The prefixes of the names of licence files.
 const LICENCE_FILES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
 
-/// Writes down whose libraries are in the program, under which licences, with the texts that have to go with it.
+/// Writes the list of third-party libraries in the program, with their licences and licence texts.
 pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
     let [file, target @ ..] = arguments else {
-        return Err(TaskError::Other("cargo xtask third-party FILE [TARGET]: no file is named".to_owned()));
+        return Err(TaskError::Other("missing argument; usage: cargo xtask third-party FILE [TARGET]".to_owned()));
     };
     let metadata = metadata(target.first().map_or(TARGET, String::as_str))?;
-    let crates = crates_in_program(&metadata).ok_or_else(|| {
-        TaskError::Other("what cargo metadata says has another form than this program knows".to_owned())
-    })?;
+    let crates = crates_in_program(&metadata)
+        .ok_or_else(|| TaskError::Other("the output of `cargo metadata` has an unexpected format".to_owned()))?;
     let text = render(&crates)?;
     std::fs::write(root().join(file), text).map_err(|source| TaskError::File { path: file.into(), source })
 }
 
-/// A library of somebody else.
+/// A third-party library.
 struct Crate {
     /// Name and version.
     name: String,
-    /// As SPDX has it.
+    /// An SPDX expression.
     licence: String,
     source: String,
     folder: PathBuf,
@@ -47,7 +47,7 @@ fn metadata(target: &str) -> Result<Value, TaskError> {
         .map_err(|error| TaskError::Other(format!("{}: {error}", command_line(&command))))
 }
 
-/// All that the program is linked with: what is needed only to build or to test it is not in it.
+/// Returns the third-party crates that are linked into the program, without build and dev dependencies.
 fn crates_in_program(metadata: &Value) -> Option<Vec<Crate>> {
     let nodes = metadata.get("resolve")?.get("nodes")?.as_array()?;
     let nodes: BTreeMap<&str, &Value> =
@@ -62,7 +62,7 @@ fn crates_in_program(metadata: &Value) -> Option<Vec<Crate>> {
             next.extend(nodes.get(id).into_iter().flat_map(|node| linked(node)));
         }
     }
-    // What has no source is of this project.
+    // Packages without a source are members of this workspace.
     let is_foreign = |package: &&Value| package.get("source").is_some_and(Value::is_string);
     let mut crates: Vec<_> = packages
         .iter()
@@ -78,7 +78,7 @@ fn linked(node: &Value) -> impl Iterator<Item = &str> {
     let dependencies = node.get("deps").and_then(Value::as_array).into_iter().flatten();
     let is_linked = |dependency: &&Value| {
         let kinds = dependency.get("dep_kinds").and_then(Value::as_array);
-        // A kind that is not named is the ordinary one.
+        // Normal dependencies have no kind.
         kinds.is_some_and(|kinds| kinds.iter().any(|kind| kind.get("kind").is_none_or(Value::is_null)))
     };
     dependencies.filter(is_linked).filter_map(|dependency| dependency.get("pkg")?.as_str())
@@ -95,8 +95,7 @@ fn as_crate(package: &Value) -> Option<Crate> {
 }
 
 fn render(crates: &[Crate]) -> Result<String, TaskError> {
-    let mut text =
-        "Libraries of others that are in the program mqbridge, and the texts that come with them.\n\n".to_owned();
+    let mut text = "Third-party libraries in the program mqbridge, and their licence texts.\n\n".to_owned();
     let mut licences: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for Crate { name, licence, source, folder } in crates {
         let _ = writeln!(text, "{name}: {licence}; {source}");
@@ -110,7 +109,7 @@ fn render(crates: &[Crate]) -> Result<String, TaskError> {
     Ok(text)
 }
 
-/// Each text once. Those in folders, too: a library may hold what others wrote, as C sources.
+/// Returns the distinct licence texts of a crate. Subfolders count too, because a crate may bundle C sources.
 fn licence_texts(folder: &Path) -> Result<BTreeSet<String>, TaskError> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -166,7 +165,7 @@ mod tests {
         assert_eq!(names, ["behind 1.0.0", "linked 1.0.0"]);
     }
 
-    /// The allocator is C, and its licence is not that of the library around it.
+    /// The allocator's C sources have a different licence than the crate that wraps them.
     #[test]
     fn licences_of_sources_within_a_library_are_named() {
         let crates = crates_in_program(&metadata(TARGET).unwrap()).unwrap();
