@@ -8,8 +8,9 @@ use std::hint::black_box;
 use bytes::{Bytes, BytesMut};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use mqbridge::mqqb::wire::{
-    DeliveryMode, FormatName, Frame, FrameCutter, Guid, MAX_PACKET_SIZE, MessageId, Packet, QueueField, SecurityHeader,
-    SecurityItem, SessionHeader, TransactionHeader, TxSequenceId, UserMessage, WideText, append_session_header,
+    DeliveryMode, FormatName, Frame, FrameSplitter, Guid, MAX_PACKET_SIZE, MessageId, Packet, QueueField,
+    SecurityHeader, SecurityItem, SessionHeader, TransactionHeader, TxSequenceId, UserMessage, WideText,
+    append_session_header,
 };
 
 const BODY_SIZES: [usize; 2] = [1024, 64 * 1024];
@@ -60,7 +61,7 @@ fn codec(criterion: &mut Criterion) {
         });
         for (name, bytes) in [("cut", &packet), ("cut with session header", &with_ack)] {
             group.bench_function(BenchmarkId::new(name, size), |bencher| {
-                let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+                let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
                 bencher.iter_batched_ref(
                     || BytesMut::from(&bytes[..]),
                     |buffer| cutter.cut(buffer),

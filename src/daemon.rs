@@ -4,7 +4,7 @@ pub(crate) mod configuration;
 pub(crate) mod connectors;
 mod keys;
 mod reload;
-mod service;
+mod systemd;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,18 +21,18 @@ use tokio::task::JoinSet;
 
 use crate::admin::http::Endpoint;
 use crate::admin::page::{Page, PageOptions};
-use crate::admin::socket::{ControlDesk, ControlSocket, SocketError};
-use crate::bridge::{Bridge, Parts, StartError};
-use crate::config::{Config, ConnectorConfig, Contents, DirectoryConfig, InForce, Problems, Settings};
+use crate::admin::socket::{ControlHandler, ControlSocket, SocketError};
+use crate::bridge::{Bridge, BridgeParts, StartError};
+use crate::config::{ActiveConfig, Config, ConnectorConfig, DirectoryConfig, FileFingerprints, Problems, Settings};
 use crate::directory::file::FileDirectory;
 use crate::identity::{IDENTITY_FILE, Identity, IdentityError};
-use crate::net::{Clock, ListenError, Places, StopSwitch};
+use crate::net::{Clock, ListenError, SessionLimits, StopSwitch};
 use crate::store::{Store, StoreError, StoreOptions};
 use crate::telemetry::log::LogHandle;
 use crate::version::VERSION;
 use keys::KeySource;
-use reload::{KnownFrom, Reload};
-use service::Service;
+use reload::{DirectorySource, ReloadTask};
+use systemd::SystemdNotifier;
 
 /// A factory that builds a connector from its configuration. The binary supplies it, since it links the concrete
 /// connectors.
@@ -188,13 +188,13 @@ impl Process {
 
 async fn serve(
     Settings { config, options }: Settings,
-    places: Places,
+    places: SessionLimits,
     hangup: Signal,
     log: &LogHandle,
     make_connector: MakeConnector,
 ) -> Result<(), DaemonError> {
     let mut signals = Signals::listen()?;
-    let service = Service::of_environment();
+    let service = SystemdNotifier::of_environment();
     let manager = &config.queue_manager;
     let shutdown_timeout = manager.shutdown_timeout;
     require_finished_restore(&manager.state_dir)?;
@@ -222,24 +222,24 @@ async fn serve(
         store.take_ordinals(1).await?;
     }
     // Record the referenced files before they are used, so that the next reload detects any change in between.
-    let contents = Contents::read(&config);
+    let contents = FileFingerprints::read(&config);
     let connectors = connectors(&config, make_connector)?;
     let clock = Clock::start();
-    let known = known_from(&config, clock)?;
+    let known = open_directory_source(&config, clock)?;
     let guid = identity.guid;
     // Leave the bridge with the only copies of the keys, so that a key retired later is really gone from memory.
     drop(identity);
     let source = KeySource::of(&config);
     let (keyring, credentials) = source.open(&config.keys)?;
-    let directory = known.as_ref().map(KnownFrom::directory);
+    let directory = known.as_ref().map(DirectorySource::directory);
     let http = match &config.http {
         Some(http) => Some((Endpoint::bind(http.listen).await?, PageOptions::of(http, &config.queue_manager))),
         None => None,
     };
     let control = ControlSocket::bind(&config.admin.socket)?;
-    let in_force = InForce { config: config.clone(), contents };
+    let in_force = ActiveConfig { config: config.clone(), contents };
     let (stopped, stop) = StopSwitch::new();
-    let parts = Parts {
+    let parts = BridgeParts {
         config,
         guid,
         store,
@@ -252,7 +252,7 @@ async fn serve(
         chance: rand::random::<f64>,
     };
     let mut bridge = Bridge::start_with(parts, &options).await?;
-    let reload = Reload {
+    let reload = ReloadTask {
         in_force,
         directory: known,
         keys: source,
@@ -267,7 +267,7 @@ async fn serve(
     let (reload_asked, requests) = mpsc::channel(RELOADS_WAITING);
     let mut reloading = JoinSet::new();
     reloading.spawn(reload.run(hangup, requests));
-    let desk = ControlDesk::new(Arc::clone(&view), reload_asked, log.clone());
+    let desk = ControlHandler::new(Arc::clone(&view), reload_asked, log.clone());
     around.spawn(control.run(desk, stop.clone()));
     if let Some((http, options)) = http {
         tracing::info!(event = "listening", address = %http.address(), protocol = "http", "ready for probes and monitors");
@@ -309,10 +309,10 @@ fn connectors(
     made.collect()
 }
 
-fn known_from(config: &Config, clock: Clock) -> Result<Option<KnownFrom>, DaemonError> {
+fn open_directory_source(config: &Config, clock: Clock) -> Result<Option<DirectorySource>, DaemonError> {
     Ok(match &config.directory {
-        Some(DirectoryConfig::File(path)) => Some(KnownFrom::File(open_directory(config, path)?)),
-        Some(DirectoryConfig::Ldap(ldap)) => Some(KnownFrom::ldap(ldap, clock)),
+        Some(DirectoryConfig::File(path)) => Some(DirectorySource::File(open_directory(config, path)?)),
+        Some(DirectoryConfig::Ldap(ldap)) => Some(DirectorySource::ldap(ldap, clock)),
         None => None,
     })
 }
@@ -390,15 +390,15 @@ fn listen(kind: SignalKind) -> Result<Signal, DaemonError> {
 }
 
 /// Raises the open file limit to its maximum, and returns connection limits that fit within it.
-fn places(max_sessions: usize) -> Places {
+fn places(max_sessions: usize) -> SessionLimits {
     let raised = rlimit::increase_nofile_limit(u64::MAX);
     let limit = raised.or_else(|error| {
         tracing::debug!(event = "file_limit", reason = %error, "cannot raise the limit of open files");
         rlimit::getrlimit(rlimit::Resource::NOFILE).map(|(soft, _)| soft)
     });
     // If the limit is unknown, reaching it is logged when `accept` fails.
-    let Ok(limit) = limit else { return Places::new(max_sessions) };
-    let places = Places::within(max_sessions, limit);
+    let Ok(limit) = limit else { return SessionLimits::new(max_sessions) };
+    let places = SessionLimits::within(max_sessions, limit);
     if places.open < max_sessions {
         tracing::warn!(
             event = "sessions_limited",

@@ -30,10 +30,13 @@ pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
 pub use inspection::inspect_state;
 pub(crate) use modes::{configured_keys, repair_modes};
 pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
-pub use rotation::{Alone, Former, Retired, Rotated, RotationError, new_key_file};
+pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
 
 use certificate::CERTIFICATE_FILE;
 use files::{create_once, remove_leftovers, sync_directory};
+
+#[doc(hidden)]
+pub use crate::compat::names::identity::*;
 
 /// Name of the file in the state directory that holds the GUID.
 pub const IDENTITY_FILE: &str = "identity";
@@ -57,7 +60,7 @@ pub struct Identity {
 
 /// Which parts [`Identity::open_or_create`] created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Made {
+pub struct CreatedParts {
     /// Whether a new GUID was created.
     pub identity: bool,
     /// Whether a new key was created.
@@ -170,10 +173,10 @@ impl Identity {
         private_key_file: Option<&Path>,
         random: &mut R,
         now: Timestamp,
-    ) -> Result<(Self, Made), IdentityError> {
+    ) -> Result<(Self, CreatedParts), IdentityError> {
         make_state_dir(state_dir).map_err(|why| IdentityError::StateDirectory { path: state_dir.to_owned(), why })?;
         repair_modes(state_dir, private_key_file.as_slice()).log();
-        let mut made = Made::default();
+        let mut made = CreatedParts::default();
         let key_file = state_dir.join(KEY_FILE);
         if private_key_file.is_none() && is_absent(&key_file)? {
             let pem = PrivateKey::generate(random).and_then(|key| key.to_pem());

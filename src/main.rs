@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use connector_amqp091::{Amqp091Connector, CHATTY_LOG_TARGETS};
 use connector_api::Connector;
-use mqbridge::commands::{BuiltIn, Invocation, Surroundings};
+use mqbridge::commands::{BuiltInConnectors, CommandContext, Invocation};
 use mqbridge::config::{ConnectorConfig, UriSource};
 use mqbridge::daemon;
 
@@ -21,8 +21,8 @@ fn main() -> ExitCode {
         Ok(invocation) => invocation,
         Err(exit) => return exit.into(),
     };
-    let built_in = BuiltIn { make_connector: connector, chatty_log_targets: &CHATTY_LOG_TARGETS };
-    let mut surroundings = Surroundings {
+    let built_in = BuiltInConnectors { make_connector: connector, chatty_log_targets: &CHATTY_LOG_TARGETS };
+    let mut surroundings = CommandContext {
         out: &mut io::stdout(),
         err: &mut io::stderr(),
         environment: &|name| std::env::var(name).ok(),

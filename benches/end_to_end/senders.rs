@@ -10,8 +10,8 @@ use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{
     DeliveryMode, DirectField, Guid, MessageId, QueueField, SecurityItem, UserMessage, WideText,
 };
-use mqbridge::net::{Clock, Dialed, dial};
-use mqbridge::security::{Cipher, Provider, PublicKey, SealingKey};
+use mqbridge::net::{Clock, OutgoingSession, dial};
+use mqbridge::security::{BodyEncryptionKey, Cipher, Provider, PublicKey};
 use rand::Rng;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpSocket};
@@ -25,11 +25,11 @@ pub(super) struct Sender {
     ordinal: u32,
     queue: WideText,
     /// What its bodies are encrypted with.
-    key: Option<SealingKey>,
+    key: Option<BodyEncryptionKey>,
 }
 
-pub(super) fn sealing_key(receiver: &PublicKey) -> SealingKey {
-    SealingKey::generate(Provider::Aes, Cipher::Aes256, receiver, &mut rand::rng()).unwrap()
+pub(super) fn sealing_key(receiver: &PublicKey) -> BodyEncryptionKey {
+    BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, receiver, &mut rand::rng()).unwrap()
 }
 
 impl Sender {
@@ -129,7 +129,7 @@ pub(super) async fn intake_rate(address: SocketAddr, shares: Vec<Vec<Bytes>>) ->
     messages as f64 / (ended - began).as_secs_f64()
 }
 
-pub(super) async fn connect(address: SocketAddr, window: u16) -> Dialed {
+pub(super) async fn connect(address: SocketAddr, window: u16) -> OutgoingSession {
     let settings = SessionSettings {
         local: Guid::from_random(rand::random()),
         window,

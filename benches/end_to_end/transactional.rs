@@ -13,8 +13,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::session::SessionSettings;
 use mqbridge::mqqb::wire::{DeliveryMode, FinalAckBody, Guid, TransactionHeader, TxSequenceId, UserKind};
 use mqbridge::net::{
-    Arrival, Clock, Consignment, Intake, Lanes, LanesParts, LinkSettings, Located, Places, Reception, RetrySchedule,
-    Sessions, StopSwitch, Verdict,
+    Clock, LinkSettings, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest, SessionHandler,
+    SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -152,7 +152,7 @@ impl Machine {
     async fn send(self, address: SocketAddr) {
         let seconds = Duration::from_secs;
         let (_switch, stop) = StopSwitch::new();
-        let lanes = Lanes::new(LanesParts {
+        let lanes = SessionPool::new(SessionPoolConfig {
             clock: Clock::start(),
             settings: LinkSettings {
                 session: SessionSettings::new(self.guid),
@@ -160,19 +160,19 @@ impl Machine {
                 slow_sender_timeout: seconds(60),
             },
             reception: Arc::new(self.inbox.clone()),
-            sessions: Sessions::new(Places::new(10)),
+            sessions: Sessions::new(SessionLimits::new(10)),
             schedule: RetrySchedule { first: seconds(1), longest: seconds(1), connect: seconds(5) },
             most: 10,
             ping_port: None,
             stop,
         });
-        let located = Located { addresses: vec![address], server: Guid::NULL };
+        let located = PeerLocation { addresses: vec![address], server: Guid::NULL };
         let lane = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
         let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
         let count = self.packets.len();
         for (token, packet) in (0..).zip(self.packets) {
             let consignment =
-                Consignment { token, packet, recoverable: true, alone: false, acknowledged: acknowledged.clone() };
+                SendRequest { token, packet, recoverable: true, alone: false, acknowledged: acknowledged.clone() };
             lane.send(consignment).await.unwrap();
         }
         for _ in 0..count {
@@ -183,8 +183,8 @@ impl Machine {
     }
 }
 
-impl Reception for Inbox {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Inbox {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -193,8 +193,8 @@ impl Reception for Inbox {
     }
 }
 
-impl Intake for Inbox {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Inbox {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         if arrival.message.kind() == UserKind::FinalAck {
             let number = FinalAckBody::decode(&arrival.message.properties.body).unwrap().sequence_number;
             if !self.0.came[number as usize].swap(true, Ordering::Relaxed) {

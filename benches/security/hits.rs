@@ -8,7 +8,7 @@ use bytes::Bytes;
 use criterion::{Criterion, Throughput};
 use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::wire::{Frame, Guid, UserMessage};
-use mqbridge::security::{CacheLimits, Cipher, KeyCache, Keyring, Lookup, Provider, SealedBody, UnwrappedKeys};
+use mqbridge::security::{CacheLimits, Cipher, EncryptedBody, KeyCache, Keyring, Lookup, Provider, UnwrappedKeys};
 
 use super::{key, message, policy, sealing_key};
 
@@ -27,7 +27,7 @@ struct Caches {
     quick_cache: quick_cache::sync::Cache<Id, Arc<UnwrappedKeys>>,
     /// For each thread a message under each key. As those that come from the network they share no memory: threads that count
     /// references to the same bytes wait for each other, whatever the cache does.
-    bodies: [Vec<SealedBody>; STEPS.len()],
+    bodies: [Vec<EncryptedBody>; STEPS.len()],
 }
 
 impl Caches {
@@ -52,7 +52,7 @@ impl Caches {
                 let packet = message.to_packet().unwrap();
                 let [body, _] = caches.bodies.each_mut().map(|bodies| {
                     let frame = Frame::new(Bytes::copy_from_slice(&packet)).unwrap();
-                    let body = SealedBody::of(&UserMessage::decode(&frame).unwrap(), &policy()).unwrap();
+                    let body = EncryptedBody::of(&UserMessage::decode(&frame).unwrap(), &policy()).unwrap();
                     bodies.push(body.clone());
                     body
                 });
@@ -92,12 +92,12 @@ impl Caches {
         }
     }
 
-    fn in_order(&self, thread: usize) -> impl Iterator<Item = &SealedBody> {
+    fn in_order(&self, thread: usize) -> impl Iterator<Item = &EncryptedBody> {
         (0..TOTAL).map(move |at| &self.bodies[thread][at * STEPS[thread] % TOTAL])
     }
 }
 
-fn id(body: &SealedBody) -> Id {
+fn id(body: &EncryptedBody) -> Id {
     (body.source(), body.provider(), body.cipher(), body.encryption_key().clone())
 }
 

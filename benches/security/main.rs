@@ -13,8 +13,8 @@ use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 use mqbridge::security::{
-    Authenticity, Certificate, Cipher, CipherPolicy, ClearBody, HashAlgorithm, Keyring, PrivateKey, Provider,
-    SealedBody, SealingKey, SignatureForm, SignaturePolicy, SignatureVersion, Signer,
+    Authenticity, BodyEncryptionKey, Certificate, Cipher, CipherPolicy, ClearBody, EncryptedBody, HashAlgorithm,
+    Keyring, PrivateKey, Provider, SignatureForm, SignaturePolicy, SignatureVersion, Signer,
 };
 
 const BODY_SIZES: [usize; 2] = [1024, 64 * 1024];
@@ -41,8 +41,8 @@ fn policy() -> CipherPolicy {
     CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 512 }
 }
 
-fn sealing_key(receiver: &PrivateKey) -> SealingKey {
-    SealingKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap()
+fn sealing_key(receiver: &PrivateKey) -> BodyEncryptionKey {
+    BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap()
 }
 
 fn bodies(criterion: &mut Criterion) {
@@ -52,7 +52,7 @@ fn bodies(criterion: &mut Criterion) {
         let (keyring, sealing) = (Keyring::new(&receiver), sealing_key(&receiver));
         let mut message = message(1, b"body");
         sealing.seal(&mut message).unwrap();
-        let sealed = SealedBody::of(&message, &policy()).unwrap();
+        let sealed = EncryptedBody::of(&message, &policy()).unwrap();
         group.bench_function(BenchmarkId::new("unwrap a key, RSA", bits), |bencher| {
             bencher.iter(|| keyring.unwrap(black_box(&sealed), &mut rand::rng()));
         });
@@ -63,7 +63,7 @@ fn bodies(criterion: &mut Criterion) {
         let clear = message(1, &vec![b'x'; size]);
         let mut message = clear.clone();
         sealing.seal(&mut message).unwrap();
-        let sealed = SealedBody::of(&message, &policy()).unwrap();
+        let sealed = EncryptedBody::of(&message, &policy()).unwrap();
         let keys = keyring.unwrap(&sealed, &mut rand::rng());
         group.throughput(Throughput::Bytes(size as u64));
         group.bench_function(BenchmarkId::new("open, AES-256", size), |bencher| {

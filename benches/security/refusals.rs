@@ -10,7 +10,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use criterion::Criterion;
 use mqbridge::mqqb::wire::SecurityItem;
-use mqbridge::security::{Keyring, SealedBody};
+use mqbridge::security::{EncryptedBody, Keyring};
 use rand::{Rng, RngExt};
 use rsa::Pkcs1v15Encrypt;
 use rsa::pkcs8::DecodePrivateKey;
@@ -50,7 +50,7 @@ const BODY: usize = 96;
 /// The bodies of one kind, and how long they took.
 struct Set {
     kind: Kind,
-    bodies: Vec<SealedBody>,
+    bodies: Vec<EncryptedBody>,
     times: Vec<f64>,
 }
 
@@ -62,7 +62,7 @@ struct Forger {
 }
 
 impl Forger {
-    fn body(&self, kind: Kind) -> SealedBody {
+    fn body(&self, kind: Kind) -> EncryptedBody {
         loop {
             let mut message = message(1, b"body");
             sealing_key(&key("qm-local-1024")).seal(&mut message).unwrap();
@@ -74,7 +74,7 @@ impl Forger {
             let mut blob = item.data[..12].to_vec();
             blob.extend(self.value(kind).iter().rev());
             *item = SecurityItem::new(Bytes::from(blob));
-            let sealed = SealedBody::of(&message, &policy()).unwrap();
+            let sealed = EncryptedBody::of(&message, &policy()).unwrap();
             // Noise may be padded well by chance.
             if sealed.open(&self.keyring.unwrap(&sealed, &mut rand::rng()), &policy()).is_err() {
                 return sealed;

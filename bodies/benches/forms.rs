@@ -4,7 +4,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use msmq_bodies::{Target, Wanted, read, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders;
 
 const SIZES: [usize; 3] = [1 << 10, 64 << 10, 4 << 20];
@@ -13,7 +13,7 @@ fn main() {
     println!("| From | To | 1 KiB | 64 KiB | 4 MiB |\n| --- | --- | --- | --- | --- |");
     let orders = SIZES.map(body_encoders::orders);
     for (form, (name, body_type, small)) in orders[0].iter().enumerate() {
-        for (word, wanted) in [("text", Wanted::Text), ("json", Wanted::Json)] {
+        for (word, wanted) in [("text", OutputFormat::Text), ("json", OutputFormat::Json)] {
             if read(small, *body_type, wanted).is_ok() {
                 let times =
                     orders.each_ref().map(|orders| median(|| read(&orders[form].2, *body_type, wanted).unwrap()));
@@ -24,9 +24,11 @@ fn main() {
     let line = r#"{"Article":"Green tea","Count":2}"#;
     let answers =
         SIZES.map(|size| format!(r#"{{"Order":{{"Line":[{}]}}}}"#, vec![line; size / (line.len() + 1)].join(",")));
-    for (word, target) in
-        [("activex-string", Target::ActiveXString), ("xml-string", Target::XmlString), ("xml", Target::Xml)]
-    {
+    for (word, target) in [
+        ("activex-string", TargetFormat::ActiveXString),
+        ("xml-string", TargetFormat::XmlString),
+        ("xml", TargetFormat::Xml),
+    ] {
         let times = answers.each_ref().map(|json| median(|| write(json.as_bytes(), target).unwrap()));
         println!("| JSON | `{word}` | {} |", times.join(" | "));
     }

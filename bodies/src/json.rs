@@ -3,11 +3,11 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::decode_error::{BodyDecodeError, excessive};
 use crate::limits;
-use crate::unread::{Unread, excessive};
 
 #[derive(Debug)]
-pub(crate) struct Json {
+pub(crate) struct JsonWriter {
     text: Vec<u8>,
     limit: usize,
     /// Whether the next value must be preceded by a comma.
@@ -16,7 +16,7 @@ pub(crate) struct Json {
     depth: usize,
 }
 
-impl Json {
+impl JsonWriter {
     pub(crate) fn new(limit: usize) -> Self {
         Self { text: Vec::new(), limit, follows: false, depth: 0 }
     }
@@ -32,7 +32,7 @@ impl Json {
     }
 
     /// Opens an object or array. The depth limit also stops values that contain themselves.
-    pub(crate) fn open(&mut self, bracket: char) -> Result<(), Unread> {
+    pub(crate) fn open(&mut self, bracket: char) -> Result<(), BodyDecodeError> {
         if self.depth == limits::DEPTH {
             return excessive(format!("its JSON would be nested more than {} deep", limits::DEPTH));
         }
@@ -42,13 +42,13 @@ impl Json {
         Ok(())
     }
 
-    pub(crate) fn close(&mut self, bracket: char) -> Result<(), Unread> {
+    pub(crate) fn close(&mut self, bracket: char) -> Result<(), BodyDecodeError> {
         self.depth = self.depth.saturating_sub(1);
         self.follows = false;
         self.raw(bracket.encode_utf8(&mut [0; 4]))
     }
 
-    pub(crate) fn key(&mut self, parts: &[&str]) -> Result<(), Unread> {
+    pub(crate) fn key(&mut self, parts: &[&str]) -> Result<(), BodyDecodeError> {
         match parts {
             [key] => self.string(key)?,
             parts => self.string(&parts.concat())?,
@@ -59,43 +59,44 @@ impl Json {
     }
 
     /// Writes text that is already JSON: a number, `true` or `null`.
-    pub(crate) fn raw(&mut self, json: &str) -> Result<(), Unread> {
+    pub(crate) fn raw(&mut self, json: &str) -> Result<(), BodyDecodeError> {
         self.room(json.len())?;
         self.text.extend_from_slice(json.as_bytes());
         Ok(())
     }
 
-    pub(crate) fn string(&mut self, text: &str) -> Result<(), Unread> {
+    pub(crate) fn string(&mut self, text: &str) -> Result<(), BodyDecodeError> {
         self.room(text.len())?;
         // Writing to memory cannot fail.
-        serde_json::to_writer(&mut self.text, text).map_err(|error| Unread::Unsupported(error.to_string().into()))
+        serde_json::to_writer(&mut self.text, text)
+            .map_err(|error| BodyDecodeError::Unsupported(error.to_string().into()))
     }
 
-    pub(crate) fn number(&mut self, number: impl Into<i128>) -> Result<(), Unread> {
+    pub(crate) fn number(&mut self, number: impl Into<i128>) -> Result<(), BodyDecodeError> {
         self.raw(&number.into().to_string())
     }
 
     /// Writes the shortest digits that round-trip. NaN and infinities become strings, since JSON has no literals for
     /// them.
-    pub(crate) fn double(&mut self, number: f64) -> Result<(), Unread> {
+    pub(crate) fn double(&mut self, number: f64) -> Result<(), BodyDecodeError> {
         match not_finite(number) {
             Some(word) => self.string(word),
             None => self.raw(&serde_json::to_string(&number).unwrap_or_default()),
         }
     }
 
-    pub(crate) fn single(&mut self, number: f32) -> Result<(), Unread> {
+    pub(crate) fn single(&mut self, number: f32) -> Result<(), BodyDecodeError> {
         match not_finite(number.into()) {
             Some(word) => self.string(word),
             None => self.raw(&serde_json::to_string(&number).unwrap_or_default()),
         }
     }
 
-    pub(crate) fn base64(&mut self, bytes: &[u8]) -> Result<(), Unread> {
+    pub(crate) fn base64(&mut self, bytes: &[u8]) -> Result<(), BodyDecodeError> {
         self.string(&BASE64_STANDARD.encode(bytes))
     }
 
-    fn room(&mut self, length: usize) -> Result<(), Unread> {
+    fn room(&mut self, length: usize) -> Result<(), BodyDecodeError> {
         if self.follows {
             self.text.push(b',');
         }

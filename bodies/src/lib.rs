@@ -4,11 +4,11 @@
 //! instantiated.
 //!
 //! ```
-//! use msmq_bodies::{Target, Wanted, read, write};
+//! use msmq_bodies::{TargetFormat, OutputFormat, read, write};
 //!
-//! let written = write(br#"{"Order":{"Id":7}}"#, Target::Xml)?;
-//! let again = read(&written.body, written.body_type, Wanted::Json)?;
-//! assert_eq!(&again.body[..], br#"{"Order":{"Id":"7"}}"#);
+//! let written = write(br#"{"OrderingScope":{"Id":7}}"#, TargetFormat::Xml)?;
+//! let again = read(&written.body, written.body_type, OutputFormat::Json)?;
+//! assert_eq!(&again.body[..], br#"{"OrderingScope":{"Id":"7"}}"#);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
@@ -25,19 +25,23 @@ use encoding_rs::{Encoding, UTF_8};
 use serde::de::IgnoredAny;
 
 mod activex;
+mod compat;
 mod cursor;
+mod decode_error;
+mod encode_error;
 mod json;
+mod json_index;
 mod limits;
 mod nrbf;
-mod tape;
-mod unread;
-mod unwritten;
 mod values;
 mod wcf;
 mod xml;
 
-pub use unread::Unread;
-pub use unwritten::Unwritten;
+pub use decode_error::BodyDecodeError;
+pub use encode_error::BodyEncodeError;
+
+#[doc(hidden)]
+pub use crate::compat::root::*;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
@@ -45,7 +49,7 @@ const XML: &str = "application/xml";
 
 /// The output format for reading a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum OutputFormat {
     /// Text in UTF-8, or XML.
     Text,
     /// The value as JSON.
@@ -55,7 +59,7 @@ pub enum Wanted {
 /// The detected format of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Form {
+pub enum BodyFormat {
     /// COM, or .NET's `ActiveXMessageFormatter`: the body type identifies the content.
     ActiveX,
     /// `XmlMessageFormatter`, or anything else that writes XML.
@@ -66,7 +70,7 @@ pub enum Form {
     Wcf,
 }
 
-impl Form {
+impl BodyFormat {
     /// Returns the format's name in headers and logs.
     pub fn name(self) -> &'static str {
         match self {
@@ -78,7 +82,7 @@ impl Form {
     }
 }
 
-impl fmt::Display for Form {
+impl fmt::Display for BodyFormat {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         formatter.write_str(self.name())
     }
@@ -86,17 +90,17 @@ impl fmt::Display for Form {
 
 /// A body converted to text, XML or JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Read<'a> {
+pub struct DecodedBody<'a> {
     /// The converted body.
     pub body: Cow<'a, [u8]>,
     /// The MIME type of the converted body.
     pub content_type: &'static str,
     /// The original format; `None` if the body was already readable and is unchanged.
-    pub form: Option<Form>,
+    pub form: Option<BodyFormat>,
 }
 
-impl Read<'_> {
-    fn new(body: Vec<u8>, content_type: &'static str, form: Form) -> Self {
+impl DecodedBody<'_> {
+    fn new(body: Vec<u8>, content_type: &'static str, form: BodyFormat) -> Self {
         Self { body: body.into(), content_type, form: Some(form) }
     }
 }
@@ -105,56 +109,58 @@ impl Read<'_> {
 /// binary serialization.
 ///
 /// A body that is empty, or already JSON or plain text, is returned unchanged.
-pub fn read(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unread> {
+pub fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<DecodedBody<'_>, BodyDecodeError> {
     if body.is_empty() {
-        return Ok(Read { body: body.into(), content_type: TEXT, form: None });
+        return Ok(DecodedBody { body: body.into(), content_type: TEXT, form: None });
     }
-    if activex::says_all(body_type) {
+    if activex::is_self_describing(body_type) {
         return read_activex(body, body_type, wanted);
     }
     if nrbf::is_binary(body) {
         return match wanted {
-            Wanted::Text => unread::unsupported("a .NET binary object can't be converted to text, only to JSON"),
-            Wanted::Json => Ok(Read::new(nrbf::json(body)?, JSON, Form::DotnetBinary)),
+            OutputFormat::Text => {
+                decode_error::unsupported("a .NET binary object can't be converted to text, only to JSON")
+            }
+            OutputFormat::Json => Ok(DecodedBody::new(nrbf::json(body)?, JSON, BodyFormat::DotnetBinary)),
         };
     }
     if wcf::is_frame(body) {
-        let content_type = if wanted == Wanted::Json { JSON } else { XML };
-        return Ok(Read::new(wcf::read(body, wanted)?, content_type, Form::Wcf));
+        let content_type = if wanted == OutputFormat::Json { JSON } else { XML };
+        return Ok(DecodedBody::new(wcf::read(body, wanted)?, content_type, BodyFormat::Wcf));
     }
     if xml::is_xml(body) {
         return Ok(match xml::read(body, wanted)? {
-            xml::Converted::Text(text) => Read::new(text.into_bytes(), TEXT, Form::Xml),
-            xml::Converted::Xml(xml) => Read::new(xml.into_bytes(), XML, Form::Xml),
-            xml::Converted::Json(json) => Read::new(json, JSON, Form::Xml),
+            xml::ConvertedXml::Text(text) => DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml),
+            xml::ConvertedXml::Xml(xml) => DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml),
+            xml::ConvertedXml::Json(json) => DecodedBody::new(json, JSON, BodyFormat::Xml),
         });
     }
     if let Ok(text) = str::from_utf8(body) {
         let text = text.trim_start_matches('\u{feff}');
         let is_object = text.trim_start().starts_with(['{', '[']);
         if is_object && serde_json::from_str::<IgnoredAny>(text).is_ok() {
-            return Ok(Read { body: body.into(), content_type: JSON, form: None });
+            return Ok(DecodedBody { body: body.into(), content_type: JSON, form: None });
         }
         let is_typed = activex::BYTES.contains(&body_type);
         let is_plain = !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
-        if is_plain && !(is_typed && wanted == Wanted::Json) {
-            return Ok(Read { body: body.into(), content_type: TEXT, form: None });
+        if is_plain && !(is_typed && wanted == OutputFormat::Json) {
+            return Ok(DecodedBody { body: body.into(), content_type: TEXT, form: None });
         }
     }
     if activex::BYTES.contains(&body_type) {
         return read_activex(body, body_type, wanted);
     }
-    unread::unsupported("its format is not recognized")
+    decode_error::unsupported("its format is not recognized")
 }
 
-fn read_activex(body: &[u8], body_type: u32, wanted: Wanted) -> Result<Read<'_>, Unread> {
-    let content_type = if wanted == Wanted::Json { JSON } else { TEXT };
-    Ok(Read::new(activex::read(body, body_type, wanted)?, content_type, Form::ActiveX))
+fn read_activex(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<DecodedBody<'_>, BodyDecodeError> {
+    let content_type = if wanted == OutputFormat::Json { JSON } else { TEXT };
+    Ok(DecodedBody::new(activex::read(body, body_type, wanted)?, content_type, BodyFormat::ActiveX))
 }
 
 /// The format in which to write a body for Windows programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum TargetFormat {
     /// Text for COM, VB6, VBScript and .NET's `ActiveXMessageFormatter`.
     ActiveXString,
     /// Text for `XmlMessageFormatter`, as an object of type `string`.
@@ -165,7 +171,7 @@ pub enum Target {
 
 /// A body encoded for Windows programs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct EncodedBody {
     /// The encoded body.
     pub body: Vec<u8>,
     /// The body type to set on the message.
@@ -174,32 +180,33 @@ pub struct Written {
     pub content_type: &'static str,
 }
 
-/// Encodes a body that is text, or JSON for [`Target::Xml`]. The input is UTF-8, unless a byte order mark indicates
+/// Encodes a body that is text, or JSON for [`TargetFormat::Xml`]. The input is UTF-8, unless a byte order mark indicates
 /// otherwise.
-pub fn write(body: &[u8], target: Target) -> Result<Written, Unwritten> {
+pub fn write(body: &[u8], target: TargetFormat) -> Result<EncodedBody, BodyEncodeError> {
     write_declared(body, TEXT, target)
 }
 
 /// Like `write`, for a body whose content type may specify a `charset`.
-pub fn write_declared(body: &[u8], content_type: &str, target: Target) -> Result<Written, Unwritten> {
+pub fn write_declared(body: &[u8], content_type: &str, target: TargetFormat) -> Result<EncodedBody, BodyEncodeError> {
     let (text, encoding, is_malformed) = charset(content_type)?.decode(body);
     if is_malformed {
-        return Err(Unwritten::new(format!("it is not valid {} text", encoding.name())));
+        return Err(BodyEncodeError::new(format!("it is not valid {} text", encoding.name())));
     }
     let (body, body_type, content_type) = match target {
-        Target::ActiveXString => (activex::write_text(&text), activex::STRING, "text/plain; charset=utf-16le"),
-        Target::XmlString => (xml::write_text(&text).into(), 0, XML),
-        Target::Xml if text.is_empty() => (Vec::new(), 0, XML),
-        Target::Xml => (xml::write(&text)?.into(), 0, XML),
+        TargetFormat::ActiveXString => (activex::write_text(&text), activex::STRING, "text/plain; charset=utf-16le"),
+        TargetFormat::XmlString => (xml::write_text(&text).into(), 0, XML),
+        TargetFormat::Xml if text.is_empty() => (Vec::new(), 0, XML),
+        TargetFormat::Xml => (xml::write(&text)?.into(), 0, XML),
     };
-    Ok(Written { body, body_type, content_type })
+    Ok(EncodedBody { body, body_type, content_type })
 }
 
-fn charset(content_type: &str) -> Result<&'static Encoding, Unwritten> {
+fn charset(content_type: &str) -> Result<&'static Encoding, BodyEncodeError> {
     let mut parameters = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
     let Some((_, label)) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset")) else {
         return Ok(UTF_8);
     };
     let label = label.trim_matches([' ', '"']);
-    Encoding::for_label(label.as_bytes()).ok_or_else(|| Unwritten::new(format!("its charset {label:?} is unknown")))
+    Encoding::for_label(label.as_bytes())
+        .ok_or_else(|| BodyEncodeError::new(format!("its charset {label:?} is unknown")))
 }

@@ -7,7 +7,7 @@ const TICKS_PER_DAY: i64 = 86_400 * TICKS_PER_SECOND;
 
 /// The UTC offset of a date, as far as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Zone {
+pub(crate) enum UtcOffset {
     /// Unspecified or "local", which means the sender's unknown time zone.
     Unknown,
     Utc,
@@ -15,16 +15,16 @@ pub(crate) enum Zone {
 }
 
 /// Formats .NET `DateTime` ticks (100 ns units since the year 1) as ISO 8601.
-pub(crate) fn date(ticks: i64, zone: Zone) -> Option<String> {
+pub(crate) fn date(ticks: i64, zone: UtcOffset) -> Option<String> {
     let ticks = match zone {
-        Zone::Minutes(minutes) => ticks.checked_add(i64::from(minutes) * 60 * TICKS_PER_SECOND)?,
+        UtcOffset::Minutes(minutes) => ticks.checked_add(i64::from(minutes) * 60 * TICKS_PER_SECOND)?,
         _ => ticks,
     };
     let moment = civil(ticks)?;
     Some(match zone {
-        Zone::Unknown => moment.to_string(),
-        Zone::Utc => format!("{moment}Z"),
-        Zone::Minutes(minutes) => {
+        UtcOffset::Unknown => moment.to_string(),
+        UtcOffset::Utc => format!("{moment}Z"),
+        UtcOffset::Minutes(minutes) => {
             let sign = if minutes < 0 { '-' } else { '+' };
             let minutes = minutes.unsigned_abs();
             format!("{moment}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
@@ -36,7 +36,7 @@ pub(crate) fn date(ticks: i64, zone: Zone) -> Option<String> {
 pub(crate) fn date_with_kind(bits: u64) -> Option<String> {
     const TICKS: u64 = (1 << 62) - 1;
     // .NET also uses kind 3, for local times in the hour that repeats when daylight saving time ends.
-    let zone = if bits >> 62 == 1 { Zone::Utc } else { Zone::Unknown };
+    let zone = if bits >> 62 == 1 { UtcOffset::Utc } else { UtcOffset::Unknown };
     date((bits & TICKS).cast_signed(), zone)
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn ole_date(days: f64) -> Option<String> {
     // Both numbers are small after the check above.
     #[allow(clippy::cast_possible_truncation)]
     let (day, millis) = (days.trunc() as i64, (days.fract().abs() * MILLIS_PER_DAY).round() as i64);
-    date((day + EPOCH_DAYS) * TICKS_PER_DAY + millis * (TICKS_PER_SECOND / 1000), Zone::Unknown)
+    date((day + EPOCH_DAYS) * TICKS_PER_DAY + millis * (TICKS_PER_SECOND / 1000), UtcOffset::Unknown)
 }
 
 /// Formats ticks like a .NET `TimeSpan`: `[-][d.]hh:mm:ss[.fffffff]`.
@@ -146,11 +146,11 @@ mod tests {
 
     #[test]
     fn dates_are_iso_8601() {
-        assert_eq!(date(0, Zone::Unknown).as_deref(), Some("0001-01-01T00:00:00"));
-        assert_eq!(date(3_155_378_975_999_999_999, Zone::Utc).as_deref(), Some("9999-12-31T23:59:59.9999999Z"));
-        assert_eq!(date(3_155_378_976_000_000_000, Zone::Utc), None);
+        assert_eq!(date(0, UtcOffset::Unknown).as_deref(), Some("0001-01-01T00:00:00"));
+        assert_eq!(date(3_155_378_975_999_999_999, UtcOffset::Utc).as_deref(), Some("9999-12-31T23:59:59.9999999Z"));
+        assert_eq!(date(3_155_378_976_000_000_000, UtcOffset::Utc), None);
         let noon = 630_822_816_000_000_000 + 12 * 3600 * TICKS_PER_SECOND;
-        assert_eq!(date(noon, Zone::Minutes(-90)).as_deref(), Some("2000-01-01T10:30:00-01:30"));
+        assert_eq!(date(noon, UtcOffset::Minutes(-90)).as_deref(), Some("2000-01-01T10:30:00-01:30"));
         assert_eq!(ole_date(0.0).as_deref(), Some("1899-12-30T00:00:00"));
         assert_eq!(ole_date(-1.25).as_deref(), Some("1899-12-29T06:00:00"));
         assert_eq!(ole_date(36526.5).as_deref(), Some("2000-01-01T12:00:00"));

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use msmq::net::{
-    Arrival, Clock, Consignment, Intake, LinkSettings, Listener, Places, Reception, Sessions, StopSwitch, Verdict,
+    Clock, LinkSettings, Listener, MessageHandler, ReceivedMessage, SendRequest, SessionHandler, SessionLimits,
+    Sessions, SettlementHandle, StopSwitch,
 };
-use msmq::sequence::{IncomingSequence, Place, Turn};
+use msmq::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use msmq::session::SessionSettings;
 use msmq::wire::{
     AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, OrderAckBody,
@@ -73,8 +74,8 @@ pub(crate) async fn receive(arguments: &Arguments) -> Result<(), Box<dyn std::er
         slow_sender_timeout: Duration::from_secs(60),
     };
     let (switch, stop) = StopSwitch::new();
-    let reception: Arc<dyn Reception> = Arc::new(Desk(found));
-    let sessions = Sessions::new(Places::new(100));
+    let reception: Arc<dyn SessionHandler> = Arc::new(PrintHandler(found));
+    let sessions = Sessions::new(SessionLimits::new(100));
     let listening = tokio::spawn(listener.run(Clock::start(), settings, reception, sessions.clone(), stop));
     let last = MessageId { source: settings.session.local, ordinal: 0 };
     let mut echo =
@@ -98,10 +99,10 @@ pub(crate) async fn receive(arguments: &Arguments) -> Result<(), Box<dyn std::er
 
 /// Acknowledges each message as soon as it is queued for printing.
 #[derive(Clone)]
-struct Desk(mpsc::UnboundedSender<Arrival>);
+struct PrintHandler(mpsc::UnboundedSender<ReceivedMessage>);
 
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for PrintHandler {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -110,8 +111,8 @@ impl Reception for Desk {
     }
 }
 
-impl Intake for Desk {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for PrintHandler {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         match self.0.send(arrival) {
             Ok(()) => verdict.stored(),
             Err(_) => verdict.hold("the receiver is shutting down".to_owned()),
@@ -130,7 +131,7 @@ struct Echo {
 }
 
 impl Echo {
-    fn answers(&mut self, arrival: &Arrival) -> Vec<UserMessage> {
+    fn answers(&mut self, arrival: &ReceivedMessage) -> Vec<UserMessage> {
         let message = arrival.message.as_ref();
         let destination = message.destination_text().unwrap_or_default();
         let path = destination.split_once('\\').map_or("", |(_, path)| path);
@@ -140,10 +141,10 @@ impl Echo {
         let mut answers = Vec::new();
         if let Some(header) = message.transaction() {
             let sequence = self.sequences.entry((message.id().source, destination)).or_default();
-            match sequence.turn(Place::of(header)) {
-                Turn::Now => *sequence = IncomingSequence::after(Place::of(header)),
-                Turn::Past => return self.order_ack(arrival, header).into_iter().collect(),
-                Turn::NotYet | Turn::Stale => return answers,
+            match sequence.turn(SequencePosition::of(header)) {
+                OrderCheck::Now => *sequence = IncomingSequence::after(SequencePosition::of(header)),
+                OrderCheck::Past => return self.order_ack(arrival, header).into_iter().collect(),
+                OrderCheck::NotYet | OrderCheck::Stale => return answers,
             }
             answers.extend(self.order_ack(arrival, header));
             answers.extend(self.final_ack(arrival, header, is_known));
@@ -197,14 +198,19 @@ impl Echo {
         answer.base.set_priority(0);
     }
 
-    fn order_ack(&mut self, arrival: &Arrival, header: &TransactionHeader) -> Option<UserMessage> {
+    fn order_ack(&mut self, arrival: &ReceivedMessage, header: &TransactionHeader) -> Option<UserMessage> {
         let TransactionHeader { sequence_id, sequence_number, .. } = *header;
         let previous_sequence_number = sequence_number.saturating_sub(1);
         let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
         self.for_order_queue(arrival, MessageClass::ORDER_ACK, body.encode())
     }
 
-    fn final_ack(&mut self, arrival: &Arrival, header: &TransactionHeader, is_known: bool) -> Option<UserMessage> {
+    fn final_ack(
+        &mut self,
+        arrival: &ReceivedMessage,
+        header: &TransactionHeader,
+        is_known: bool,
+    ) -> Option<UserMessage> {
         let keeps_copy = UserHeader::POSITIVE_SOURCE_JOURNAL | UserHeader::NEGATIVE_SOURCE_JOURNAL;
         if is_known && !header.has(TransactionHeader::FINAL_ACK) && arrival.message.user.flags & keeps_copy == 0 {
             return None;
@@ -220,7 +226,12 @@ impl Echo {
     }
 
     /// Builds an `OrderAck` or `FinalAck` for the sender's order queue (MS-MQQB 2.2.4 and 2.2.5).
-    fn for_order_queue(&mut self, arrival: &Arrival, class: MessageClass, body: bytes::Bytes) -> Option<UserMessage> {
+    fn for_order_queue(
+        &mut self,
+        arrival: &ReceivedMessage,
+        class: MessageClass,
+        body: bytes::Bytes,
+    ) -> Option<UserMessage> {
         let name = format!(r"TCP:{}\{}", arrival.peer.address.ip().to_canonical(), UserMessage::ORDER_QUEUE_NAME);
         let mut ack = self.next(&arrival.message, QueueField::direct(&FormatName::parse_direct(&name).ok()?), class);
         ack.base.set_priority(0);
@@ -239,7 +250,7 @@ impl Echo {
 
 /// Sends an answer on the session that the peer opened, without retries.
 async fn send_back(answer: &UserMessage, to: Guid, sessions: &Sessions) -> Result<(), String> {
-    let consignment = Consignment {
+    let consignment = SendRequest {
         token: 0,
         packet: answer.to_packet().map_err(|error| error.to_string())?,
         recoverable: answer.is_recoverable(),

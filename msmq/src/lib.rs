@@ -12,6 +12,7 @@
 //! * [`sequence`]: exactly-once, in-order delivery of transactional messages.
 //! * [`timers`]: the session timers of MS-MQQB 3.1.2.
 
+mod compat;
 mod moment;
 pub mod net;
 pub mod sequence;

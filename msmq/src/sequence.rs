@@ -13,11 +13,14 @@ use std::time::Duration;
 use super::Moment;
 use super::wire::{TransactionHeader, TxSequenceId};
 
-pub use outgoing::{Acknowledged, OutgoingSequence, Step};
+pub use outgoing::{Acknowledged, OutgoingSequence, SendAction};
+
+#[doc(hidden)]
+pub use crate::compat::sequence::*;
 
 /// The position of a transactional message in its sequence (MS-MQMQ 2.2.20.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SequencePosition {
     /// The sequence id.
     pub id: TxSequenceId,
     /// The message's sequence number, from 1.
@@ -26,7 +29,7 @@ pub struct Place {
     pub previous: u32,
 }
 
-impl Place {
+impl SequencePosition {
     /// Returns the position given in a transaction header.
     pub const fn of(header: &TransactionHeader) -> Self {
         Self { id: header.sequence_id, number: header.sequence_number, previous: header.previous_sequence_number }
@@ -45,7 +48,7 @@ pub struct IncomingSequence {
 
 /// The result of checking a transactional message against the receiver's position (3.1.5.8.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum OrderCheck {
     /// The message is the next in order.
     Now,
     /// This message or a later one was already received.
@@ -58,24 +61,24 @@ pub enum Turn {
 
 impl IncomingSequence {
     /// Checks whether the message at `place` is the next in order.
-    pub fn turn(self, place: Place) -> Turn {
+    pub fn turn(self, place: SequencePosition) -> OrderCheck {
         if place.id == self.id {
             match (place.number > self.number, place.previous <= self.number) {
-                (false, _) => Turn::Past,
-                (true, true) => Turn::Now,
-                (true, false) => Turn::NotYet,
+                (false, _) => OrderCheck::Past,
+                (true, true) => OrderCheck::Now,
+                (true, false) => OrderCheck::NotYet,
             }
         } else if place.id < self.id {
-            Turn::Stale
+            OrderCheck::Stale
         } else if place.previous == 0 && place.number > 0 {
-            Turn::Now
+            OrderCheck::Now
         } else {
-            Turn::NotYet
+            OrderCheck::NotYet
         }
     }
 
     /// Returns the receiver's position after the message at `place`.
-    pub const fn after(place: Place) -> Self {
+    pub const fn after(place: SequencePosition) -> Self {
         Self { id: place.id, number: place.number }
     }
 }
@@ -187,9 +190,9 @@ impl ResendSchedule {
 /// A store restored from a backup reuses the arrival numbers issued after that backup, so a sequence never continues
 /// into another epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lives(Arc<[(u64, u32)]>);
+pub struct Epochs(Arc<[(u64, u32)]>);
 
-impl Lives {
+impl Epochs {
     /// Creates the list from the epochs that may still have messages, as pairs of first arrival number and start time.
     pub fn new(lives: impl IntoIterator<Item = (u64, u32)>) -> Self {
         let mut lives: Vec<_> = lives.into_iter().collect();
@@ -225,12 +228,12 @@ impl Lives {
 /// Arrival numbers are wider than sequence numbers, so a queue uses consecutive sequences, at least one per epoch. A
 /// sequence's messages may be sent only when all messages of earlier sequences are acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Numbering {
-    lives: Lives,
+pub struct SequenceNumbering {
+    lives: Epochs,
     queue: u32,
 }
 
-impl Numbering {
+impl SequenceNumbering {
     /// The exclusive upper bound of queue numbers.
     pub const QUEUES: u32 = 1 << Self::QUEUE_BITS;
     const QUEUE_BITS: u32 = 20;
@@ -238,12 +241,12 @@ impl Numbering {
     const NUMBERS: u64 = u32::MAX as u64;
 
     /// Creates the numbering for a queue number below [`Self::QUEUES`].
-    pub const fn new(lives: Lives, queue: u32) -> Self {
+    pub const fn new(lives: Epochs, queue: u32) -> Self {
         Self { lives, queue }
     }
 
     /// Returns the queue number of a sequence, if the sequence belongs to one of these epochs.
-    pub fn queue(lives: &Lives, id: TxSequenceId) -> Option<u32> {
+    pub fn queue(lives: &Epochs, id: TxSequenceId) -> Option<u32> {
         lives.begun(id.timestamp).map(|_| Self::queue_of(id))
     }
 
@@ -262,10 +265,14 @@ impl Numbering {
 
     /// Returns the sequence position of the message with this arrival number. `previous` is the unacknowledged message
     /// sent before it.
-    pub fn place(&self, arrival: u64, previous: Option<u64>) -> Place {
+    pub fn place(&self, arrival: u64, previous: Option<u64>) -> SequencePosition {
         let id = self.sequence(arrival);
         let previous = previous.filter(|previous| self.sequence(*previous) == id);
-        Place { id, number: self.number(arrival), previous: previous.map_or(0, |previous| self.number(previous)) }
+        SequencePosition {
+            id,
+            number: self.number(arrival),
+            previous: previous.map_or(0, |previous| self.number(previous)),
+        }
     }
 
     /// Returns the arrival number for a sequence id and number; `None` if they do not belong to this queue.
@@ -290,9 +297,9 @@ mod tests {
 
     #[test]
     fn every_message_of_a_store_has_a_number_of_its_own_and_is_found_by_it() {
-        let lives = Lives::new([(1000, 1_700_000_500), (1, 1_700_000_000)]);
-        for queue in [1, 77, Numbering::QUEUES - 1] {
-            let numbering = Numbering::new(lives.clone(), queue);
+        let lives = Epochs::new([(1000, 1_700_000_500), (1, 1_700_000_000)]);
+        for queue in [1, 77, SequenceNumbering::QUEUES - 1] {
+            let numbering = SequenceNumbering::new(lives.clone(), queue);
             let mut last = None;
             let late = [999 + WRAP, 1000 + WRAP, 1001 + WRAP, 1000 + 7 * WRAP, (WRAP << 11) + 5];
             for arrival in [1, 2, 998, 999, 1000, 1001].into_iter().chain(late) {
@@ -300,12 +307,12 @@ mod tests {
                 assert!(place.number > 0);
                 assert!(last < Some((place.id, place.number)), "{arrival}: a later message has a later place");
                 last = Some((place.id, place.number));
-                assert_eq!(Numbering::queue(&lives, place.id), Some(queue));
+                assert_eq!(SequenceNumbering::queue(&lives, place.id), Some(queue));
                 assert_eq!(numbering.arrival(place.id, place.number), Some(arrival));
-                assert_eq!(Numbering::new(lives.clone(), queue ^ 1).arrival(place.id, place.number), None);
-                let other = Lives::new([(1, 1_800_000_000)]);
-                assert_eq!(Numbering::queue(&other, place.id), None);
-                assert_eq!(Numbering::new(other, queue).arrival(place.id, place.number), None);
+                assert_eq!(SequenceNumbering::new(lives.clone(), queue ^ 1).arrival(place.id, place.number), None);
+                let other = Epochs::new([(1, 1_800_000_000)]);
+                assert_eq!(SequenceNumbering::queue(&other, place.id), None);
+                assert_eq!(SequenceNumbering::new(other, queue).arrival(place.id, place.number), None);
             }
             let first = numbering.sequence(5);
             assert_eq!(numbering.arrival(first, 0), None);
@@ -316,10 +323,13 @@ mod tests {
 
     #[test]
     fn the_message_before_counts_within_a_sequence_only() {
-        let numbering = Numbering::new(Lives::new([(1, 5), (100, 6)]), 1);
+        let numbering = SequenceNumbering::new(Epochs::new([(1, 5), (100, 6)]), 1);
         assert_eq!(numbering.place(10, Some(7)).previous, 7);
         assert_eq!(numbering.place(10, None).previous, 0);
-        assert_eq!(numbering.place(100, Some(99)), Place { id: numbering.sequence(100), number: 1, previous: 0 });
+        assert_eq!(
+            numbering.place(100, Some(99)),
+            SequencePosition { id: numbering.sequence(100), number: 1, previous: 0 }
+        );
         assert_eq!(numbering.place(100 + WRAP, Some(99 + WRAP)).previous, 0);
         assert_eq!(numbering.place(101 + WRAP, Some(100 + WRAP)).previous, 1);
     }
@@ -327,24 +337,24 @@ mod tests {
     /// The backup was made before message 100 arrived; the receiver has since accepted 100 and later ones.
     #[test]
     fn what_a_restored_store_sends_is_not_taken_for_what_its_lost_life_has_sent() {
-        let lost = Numbering::new(Lives::new([(1, 5), (90, 6)]), 1);
-        let restored = Numbering::new(Lives::new([(1, 5), (90, 6), (100, 9)]), 1);
+        let lost = SequenceNumbering::new(Epochs::new([(1, 5), (90, 6)]), 1);
+        let restored = SequenceNumbering::new(Epochs::new([(1, 5), (90, 6), (100, 9)]), 1);
         let mut receiver = IncomingSequence::default();
         for arrival in 95..120 {
             let place = lost.place(arrival, Some(arrival - 1).filter(|previous| *previous >= 95));
-            assert_eq!(receiver.turn(place), Turn::Now);
+            assert_eq!(receiver.turn(place), OrderCheck::Now);
             receiver = IncomingSequence::after(place);
         }
-        assert_eq!(receiver.turn(restored.place(99, None)), Turn::Past, "it is the same message");
-        assert_eq!(receiver.turn(restored.place(100, None)), Turn::Now, "it is another message");
+        assert_eq!(receiver.turn(restored.place(99, None)), OrderCheck::Past, "it is the same message");
+        assert_eq!(receiver.turn(restored.place(100, None)), OrderCheck::Now, "it is another message");
     }
 
     const fn id(ordinal: u32) -> TxSequenceId {
         TxSequenceId { timestamp: 7, ordinal }
     }
 
-    const fn place(id: TxSequenceId, previous: u32, number: u32) -> Place {
-        Place { id, number, previous }
+    const fn place(id: TxSequenceId, previous: u32, number: u32) -> SequencePosition {
+        SequencePosition { id, number, previous }
     }
 
     fn at(millis: u64) -> Moment {
@@ -355,24 +365,24 @@ mod tests {
     fn a_sequence_takes_its_messages_once_and_in_order() {
         let mut sequence = IncomingSequence::default();
         for (message, turn) in [
-            (place(id(1), 1, 2), Turn::NotYet),
-            (place(id(1), 0, 0), Turn::NotYet),
-            (place(id(1), 0, 1), Turn::Now),
-            (place(id(1), 0, 1), Turn::Past),
-            (place(id(1), 2, 3), Turn::NotYet),
-            (place(id(1), 1, 2), Turn::Now),
+            (place(id(1), 1, 2), OrderCheck::NotYet),
+            (place(id(1), 0, 0), OrderCheck::NotYet),
+            (place(id(1), 0, 1), OrderCheck::Now),
+            (place(id(1), 0, 1), OrderCheck::Past),
+            (place(id(1), 2, 3), OrderCheck::NotYet),
+            (place(id(1), 1, 2), OrderCheck::Now),
             // 3 to 5 expired at the sender.
-            (place(id(1), 2, 6), Turn::Now),
+            (place(id(1), 2, 6), OrderCheck::Now),
             // Sent again, with the gap bridged.
-            (place(id(1), 0, 7), Turn::Now),
-            (place(id(1), 5, 7), Turn::Past),
-            (place(id(2), 7, 8), Turn::NotYet),
-            (place(id(2), 0, 1), Turn::Now),
-            (place(id(1), 7, 8), Turn::Stale),
-            (place(id(2), 1, 2), Turn::Now),
+            (place(id(1), 0, 7), OrderCheck::Now),
+            (place(id(1), 5, 7), OrderCheck::Past),
+            (place(id(2), 7, 8), OrderCheck::NotYet),
+            (place(id(2), 0, 1), OrderCheck::Now),
+            (place(id(1), 7, 8), OrderCheck::Stale),
+            (place(id(2), 1, 2), OrderCheck::Now),
         ] {
             assert_eq!(sequence.turn(message), turn, "{message:?} after {sequence:?}");
-            if turn == Turn::Now {
+            if turn == OrderCheck::Now {
                 sequence = IncomingSequence::after(message);
             }
         }
@@ -383,8 +393,8 @@ mod tests {
     fn the_time_stamp_of_a_sequence_counts_before_its_ordinal() {
         let (old, new) = (TxSequenceId { timestamp: 7, ordinal: 9 }, TxSequenceId { timestamp: 8, ordinal: 1 });
         let sequence = IncomingSequence { id: old, number: 4 };
-        assert_eq!(sequence.turn(place(new, 0, 1)), Turn::Now);
-        assert_eq!(IncomingSequence { id: new, number: 1 }.turn(place(old, 4, 5)), Turn::Stale);
+        assert_eq!(sequence.turn(place(new, 0, 1)), OrderCheck::Now);
+        assert_eq!(IncomingSequence { id: new, number: 1 }.turn(place(old, 4, 5)), OrderCheck::Stale);
     }
 
     #[test]

@@ -38,7 +38,7 @@ use bytes::Bytes;
 
 use super::Moment;
 use super::timers::{Timer, Timers};
-use super::wire::{BaseHeader, EstablishConnection, Frame, Guid, Packet, SessionHeader, Unreadable};
+use super::wire::{BaseHeader, EstablishConnection, Frame, Guid, Packet, SessionHeader, UndecodableMessage};
 use open::Open;
 use settings::Timeouts;
 
@@ -46,20 +46,23 @@ pub use close_cause::CloseCause;
 pub use event::{Event, Outgoing, Receipt, SendToken, Settled};
 pub use settings::SessionSettings;
 
+#[doc(hidden)]
+pub use crate::compat::session::*;
+
 /// The I/O-free state machine of one session, as acceptor or initiator.
 #[derive(Debug)]
 pub struct Session {
     settings: SessionSettings,
     /// A unique id that distinguishes this session's receipts from those of others.
     identity: u64,
-    state: State,
+    state: SessionState,
     remote: Option<Guid>,
     timers: Timers,
     /// The latest moment passed in.
     clock: Moment,
     events: VecDeque<Event>,
     transmit: VecDeque<Bytes>,
-    tally: Tally,
+    tally: SessionMessageCounts,
 }
 
 /// The protocol state of a session (MS-MQQB 3.1.1.3.1, `SessionState`).
@@ -82,7 +85,7 @@ pub struct Session {
 ///
 /// `WAITING_RECONNECT` is handled by the code that creates sessions.
 #[derive(Debug)]
-enum State {
+enum SessionState {
     /// The acceptor waits for `EstablishConnection`.
     WaitingForRequest {
         /// The reason to refuse the session, if it is to be refused.
@@ -111,7 +114,7 @@ enum State {
     Closed,
 }
 
-impl State {
+impl SessionState {
     const fn name(&self) -> &'static str {
         match self {
             Self::WaitingForRequest { .. } => "waiting for EstablishConnection",
@@ -126,7 +129,7 @@ impl State {
 
 /// The message counts of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct SessionMessageCounts {
     /// Messages received.
     pub received: u64,
     /// Received messages that were settled as [`Settled::Stored`].
@@ -143,13 +146,13 @@ impl Session {
     /// Creates the session for an incoming connection (3.1.5.10). The handshake must finish within the initialization
     /// timeout.
     pub fn acceptor(settings: SessionSettings, now: Moment) -> Self {
-        Self::new(settings, State::WaitingForRequest { refusal: None }, now)
+        Self::new(settings, SessionState::WaitingForRequest { refusal: None }, now)
     }
 
     /// Creates an acceptor that refuses the session (2.2.1, `InternalHeader.Flags.CS`) and then closes with
     /// [`CloseCause::Local`] and this `reason`.
     pub fn refusing_acceptor(settings: SessionSettings, reason: String, now: Moment) -> Self {
-        Self::new(settings, State::WaitingForRequest { refusal: Some(reason) }, now)
+        Self::new(settings, SessionState::WaitingForRequest { refusal: Some(reason) }, now)
     }
 
     /// Sets the queue manager that an acceptor answers as. Must be called before it has answered.
@@ -169,12 +172,12 @@ impl Session {
     }
 
     fn calling(settings: SessionSettings, server: Guid, ping_sent: bool, now: Moment) -> Self {
-        let mut session = Self::new(settings, State::WaitingForAnswer { server, asked: now }, now);
+        let mut session = Self::new(settings, SessionState::WaitingForAnswer { server, asked: now }, now);
         session.put_establish(&EstablishConnection::request(settings.local, server, now.as_timestamp(), ping_sent));
         session
     }
 
-    fn new(settings: SessionSettings, state: State, now: Moment) -> Self {
+    fn new(settings: SessionSettings, state: SessionState, now: Moment) -> Self {
         static SESSIONS: AtomicU64 = AtomicU64::new(0);
         let mut timers = Timers::default();
         timers.start(Timer::Initialization, now, settings.initialization_timeout);
@@ -187,7 +190,7 @@ impl Session {
             clock: now,
             events: VecDeque::new(),
             transmit: VecDeque::new(),
-            tally: Tally::default(),
+            tally: SessionMessageCounts::default(),
         }
     }
 
@@ -203,7 +206,7 @@ impl Session {
     /// # Errors
     /// Returns a correctly framed but undecodable message if the session is open. The message has not been counted: the
     /// driver must call [`Session::receive_unreadable`] or close the session.
-    pub fn handle_readable_frame(&mut self, now: Moment, frame: Frame) -> Result<(), Unreadable> {
+    pub fn handle_readable_frame(&mut self, now: Moment, frame: Frame) -> Result<(), UndecodableMessage> {
         self.advance(now);
         if self.is_closed() {
             return Ok(());
@@ -214,7 +217,7 @@ impl Session {
             Ok(Packet::Establish(packet)) => self.handle_establish(&packet),
             Ok(Packet::Parameters(packet)) => self.handle_parameters(&packet),
             Err(malformed) if self.is_open() && !frame.base().has(BaseHeader::INTERNAL) => {
-                return Err(Unreadable::new(frame, malformed));
+                return Err(UndecodableMessage::new(frame, malformed));
             }
             Err(malformed) => Err(CloseCause::Malformed(malformed)),
         };
@@ -224,7 +227,7 @@ impl Session {
 
     /// Counts an undecodable message like any other, to be acknowledged once its receipt is settled. Returns `None` if
     /// the session has ended. Pass any `SessionHeader` that it carried to [`Session::handle_acknowledgment`].
-    pub fn receive_unreadable(&mut self, now: Moment, packet: &Unreadable) -> Option<Receipt> {
+    pub fn receive_unreadable(&mut self, now: Moment, packet: &UndecodableMessage) -> Option<Receipt> {
         self.advance(now);
         let receipt = self.receive(packet.is_recoverable());
         receipt.map_err(|cause| self.end(cause)).ok()
@@ -263,7 +266,7 @@ impl Session {
     #[expect(clippy::needless_pass_by_value, reason = "taking the receipt by value prevents settling it twice")]
     pub fn settle(&mut self, now: Moment, receipt: Receipt, settled: Settled) {
         self.advance(now);
-        let State::Open(open) = &mut self.state else { return };
+        let SessionState::Open(open) = &mut self.state else { return };
         if receipt.session != self.identity {
             return;
         }
@@ -281,7 +284,7 @@ impl Session {
     /// [`Event::Writable`]), or the session is closed.
     pub fn send(&mut self, now: Moment, message: Outgoing) -> Result<(), Outgoing> {
         self.advance(now);
-        let State::Open(open) = &mut self.state else { return Err(message) };
+        let SessionState::Open(open) = &mut self.state else { return Err(message) };
         open.send(message, &mut self.timers, now, &mut self.transmit)?;
         self.tally.sent += 1;
         Ok(())
@@ -299,7 +302,7 @@ impl Session {
             return Some(packet);
         }
         match &mut self.state {
-            State::Open(open) => open.due_acknowledgment(&mut self.timers, self.clock),
+            SessionState::Open(open) => open.due_acknowledgment(&mut self.timers, self.clock),
             _ => None,
         }
     }
@@ -317,7 +320,7 @@ impl Session {
     /// Returns how many more messages the window allows now.
     pub fn window_left(&self) -> usize {
         match &self.state {
-            State::Open(open) => open.outbound.window_left(),
+            SessionState::Open(open) => open.outbound.window_left(),
             _ => 0,
         }
     }
@@ -325,7 +328,7 @@ impl Session {
     /// Returns how many received messages cannot be acknowledged yet, because they or earlier ones are unsettled.
     pub fn unsettled(&self) -> usize {
         match &self.state {
-            State::Open(open) => open.inbound.unsettled(),
+            SessionState::Open(open) => open.inbound.unsettled(),
             _ => 0,
         }
     }
@@ -337,16 +340,16 @@ impl Session {
 
     /// Returns whether the handshake is complete and the session has not ended.
     pub const fn is_open(&self) -> bool {
-        matches!(self.state, State::Open(_))
+        matches!(self.state, SessionState::Open(_))
     }
 
     /// Returns whether the session has ended.
     pub const fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed)
+        matches!(self.state, SessionState::Closed)
     }
 
     /// Returns the session's message counts so far.
-    pub const fn tally(&self) -> Tally {
+    pub const fn tally(&self) -> SessionMessageCounts {
         self.tally
     }
 
@@ -366,9 +369,11 @@ impl Session {
 
     /// Closes the session (3.1.5.9). The protocol has no packet for it: the connection simply ends.
     fn end(&mut self, cause: CloseCause) {
-        match std::mem::replace(&mut self.state, State::Closed) {
-            State::Closed => return,
-            State::Open(mut open) if !cause.breaks_the_count() => self.transmit.extend(open.last_acknowledgments()),
+        match std::mem::replace(&mut self.state, SessionState::Closed) {
+            SessionState::Closed => return,
+            SessionState::Open(mut open) if !cause.is_count_mismatch() => {
+                self.transmit.extend(open.last_acknowledgments())
+            }
             _ => {}
         }
         self.timers.stop_all();

@@ -28,12 +28,12 @@ impl Timer {
 /// The running timers of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timers {
-    running: [Option<Span>; Timer::ALL.len()],
+    running: [Option<TimerSpan>; Timer::ALL.len()],
 }
 
 /// The start and expiry of a running timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Span {
+struct TimerSpan {
     since: Moment,
     until: Moment,
 }
@@ -41,7 +41,7 @@ struct Span {
 impl Timers {
     /// Starts or restarts a timer.
     pub fn start(&mut self, timer: Timer, now: Moment, duration: Duration) {
-        *self.slot(timer) = Some(Span { since: now, until: now + duration });
+        *self.slot(timer) = Some(TimerSpan { since: now, until: now + duration });
     }
 
     /// Starts a timer, unless it is running and expires sooner.
@@ -49,7 +49,7 @@ impl Timers {
         let slot = self.slot(timer);
         let until = now + duration;
         if slot.is_none_or(|span| until < span.until) {
-            *slot = Some(Span { since: now, until });
+            *slot = Some(TimerSpan { since: now, until });
         }
     }
 
@@ -87,7 +87,7 @@ impl Timers {
         Some(ended)
     }
 
-    const fn slot(&mut self, timer: Timer) -> &mut Option<Span> {
+    const fn slot(&mut self, timer: Timer) -> &mut Option<TimerSpan> {
         &mut self.running[timer as usize]
     }
 }

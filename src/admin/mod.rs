@@ -5,11 +5,11 @@ pub mod http;
 pub mod page;
 pub(crate) mod pin;
 pub mod queues;
+mod read_gate;
 pub mod reload;
 pub mod socket;
 pub(crate) mod stored_names;
 pub(crate) mod tap;
-mod turn;
 
 #[doc(hidden)]
 pub use crate::compat::admin::*;

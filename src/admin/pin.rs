@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::socket::{Answer, AskError, Conversation, Lines};
-use crate::bridge::View;
+use super::socket::{ControlClient, ControlError, JsonLines, ResponseLine};
+use crate::bridge::BridgeView;
 
 const END: &[u8] = b"{\"end\":true}\n";
 
@@ -22,7 +22,10 @@ pub(super) enum PinRequest {
     StorePin,
 }
 
-pub(super) async fn answer(view: &Arc<View>, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+pub(super) async fn answer(
+    view: &Arc<BridgeView>,
+    lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>,
+) -> io::Result<()> {
     let view = Arc::clone(view);
     let pin = match tokio::task::spawn_blocking(move || view.store().pin()).await? {
         Ok(pin) => pin,
@@ -36,16 +39,16 @@ pub(super) async fn answer(view: &Arc<View>, lines: &mut Lines<OwnedReadHalf, Ow
 }
 
 /// A pin that a running bridge holds for this process.
-pub(crate) struct RemotePin(Conversation);
+pub(crate) struct RemotePin(ControlClient);
 
 impl RemotePin {
-    pub(crate) async fn acquire(socket: &Path) -> Result<Self, AskError> {
-        let mut conversation = Conversation::begin(socket, &PinRequest::StorePin).await?;
+    pub(crate) async fn acquire(socket: &Path) -> Result<Self, ControlError> {
+        let mut conversation = ControlClient::begin(socket, &PinRequest::StorePin).await?;
         match conversation.next().await {
-            Ok(Answer::Begin(_)) => Ok(Self(conversation)),
-            Err(AskError::Refused(why)) if why.starts_with("not a request") => {
-                Err(AskError::Refused("the running bridge is of an older version; restart or stop it first".to_owned()))
-            }
+            Ok(ResponseLine::Begin(_)) => Ok(Self(conversation)),
+            Err(ControlError::Refused(why)) if why.starts_with("not a request") => Err(ControlError::Refused(
+                "the running bridge is of an older version; restart or stop it first".to_owned(),
+            )),
             Err(error) => Err(error),
             Ok(_) => Err(conversation.unknown()),
         }
@@ -58,6 +61,6 @@ impl RemotePin {
 
     /// Releases the pin, and returns whether it was held without interruption.
     pub(crate) async fn release(mut self) -> bool {
-        self.0.tell(END).await && matches!(self.0.next().await, Ok(Answer::End(end)) if end["held"] == true)
+        self.0.tell(END).await && matches!(self.0.next().await, Ok(ResponseLine::End(end)) if end["held"] == true)
     }
 }

@@ -6,14 +6,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::bridge::{Changes, Differences, Stopping};
+use crate::bridge::{ChangedNames, ReloadChanges, Stopping};
 use crate::config::{LogLevel, Problem, Problems};
 
 /// The reply channel of a reload request.
-pub type Asked = oneshot::Sender<Result<ReloadReport, Stopping>>;
+pub type ReloadReply = oneshot::Sender<Result<ReloadReport, Stopping>>;
 
 /// The queue of pending reload requests.
-pub type Requests = mpsc::Receiver<Asked>;
+pub type ReloadRequests = mpsc::Receiver<ReloadReply>;
 
 /// The result of a reload, as `mqbridge reload --json` prints it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct ReloadReport {
     pub taken: bool,
     /// The routes and connectors that changed.
     #[serde(flatten)]
-    pub changes: Changes,
+    pub changes: ReloadChanges,
     /// The changed keys that take effect only after a restart.
     pub next_start: Vec<String>,
     /// The new value of `queue_manager.accept_as`, if it changed.
@@ -35,12 +35,12 @@ pub struct ReloadReport {
     /// The configuration warnings, one line each.
     pub warnings: Vec<String>,
     /// The configuration errors.
-    pub problems: Vec<Fault>,
+    pub problems: Vec<ReloadProblem>,
 }
 
 /// A configuration error in a reload report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fault {
+pub struct ReloadProblem {
     /// The error and its location.
     #[serde(flatten)]
     pub problem: Problem,
@@ -48,7 +48,7 @@ pub struct Fault {
     pub shown: String,
 }
 
-impl From<&Problem> for Fault {
+impl From<&Problem> for ReloadProblem {
     fn from(problem: &Problem) -> Self {
         Self { problem: problem.clone(), shown: problem.to_string() }
     }
@@ -56,7 +56,13 @@ impl From<&Problem> for Fault {
 
 impl ReloadReport {
     /// Creates the report of a successful reload.
-    pub fn taken(file: &Path, changes: Changes, next_start: &[&str], log_level: LogLevel, warnings: &Problems) -> Self {
+    pub fn taken(
+        file: &Path,
+        changes: ReloadChanges,
+        next_start: &[&str],
+        log_level: LogLevel,
+        warnings: &Problems,
+    ) -> Self {
         Self {
             file: file.display().to_string(),
             taken: true,
@@ -74,12 +80,12 @@ impl ReloadReport {
         Self {
             file: file.display().to_string(),
             taken: false,
-            changes: Changes::default(),
+            changes: ReloadChanges::default(),
             next_start: Vec::new(),
             accept_as: None,
             log_level: None,
             warnings: problems.warnings().map(ToString::to_string).collect(),
-            problems: problems.errors().map(Fault::from).collect(),
+            problems: problems.errors().map(ReloadProblem::from).collect(),
         }
     }
 
@@ -93,7 +99,7 @@ impl ReloadReport {
 /// Formats the report for a terminal: the changes, or else all errors.
 impl fmt::Display for ReloadReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, changes: Changes { routes, connectors }, .. } = self;
+        let Self { file, changes: ReloadChanges { routes, connectors }, .. } = self;
         for warning in &self.warnings {
             writeln!(f, "{warning}")?;
         }
@@ -125,8 +131,8 @@ impl fmt::Display for ReloadReport {
     }
 }
 
-fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &Differences) -> fmt::Result {
-    let Differences { added, changed, removed, .. } = differences;
+fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &ChangedNames) -> fmt::Result {
+    let ChangedNames { added, changed, removed, .. } = differences;
     for (names, word) in [(removed, "removed"), (changed, "changed"), (added, "added")] {
         for name in names {
             writeln!(f, "{what} {name}: {word}")?;
@@ -137,3 +143,6 @@ fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &Diffe
 
 #[doc(hidden)]
 pub use crate::compat::admin_reload::*;
+
+#[doc(hidden)]
+pub use crate::compat::names::admin_reload::*;

@@ -21,14 +21,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pin::{self, PinRequest};
 use super::queues;
-use super::reload::Asked;
+use super::read_gate::BlockingReadGate;
+use super::reload::ReloadReply;
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
-use super::turn::Turn;
-use crate::bridge::{StatusReport, Stopping, View};
+use crate::bridge::{BridgeView, StatusReport, Stopping};
 use crate::config::LogLevel;
 use crate::net::Stop;
 use crate::telemetry::log::LogHandle;
+
+#[doc(hidden)]
+pub use crate::compat::names::admin_socket::*;
 
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +96,7 @@ pub enum Request {
 
 /// Why a request to the control socket failed.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum ControlError {
     /// The connection to the socket failed.
     #[error("no bridge answers at {socket}: {source}; is \"mqbridge run\" running, and are you its user or root?")]
     NotRunning {
@@ -139,9 +142,9 @@ const MAX_REQUEST: u64 = 64 * 1024;
 /// The maximum length of any other line: enough for a record with the largest packet in base64.
 pub(crate) const MAX_LINE: u64 = 8 * 1024 * 1024;
 /// How long to wait for a request. Also the interval of progress lines during a reload.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for each further line to be read or written.
-const LONG_PATIENCE: Duration = Duration::from_mins(1);
+const LINE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long taps may take to write their last lines when the bridge stops.
 const LAST_LINES: Duration = Duration::from_millis(500);
 
@@ -169,7 +172,7 @@ impl ControlSocket {
     }
 
     /// Serves requests until shutdown.
-    pub async fn run(self, desk: ControlDesk, mut shutdown: Stop) {
+    pub async fn run(self, desk: ControlHandler, mut shutdown: Stop) {
         loop {
             let stream = tokio::select! {
                 accepted = self.listener.accept() => match accepted {
@@ -197,15 +200,15 @@ impl Drop for ControlSocket {
 }
 
 /// A handler of control socket requests.
-pub(crate) trait Answers {
+pub(crate) trait RequestHandler {
     /// Handles a request and writes its whole response.
-    async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+    async fn answer(&self, request: Request, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Handles a [`PinRequest`].
-    async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+    async fn pin(&self, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Handles a [`TapRequest`].
-    async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+    async fn tap(&self, request: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Returns the response to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
@@ -213,20 +216,20 @@ pub(crate) trait Answers {
 
 /// The control socket's request handler for a running bridge. Cheap to clone.
 #[derive(Clone)]
-pub struct ControlDesk {
-    view: Arc<View>,
-    reload: mpsc::Sender<Asked>,
+pub struct ControlHandler {
+    view: Arc<BridgeView>,
+    reload: mpsc::Sender<ReloadReply>,
     log: LogHandle,
-    turn: Turn,
+    turn: BlockingReadGate,
     /// Changes when the bridge stops. Each tap holds a receiver.
     stopping: watch::Sender<()>,
 }
 
-impl Answers for ControlDesk {
-    async fn answer(&self, request: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+impl RequestHandler for ControlHandler {
+    async fn answer(&self, request: Request, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         match request {
-            Request::Status => self.read(View::full_status, lines).await,
-            Request::QueueList => self.read(View::queues, lines).await,
+            Request::Status => self.read(BridgeView::full_status, lines).await,
+            Request::QueueList => self.read(BridgeView::queues, lines).await,
             Request::Reload => self.reload(lines).await,
             Request::LogLevel { level } => match level.parse::<LogLevel>() {
                 Ok(level) => {
@@ -239,11 +242,11 @@ impl Answers for ControlDesk {
         }
     }
 
-    async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+    async fn pin(&self, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         pin::answer(&self.view, lines).await
     }
 
-    async fn tap(&self, request: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+    async fn tap(&self, request: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         tap::answer(&self.view, request, self.stopping.subscribe(), lines).await
     }
 
@@ -254,17 +257,17 @@ impl Answers for ControlDesk {
     }
 }
 
-impl ControlDesk {
+impl ControlHandler {
     /// Creates the handler from the bridge's view, the channel for reload requests and the log handle.
-    pub fn new(view: Arc<View>, reload: mpsc::Sender<Asked>, log: LogHandle) -> Self {
-        Self { view, reload, log, turn: Turn::new(), stopping: watch::Sender::new(()) }
+    pub fn new(view: Arc<BridgeView>, reload: mpsc::Sender<ReloadReply>, log: LogHandle) -> Self {
+        Self { view, reload, log, turn: BlockingReadGate::new(), stopping: watch::Sender::new(()) }
     }
 
     /// Responds with a value that has to be read from the store, off the event loop.
     async fn read<T: Serialize>(
         &self,
-        what: impl FnOnce(&View) -> T + Send + 'static,
-        lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>,
+        what: impl FnOnce(&BridgeView) -> T + Send + 'static,
+        lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>,
     ) -> io::Result<()> {
         let view = Arc::clone(&self.view);
         let end = match self.turn.read(move || json!({ "ok": what(&view) })).await {
@@ -276,7 +279,7 @@ impl ControlDesk {
 
     /// Requests a reload and responds with its report. Sends progress lines meanwhile, since the files may be on a slow
     /// network file system.
-    async fn reload(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+    async fn reload(&self, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         let (asked, mut answer) = oneshot::channel();
         let stopping = || json!({ "error": Stopping.to_string() });
         if self.reload.send(asked).await.is_err() {
@@ -285,7 +288,7 @@ impl ControlDesk {
         loop {
             let outcome = tokio::select! {
                 outcome = &mut answer => outcome,
-                () = tokio::time::sleep(PATIENCE) => {
+                () = tokio::time::sleep(REQUEST_TIMEOUT) => {
                     lines.send(&json!({ "progress": "reading" })).await?;
                     continue;
                 }
@@ -300,29 +303,29 @@ impl ControlDesk {
 }
 
 /// A connection that reads and writes lines of JSON, with timeouts.
-pub(crate) struct Lines<R, W> {
+pub(crate) struct JsonLines<R, W> {
     reader: BufReader<R>,
     writer: W,
 }
 
-impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> JsonLines<R, W> {
     pub(crate) fn new(reader: R, writer: W) -> Self {
         Self { reader: BufReader::new(reader), writer }
     }
 
     /// Reads the next line; `None` at the end of the stream. The last line may lack its line feed. A line longer than
     /// `most` is truncated to `most + 1` bytes.
-    pub(crate) async fn receive(&mut self, most: u64, patience: Duration) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) async fn receive(&mut self, most: u64, timeout: Duration) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         let mut limited = (&mut self.reader).take(most + 1);
-        let read = tokio::time::timeout(patience, limited.read_until(b'\n', &mut line));
-        let length = read.await.map_err(|_| too_slow(patience))??;
+        let read = tokio::time::timeout(timeout, limited.read_until(b'\n', &mut line));
+        let length = read.await.map_err(|_| too_slow(timeout))??;
         Ok((length > 0).then_some(line))
     }
 
     /// Reads the next line of a multi-line exchange.
     pub(crate) async fn receive_more(&mut self) -> io::Result<Option<Vec<u8>>> {
-        self.receive(MAX_LINE, LONG_PATIENCE).await
+        self.receive(MAX_LINE, LINE_TIMEOUT).await
     }
 
     pub(crate) async fn send(&mut self, value: &Value) -> io::Result<()> {
@@ -337,17 +340,17 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Lines<R, W> {
     /// Writes a line that already ends with a line feed.
     pub(crate) async fn send_line(&mut self, line: &[u8]) -> io::Result<()> {
         // Use the long timeout, because the reader may do work for each line.
-        let sent = tokio::time::timeout(LONG_PATIENCE, self.writer.write_all(line));
-        sent.await.map_err(|_| too_slow(LONG_PATIENCE))?
+        let sent = tokio::time::timeout(LINE_TIMEOUT, self.writer.write_all(line));
+        sent.await.map_err(|_| too_slow(LINE_TIMEOUT))?
     }
 }
 
-fn too_slow(patience: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {patience:?}"))
+fn too_slow(timeout: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {timeout:?}"))
 }
 
 /// Serves one connection, and logs its failure.
-async fn attend(stream: UnixStream, answers: impl Answers) {
+async fn attend(stream: UnixStream, answers: impl RequestHandler) {
     match converse(stream, answers).await {
         Ok(()) => {}
         Err(error) => {
@@ -356,10 +359,10 @@ async fn attend(stream: UnixStream, answers: impl Answers) {
     }
 }
 
-async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
+async fn converse(stream: UnixStream, answers: impl RequestHandler) -> io::Result<()> {
     let (reader, writer) = stream.into_split();
-    let mut lines = Lines::new(reader, writer);
-    while let Some(line) = lines.receive(MAX_REQUEST, PATIENCE).await? {
+    let mut lines = JsonLines::new(reader, writer);
+    while let Some(line) = lines.receive(MAX_REQUEST, REQUEST_TIMEOUT).await? {
         if line.len() as u64 > MAX_REQUEST {
             let why = format!("a request may have at most {MAX_REQUEST} bytes, including its line feed");
             // Close the connection, because the start of the next request is unknown.
@@ -381,35 +384,35 @@ async fn converse(stream: UnixStream, answers: impl Answers) -> io::Result<()> {
 }
 
 /// Asks a running bridge for its status.
-pub async fn ask_status(path: &Path) -> Result<StatusReport, AskError> {
+pub async fn ask_status(path: &Path) -> Result<StatusReport, ControlError> {
     ask_process(path).await.map(|(report, _)| report)
 }
 
 /// Asks a running bridge for its status, and also returns its process id if that is known.
-pub(crate) async fn ask_process(path: &Path) -> Result<(StatusReport, Option<i32>), AskError> {
-    let mut conversation = Conversation::begin(path, &Request::Status).await?;
+pub(crate) async fn ask_process(path: &Path) -> Result<(StatusReport, Option<i32>), ControlError> {
+    let mut conversation = ControlClient::begin(path, &Request::Status).await?;
     let answer = conversation.end().await?;
     let report =
-        serde_json::from_value(answer).map_err(|_| AskError::Unknown { socket: path.display().to_string() })?;
+        serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: path.display().to_string() })?;
     Ok((report, conversation.process))
 }
 
 /// Sends a request and returns the final result.
-pub(crate) async fn ask(path: &Path, request: Request) -> Result<Value, AskError> {
-    Conversation::begin(path, &request).await?.end().await
+pub(crate) async fn ask(path: &Path, request: Request) -> Result<Value, ControlError> {
+    ControlClient::begin(path, &request).await?.end().await
 }
 
 /// The client side of a request to a running bridge.
-pub(crate) struct Conversation {
+pub(crate) struct ControlClient {
     socket: String,
     /// The bridge's process id; `None` if it runs in another PID namespace.
     process: Option<i32>,
-    lines: Lines<OwnedReadHalf, OwnedWriteHalf>,
+    lines: JsonLines<OwnedReadHalf, OwnedWriteHalf>,
 }
 
 /// One line of a response from the control socket.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum ResponseLine {
     /// The header that precedes the items.
     Begin(Value),
     /// One item, such as a message.
@@ -420,14 +423,14 @@ pub(crate) enum Answer {
     End(Value),
 }
 
-impl Conversation {
-    pub(crate) async fn begin(path: &Path, request: &impl Serialize) -> Result<Self, AskError> {
+impl ControlClient {
+    pub(crate) async fn begin(path: &Path, request: &impl Serialize) -> Result<Self, ControlError> {
         let socket = path.display().to_string();
         let stream = UnixStream::connect(path).await;
-        let stream = stream.map_err(|source| AskError::NotRunning { socket: socket.clone(), source })?;
+        let stream = stream.map_err(|source| ControlError::NotRunning { socket: socket.clone(), source })?;
         let process = stream.peer_cred().ok().and_then(|peer| peer.pid()).filter(|&pid| pid > 0);
         let (reader, writer) = stream.into_split();
-        let mut conversation = Self { socket, process, lines: Lines::new(reader, writer) };
+        let mut conversation = Self { socket, process, lines: JsonLines::new(reader, writer) };
         let request = serde_json::to_value(request).unwrap_or_default();
         conversation.lines.send(&request).await.map_err(|source| conversation.no_answer(source))?;
         Ok(conversation)
@@ -440,17 +443,17 @@ impl Conversation {
     }
 
     /// Skips to the final result and returns it.
-    async fn end(&mut self) -> Result<Value, AskError> {
+    async fn end(&mut self) -> Result<Value, ControlError> {
         loop {
-            if let Answer::End(answer) = self.next().await? {
+            if let ResponseLine::End(answer) = self.next().await? {
                 return Ok(answer);
             }
         }
     }
 
     /// Reads the next line of the response.
-    pub(crate) async fn next(&mut self) -> Result<Answer, AskError> {
-        let unknown = || AskError::Unknown { socket: self.socket.clone() };
+    pub(crate) async fn next(&mut self) -> Result<ResponseLine, ControlError> {
+        let unknown = || ControlError::Unknown { socket: self.socket.clone() };
         let line = self.lines.receive_more().await.map_err(|source| self.no_answer(source))?;
         // A line without its line feed is a truncated response, even if it parses.
         let line = line
@@ -459,22 +462,22 @@ impl Conversation {
         let mut answer: Value = serde_json::from_slice(&line).map_err(|_| unknown())?;
         let mut part = |key: &str| answer.get_mut(key).map(Value::take);
         if let Some(error) = part("error") {
-            return Err(AskError::Refused(error.as_str().unwrap_or("no answer").to_owned()));
+            return Err(ControlError::Refused(error.as_str().unwrap_or("no answer").to_owned()));
         }
-        None.or_else(|| part("begin").map(Answer::Begin))
-            .or_else(|| part("item").map(Answer::Item))
-            .or_else(|| part("progress").map(Answer::Progress))
-            .or_else(|| part("ok").map(Answer::End))
+        None.or_else(|| part("begin").map(ResponseLine::Begin))
+            .or_else(|| part("item").map(ResponseLine::Item))
+            .or_else(|| part("progress").map(ResponseLine::Progress))
+            .or_else(|| part("ok").map(ResponseLine::End))
             .ok_or_else(unknown)
     }
 
-    fn no_answer(&self, source: io::Error) -> AskError {
-        AskError::NoAnswer { socket: self.socket.clone(), source }
+    fn no_answer(&self, source: io::Error) -> ControlError {
+        ControlError::NoAnswer { socket: self.socket.clone(), source }
     }
 
     /// Returns the error for an unexpected response.
-    pub(crate) fn unknown(&self) -> AskError {
-        AskError::Unknown { socket: self.socket.clone() }
+    pub(crate) fn unknown(&self) -> ControlError {
+        ControlError::Unknown { socket: self.socket.clone() }
     }
 }
 
@@ -485,18 +488,18 @@ mod tests {
     use super::*;
 
     /// A handler that answers every request with this value.
-    struct Always(Value);
+    struct FixedResponse(Value);
 
-    impl Answers for Always {
-        async fn answer(&self, _: Request, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+    impl RequestHandler for FixedResponse {
+        async fn answer(&self, _: Request, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             lines.send(&json!({ "ok": self.0 })).await
         }
 
-        async fn pin(&self, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        async fn pin(&self, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
         }
 
-        async fn tap(&self, _: TapRequest, lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        async fn tap(&self, _: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
         }
 
@@ -508,7 +511,7 @@ mod tests {
     /// Sends these bytes and returns the response lines.
     async fn answers(bytes: &[u8]) -> Vec<Value> {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let served = tokio::spawn(async { converse(ours, Always(json!("report"))).await });
+        let served = tokio::spawn(async { converse(ours, FixedResponse(json!("report"))).await });
         theirs.write_all(bytes).await.unwrap();
         theirs.shutdown().await.unwrap();
         served.await.unwrap().unwrap();
@@ -564,7 +567,7 @@ mod tests {
     async fn a_client_that_never_reads_is_dropped() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let report = "x".repeat(1 << 20);
-        let served = tokio::spawn(attend(ours, Always(json!(report))));
+        let served = tokio::spawn(attend(ours, FixedResponse(json!(report))));
         theirs.write_all(b"{\"command\":\"status\"}\n").await.unwrap();
         // In virtual time, fail after two minutes if the client is never dropped.
         tokio::time::timeout(Duration::from_mins(2), served).await.unwrap().unwrap();

@@ -5,8 +5,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::socket::{Answer, AskError, Conversation};
-use crate::bridge::{StoredNames, View};
+use super::socket::{ControlClient, ControlError, ResponseLine};
+use crate::bridge::{BridgeView, StoredNames};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case")]
@@ -15,7 +15,7 @@ pub(super) enum NamesRequest {
 }
 
 /// Builds the single response line. Reads the disk.
-pub(super) fn answer(view: &View) -> Value {
+pub(super) fn answer(view: &BridgeView) -> Value {
     match StoredNames::of_store(view.store()) {
         Ok(names) => json!({ "ok": names }),
         Err(error) => json!({ "error": error.to_string() }),
@@ -23,11 +23,11 @@ pub(super) fn answer(view: &View) -> Value {
 }
 
 /// Requests the stored names from the bridge at this control socket.
-pub(crate) async fn ask(socket: &Path) -> Result<StoredNames, AskError> {
-    let mut conversation = Conversation::begin(socket, &NamesRequest::StoredNames).await?;
+pub(crate) async fn ask(socket: &Path) -> Result<StoredNames, ControlError> {
+    let mut conversation = ControlClient::begin(socket, &NamesRequest::StoredNames).await?;
     match conversation.next().await {
-        Ok(Answer::End(names)) => serde_json::from_value(names).map_err(|_| conversation.unknown()),
-        Err(AskError::Refused(why)) if why.starts_with("not a request") => Err(conversation.unknown()),
+        Ok(ResponseLine::End(names)) => serde_json::from_value(names).map_err(|_| conversation.unknown()),
+        Err(ControlError::Refused(why)) if why.starts_with("not a request") => Err(conversation.unknown()),
         Err(error) => Err(error),
         Ok(_) => Err(conversation.unknown()),
     }

@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::watch;
 
-use super::socket::Lines;
-use crate::bridge::View;
-use crate::config::problem::Visible;
-use crate::telemetry::tap::{Attached, Passage, Tapped};
+use super::socket::JsonLines;
+use crate::bridge::BridgeView;
+use crate::config::problem::Escaped;
+use crate::telemetry::tap::{BufferedTapEvent, TapEvent, TapReader};
 
 /// Bytes that are encoded and written at once.
 const BATCH: usize = 64 << 10;
@@ -45,7 +45,7 @@ pub(crate) struct TapItem {
     pub(crate) time: String,
     pub(crate) route: Option<String>,
     #[serde(flatten)]
-    pub(crate) passage: Passage,
+    pub(crate) passage: TapEvent,
     /// The beginning of the body in base64, and the body type. The command converts it, to spare the bridge that work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) raw_body: Option<(String, u32)>,
@@ -63,10 +63,10 @@ pub(crate) struct TapProgress {
 
 /// Streams until the client leaves or `stopping` changes.
 pub(super) async fn answer(
-    view: &View,
+    view: &BridgeView,
     TapRequest::Tap { route, bodies }: TapRequest,
     mut stopping: watch::Receiver<()>,
-    lines: &mut Lines<OwnedReadHalf, OwnedWriteHalf>,
+    lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>,
 ) -> io::Result<()> {
     let missing = || route.as_ref().filter(|route| !view.route_names().contains(route));
     if let Some(route) = missing() {
@@ -74,7 +74,7 @@ pub(super) async fn answer(
         let known =
             if names.is_empty() { "it has no routes".to_owned() } else { format!("it has: {}", names.join(", ")) };
         return lines
-            .send(&json!({ "error": format!("the bridge has no route \"{}\"; {known}", Visible(route)) }))
+            .send(&json!({ "error": format!("the bridge has no route \"{}\"; {known}", Escaped(route)) }))
             .await;
     }
     let tap = match view.attach_tap(route.clone(), bodies) {
@@ -124,7 +124,7 @@ pub(super) async fn answer(
     }
 }
 
-async fn write_waiting(tap: &Attached<'_>, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+async fn write_waiting(tap: &TapReader<'_>, writer: &mut OwnedWriteHalf) -> io::Result<()> {
     loop {
         let mut batch = Vec::new();
         while batch.len() < BATCH
@@ -141,7 +141,10 @@ async fn write_waiting(tap: &Attached<'_>, writer: &mut OwnedWriteHalf) -> io::R
     }
 }
 
-fn encode(Tapped { time, route, passage, body, lost_after, .. }: Tapped, out: &mut Vec<u8>) -> io::Result<()> {
+fn encode(
+    BufferedTapEvent { time, route, passage, body, lost_after, .. }: BufferedTapEvent,
+    out: &mut Vec<u8>,
+) -> io::Result<()> {
     let item = TapItem {
         time: format!("{:.3}", Timestamp::UNIX_EPOCH.checked_add(time).unwrap_or_default()),
         route: Some(route).filter(|route| !route.is_empty()),

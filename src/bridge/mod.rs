@@ -28,37 +28,46 @@ pub mod translate;
 pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acks::Acknowledger;
 pub(crate) use acks::consumed::ConsumedAcks;
-pub use encryption::opener::{Opener, OpenerFigures};
-pub use encryption::resealer::Resealer;
-pub use encryption::sealer::{Credentials, Sealer};
+pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
+pub use encryption::protector::{Credentials, MessageProtector};
+pub use encryption::reencryptor::Reencryptor;
 pub(crate) use explain::StoredNames;
-pub use explain::{Cannot, Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, Verdict};
-pub use ids::ordinals::Ordinals;
-pub use msmq_in::ingress::Desk;
+pub use explain::{
+    Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
+    NameExplanation, Verdict,
+};
+pub use ids::ordinals::MessageIdAllocator;
+pub use msmq_in::ingress::Ingress;
 pub(crate) use queue_admin::ReadableBody;
 pub use queue_admin::{
-    AsideMessage, AsideQueue, BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, Imported,
-    InternalQueues, Move, MoveOrder, Peek, PeekRow, Purge, QueueError, Record, RecordReason, Tally,
+    BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
+    OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, SetAsideMessage,
+    SetAsideQueue,
 };
-pub use queues::outgoing::Outgoing;
+pub use queues::outgoing::OutgoingQueues;
 pub use queues::outgoing::state::OutgoingState;
 pub use queues::outgoing::status::OutgoingStatus;
 pub use routes::admission::Admission;
-pub use routes::marks::Marks;
+pub use routes::authentication_flags::AuthenticationFlags;
 pub use routes::registered::QueueObject;
-pub use routes::rejection::{Rejection, SendersList, Terms};
+pub use routes::rejection::{AccessListSource, RefusalCode, Rejection};
 pub use routes::replies::{OwnQueues, ReplyAddresses};
-pub use routes::{FIRST_PRIVATE_ID, Foundation, Handling, Listed, RouteEntry, RouteTable, RouteTableError};
-pub use runtime::operations::Stopping;
-pub use runtime::reload::{Changes, Differences, Plan, Refit, Renewal};
-pub use runtime::{Bridge, KeySlots, Parts, StartError};
-pub use services::live::Live;
-pub use services::route_state::{RouteState, StateBoard};
-pub use status::figures::{ConnectorFigures, DirectoryFigures, Figures, QueueFigures, RouteFigures, SessionFigures};
+pub use routes::{
+    BodyHandling, DirectoryAccess, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError,
+};
+pub use runtime::reload::{ChangedNames, ReloadChanges, ReloadInput, ReloadPlan, Reloader};
+pub use runtime::supervisor::Stopping;
+pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
+pub use services::live::Reloadable;
+pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::problems::{FullStatus, Problem};
 pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
 pub use status::report::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
     ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
 };
-pub use status::{Readiness, View};
+pub use status::snapshot::{BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats};
+pub use status::{BridgeView, Readiness};
+
+#[doc(hidden)]
+pub use crate::compat::names::bridge::*;

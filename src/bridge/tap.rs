@@ -1,19 +1,19 @@
 //! Describes messages for `mqbridge tap`. These functions run only while a tap is attached.
 
 use bytes::Bytes;
-use connector_api::{Body, Incoming, Message, Value};
+use connector_api::{Body, IncomingMessage, Message, Value};
 
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::wire::{MessageId, UserMessage};
 use crate::security::Cipher;
-use crate::telemetry::tap::{BodyRef, Passage};
+use crate::telemetry::tap::{BodyRef, TapEvent};
 
-type Described<'a> = (Passage, Option<BodyRef<'a>>);
+type TapDescription<'a> = (TapEvent, Option<BodyRef<'a>>);
 
 const JWE: &str = "jwe";
 
 /// Describes a message that is published to the broker. `packet` is the MSMQ packet as received.
-pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> Described<'a> {
+pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: bool) -> TapDescription<'a> {
     let body = message.body.bytes();
     let encryption_out = match &message.body {
         Body::Sealed { algorithm, .. } => Some(cipher_name(*algorithm)),
@@ -24,7 +24,7 @@ pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: b
         Some(Value::Int(number)) => u32::try_from(*number).unwrap_or_default(),
         _ => 0,
     };
-    let passage = Passage {
+    let passage = TapEvent {
         exchange: Some(message.address.exchange.clone()),
         routing_key: Some(message.address.routing_key.clone()),
         bytes: Some(body.len()),
@@ -36,19 +36,19 @@ pub(super) fn published<'a>(message: &'a Message, packet: &Bytes, redelivered: b
 }
 
 /// Describes a message that its route cannot publish.
-pub(super) fn set_aside(packet: &Bytes, reason: &str) -> Described<'static> {
-    (Passage { reason: Some(reason.to_owned()), ..stored("set-aside", packet) }, None)
+pub(super) fn set_aside(packet: &Bytes, reason: &str) -> TapDescription<'static> {
+    (TapEvent { reason: Some(reason.to_owned()), ..stored("set-aside", packet) }, None)
 }
 
 /// Describes a message from MSMQ that is refused on arrival.
-pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> Described<'static> {
+pub(super) fn refused(id: MessageId, destination: &str, reason: String) -> TapDescription<'static> {
     let (message_id, queue) = (Some(id.to_string()), Some(destination.to_owned()));
-    (Passage { outcome: "refused".to_owned(), message_id, queue, reason: Some(reason), ..Passage::default() }, None)
+    (TapEvent { outcome: "refused".to_owned(), message_id, queue, reason: Some(reason), ..TapEvent::default() }, None)
 }
 
 /// How a delivery from the broker was encrypted.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Arrived {
+pub(super) enum DeliveryEncryption {
     Clear,
     /// The route is transparent, so the delivery is encrypted exactly as the resulting MSMQ message is.
     Unchanged,
@@ -58,14 +58,20 @@ pub(super) enum Arrived {
 }
 
 /// Describes a delivery that was translated to `message`.
-pub(super) fn taken<'a>(incoming: &Incoming, arrived: Arrived, message: &'a UserMessage) -> Described<'a> {
+pub(super) fn taken<'a>(
+    incoming: &IncomingMessage,
+    arrived: DeliveryEncryption,
+    message: &'a UserMessage,
+) -> TapDescription<'a> {
     let (properties, cipher) = (&message.properties, cipher_of(message));
     let (encryption_in, encryption_out) = match arrived {
-        Arrived::Clear => (None, cipher),
-        Arrived::Unchanged => (cipher.clone(), cipher),
-        Arrived::Jwe { is_opened } => (Some(JWE.to_owned()), cipher.or_else(|| (!is_opened).then(|| JWE.to_owned()))),
+        DeliveryEncryption::Clear => (None, cipher),
+        DeliveryEncryption::Unchanged => (cipher.clone(), cipher),
+        DeliveryEncryption::Jwe { is_opened } => {
+            (Some(JWE.to_owned()), cipher.or_else(|| (!is_opened).then(|| JWE.to_owned())))
+        }
     };
-    let passage = Passage {
+    let passage = TapEvent {
         bytes: Some(properties.body.len()),
         encryption_in,
         encryption_out,
@@ -75,31 +81,31 @@ pub(super) fn taken<'a>(incoming: &Incoming, arrived: Arrived, message: &'a User
 }
 
 /// Describes a delivery that cannot be translated to an MSMQ message.
-pub(super) fn refused_delivery(incoming: &Incoming, reason: &str) -> Described<'static> {
-    (Passage { reason: Some(reason.to_owned()), ..delivery("refused", incoming) }, None)
+pub(super) fn refused_delivery(incoming: &IncomingMessage, reason: &str) -> TapDescription<'static> {
+    (TapEvent { reason: Some(reason.to_owned()), ..delivery("refused", incoming) }, None)
 }
 
-fn delivery(outcome: &str, incoming: &Incoming) -> Passage {
-    Passage {
+fn delivery(outcome: &str, incoming: &IncomingMessage) -> TapEvent {
+    TapEvent {
         outcome: outcome.to_owned(),
         foreign_id: incoming.message_id.clone(),
         exchange: Some(incoming.address.exchange.clone()),
         routing_key: Some(incoming.address.routing_key.clone()),
         redelivered: Some(incoming.redelivered),
-        ..Passage::default()
+        ..TapEvent::default()
     }
 }
 
-fn stored(outcome: &str, packet: &Bytes) -> Passage {
-    let passage = Passage { outcome: outcome.to_owned(), ..Passage::default() };
+fn stored(outcome: &str, packet: &Bytes) -> TapEvent {
+    let passage = TapEvent { outcome: outcome.to_owned(), ..TapEvent::default() };
     match read_packet(packet) {
-        Ok(message) => Passage { encryption_in: cipher_of(&message), ..with_message(passage, &message) },
+        Ok(message) => TapEvent { encryption_in: cipher_of(&message), ..with_message(passage, &message) },
         Err(_) => passage,
     }
 }
 
-fn with_message(passage: Passage, message: &UserMessage) -> Passage {
-    Passage {
+fn with_message(passage: TapEvent, message: &UserMessage) -> TapEvent {
+    TapEvent {
         message_id: Some(message.id().to_string()),
         queue: message.destination_text(),
         label: message.properties.label.as_ref().map(ToString::to_string).filter(|label| !label.is_empty()),

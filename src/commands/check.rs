@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use connector_api::{Connector, Place};
+use connector_api::{BrokerEntity, Connector};
 use serde_json::{Map, Value, json};
 
 use super::configuration::{ConfigArgs, show};
+use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
-use super::said::said_as_json;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::output::said_as_json;
 use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
@@ -39,7 +39,7 @@ pub struct CheckArgs {
 /// Returns the configuration if it is usable, and the object that `--json` prints.
 pub(crate) fn check(
     args: &CheckArgs,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, surroundings.environment);
     let usable = config.as_deref().filter(|_| problems.is_fine());
@@ -111,10 +111,10 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
 }
 
 /// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
-pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: &mut CommandContext<'_>) -> Exit {
     let (config, mut found) = check(args, surroundings);
-    let look = async |surroundings: &mut Surroundings<'_>, found: &mut Map<String, Value>| match &config {
-        Ok(config) if let Some(problems) = faults_of_connectors(config, make_connector) => {
+    let look = async |surroundings: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
+        Ok(config) if let Some(problems) = connector_errors(config, make_connector) => {
             show(&problems, surroundings.err);
             add_problems(found, &problems);
             Exit::Configuration
@@ -131,7 +131,7 @@ pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: 
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.
-fn faults_of_connectors(config: &Config, make_connector: MakeConnector) -> Option<Problems> {
+fn connector_errors(config: &Config, make_connector: MakeConnector) -> Option<Problems> {
     let file = config.source_files.first().cloned().unwrap_or_default();
     let fault = |(name, definition): (String, _)| {
         let text = connectors::make(&name, definition, make_connector).err()?;
@@ -146,27 +146,27 @@ fn faults_of_connectors(config: &Config, make_connector: MakeConnector) -> Optio
 async fn check_online(
     config: &Settings,
     make_connector: MakeConnector,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let mut exit = Exit::Done;
     let all = config.all_connectors();
     let connectors: BTreeMap<_, Result<Arc<dyn Connector>, _>> =
         all.iter().map(|(name, config)| (name, connectors::make(name, config.clone(), make_connector))).collect();
     for (name, connector) in connectors {
         let looked = match connector {
-            Ok(connector) => troubles(connector.as_ref(), config, name, PATIENCE).await,
+            Ok(connector) => broker_problems(connector.as_ref(), config, name, TIMEOUT).await,
             Err(why) => Err(why),
         };
-        let troubles = match looked {
+        let broker_problems = match looked {
             Ok(missing) => {
                 let _ = writeln!(surroundings.out, "connector {name}: connected and logged in");
                 missing
             }
             Err(why) => vec![why],
         };
-        for why in troubles {
-            exit = complain(surroundings, &format!("connector {name}: {why}"));
+        for why in broker_problems {
+            exit = report_failure(surroundings, &format!("connector {name}: {why}"));
         }
     }
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, Problems::default()) };
@@ -175,16 +175,16 @@ async fn check_online(
 }
 
 /// Returns a description of each broker resource that is missing or unusable.
-async fn troubles(
+async fn broker_problems(
     connector: &dyn Connector,
     config: &Settings,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<String>, String> {
-    let mut troubles = connector.missing(&places(config, name), patience).await?;
-    troubles.extend(connector.unfit(&sources(config, name), patience).await?);
-    troubles.extend(connector.unwritable(&addresses(config, name), patience).await?);
-    Ok(troubles)
+    let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
+    broker_problems.extend(connector.unfit(&sources(config, name), timeout).await?);
+    broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await?);
+    Ok(broker_problems)
 }
 
 /// Returns the AMQP 1.0 addresses that routes send to.
@@ -201,7 +201,7 @@ fn sources(config: &Config, connector: &str) -> Vec<String> {
 
 /// Returns the exchanges and queues that must exist on a connector's broker, except those that routes declare
 /// themselves. The default exchange always exists and treats the routing key as a queue name.
-fn places(config: &Settings, connector: &str) -> Vec<Place> {
+fn places(config: &Settings, connector: &str) -> Vec<BrokerEntity> {
     let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector);
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     let routes = config.routes.iter().filter(|route| route.to.connector == connector);
@@ -209,16 +209,16 @@ fn places(config: &Settings, connector: &str) -> Vec<Place> {
     let mut places: BTreeSet<_> = targets
         .filter_map(|to| match to.exchange.as_str() {
             _ if to.is_address => None,
-            "" => to.routing_key.fixed().map(Place::Queue),
-            exchange => Some(Place::Exchange(exchange.to_owned())),
+            "" => to.routing_key.fixed().map(BrokerEntity::Queue),
+            exchange => Some(BrokerEntity::Exchange(exchange.to_owned())),
         })
-        .chain(refusals.map(|exchange| Place::Exchange(exchange.to_owned())))
-        .chain(sources.map(|from| Place::Queue(from.queue.clone())))
+        .chain(refusals.map(|exchange| BrokerEntity::Exchange(exchange.to_owned())))
+        .chain(sources.map(|from| BrokerEntity::Queue(from.queue.clone())))
         .collect();
     for queue in config.topology(connector) {
-        places.remove(&Place::Queue(queue.name));
+        places.remove(&BrokerEntity::Queue(queue.name));
         if let Some((exchange, _)) = queue.binding {
-            places.remove(&Place::Exchange(exchange));
+            places.remove(&BrokerEntity::Exchange(exchange));
         }
     }
     places.into_iter().collect()

@@ -4,7 +4,7 @@ use clap::Args;
 use clap_complete::{Shell, generate};
 
 use super::Invocation;
-use super::surroundings::{Exit, Surroundings};
+use super::context::{CommandContext, Exit};
 
 /// Arguments of `completions`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct CompletionsArgs {
 }
 
 /// Runs `mqbridge completions`, which prints a shell completion script.
-pub fn run(args: &CompletionsArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &CompletionsArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     // Generate into memory first, because `generate` panics if the pipe is closed.
     let mut script = Vec::new();
     generate(args.shell, &mut Invocation::definition(), "mqbridge", &mut script);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::surroundings::{Exit, Surroundings};
+use super::context::{CommandContext, Exit};
 use crate::config::{self, Problems, Settings};
 use crate::daemon::configuration::read;
 use crate::telemetry::text::counted;
@@ -30,7 +30,7 @@ pub struct JsonArgs {
 }
 
 /// Loads a configuration, checks the files that it refers to, and prints any problems.
-pub(crate) fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
+pub(crate) fn load(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     show(&problems, surroundings.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
@@ -38,7 +38,7 @@ pub(crate) fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<S
 
 /// Loads a configuration without checking the directory, for commands that do not use it: a directory error must not
 /// prevent a key from being replaced.
-pub(crate) fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
+pub(crate) fn load_without_directory(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
     let loaded = Settings::load(path, surroundings.environment).map(|config| (config.inspect(), config));
     let (problems, config) = match loaded {
         Ok((problems, config)) => (problems, Some(config)),
@@ -49,7 +49,7 @@ pub(crate) fn load_without_directory(path: &Path, surroundings: &mut Surrounding
 }
 
 /// Loads the configuration for `run`. Prints problems only if they prevent the start; warnings go to the log later.
-pub(crate) fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Settings, Exit> {
+pub(crate) fn load_to_run(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
     let (config, _, problems) = read(path, surroundings.environment);
     config.filter(|_| problems.is_fine()).ok_or_else(|| {
         show(&problems, surroundings.err);
@@ -62,7 +62,7 @@ pub(crate) fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> R
 ///
 /// # Errors
 /// The path can't be determined. The problems have already been printed.
-pub fn control_socket(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
+pub fn control_socket(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
     let problems = match Settings::load(path, surroundings.environment) {
         Ok(settings) => return Ok(settings.config.admin.socket),
         Err(problems) => problems,

@@ -5,12 +5,12 @@ use std::io::Write;
 use serde_json::json;
 
 use super::configuration::{JsonArgs, load_without_directory as load};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use crate::identity::{Identity, IdentityCard, IdentityError, PrivateKeys};
 
 /// Runs `mqbridge id`, which prints this queue manager's GUID, names and public keys.
-pub fn run(args: &JsonArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &JsonArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let config = match load(&args.config.config, surroundings) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -26,10 +26,10 @@ pub fn run(args: &JsonArgs, surroundings: &mut Surroundings<'_>) -> Exit {
             show(&card, args.json, surroundings.out);
             Exit::Done
         }
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
 fn show(card: &IdentityCard, as_json: bool, out: &mut dyn Write) {
-    Said::new(card.to_string(), json!(card)).print(as_json, out);
+    CommandOutput::new(card.to_string(), json!(card)).print(as_json, out);
 }

@@ -9,11 +9,11 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, load_without_directory as load};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use crate::config::Config;
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
-use crate::identity::{Alone, IDENTITY_FILE, Identity, Made, configured_keys, repair_modes};
+use crate::identity::{CreatedParts, IDENTITY_FILE, Identity, KeyLock, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
 use crate::store::Store;
 use crate::telemetry::text::counted;
@@ -34,7 +34,7 @@ pub struct InitArgs {
 
 /// Runs `mqbridge init`: creates the state directory, identity and key if they are missing. With `--id`, also adopts a
 /// GUID that Active Directory assigned.
-pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &InitArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let config = match load(&args.config.config, surroundings) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -45,9 +45,9 @@ pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
         // There is nowhere left to report a closed stderr.
         let _ = writeln!(surroundings.err, "{line}");
     }
-    let Said { mut text, mut json } = match make(&config, surroundings.now) {
+    let CommandOutput { mut text, mut json } = match make(&config, surroundings.now) {
         Ok(said) => said,
-        Err(why) => return complain(surroundings, &why),
+        Err(why) => return report_failure(surroundings, &why),
     };
     let mut exit = Exit::Done;
     if let Some(guid) = args.id {
@@ -57,19 +57,20 @@ pub fn run(args: &InitArgs, surroundings: &mut Surroundings<'_>) -> Exit {
                 json["adopted"] = guid.to_string().into();
             }
             Ok(false) => {}
-            Err(why) => exit = complain(surroundings, &why),
+            Err(why) => exit = report_failure(surroundings, &why),
         }
     }
-    Said { text, json }.print(args.json, surroundings.out);
+    CommandOutput { text, json }.print(args.json, surroundings.out);
     exit
 }
 
-fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
+fn make(config: &Config, now: Timestamp) -> Result<CommandOutput, String> {
     let state_dir = &config.queue_manager.state_dir;
     let key_file = config.keys.private_key_file.as_deref();
     require_finished_restore(state_dir).map_err(|error| error.to_string())?;
     let opened = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), now);
-    let (identity, Made { identity: new_identity, key: new_key }) = opened.map_err(|error| error.to_string())?;
+    let (identity, CreatedParts { identity: new_identity, key: new_key }) =
+        opened.map_err(|error| error.to_string())?;
     // Create the store now, so that a missing store can later be recognised as lost.
     let store = state_dir.join(STORE_FILE);
     let new_store = !store.exists();
@@ -98,7 +99,7 @@ fn make(config: &Config, now: Timestamp) -> Result<Said, String> {
         "key": done(new_key),
         "store": done(new_store),
     });
-    Ok(Said::new(text, json))
+    Ok(CommandOutput::new(text, json))
 }
 
 /// If root created the store, changes its owner to the owner of the identity file.
@@ -123,7 +124,7 @@ fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
 /// Queued messages still refer to the old GUID, the bridge is running, or a file can't be read or written.
 pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String> {
     let state_dir = &config.queue_manager.state_dir;
-    let _alone = Alone::wait(state_dir, Alone::COMMAND).map_err(|error| error.to_string())?;
+    let _alone = KeyLock::wait(state_dir, KeyLock::COMMAND).map_err(|error| error.to_string())?;
     let key_file = config.keys.private_key_file.as_deref();
     let own = Identity::open(state_dir, key_file).map_err(|error| error.to_string())?.guid;
     if own == guid {

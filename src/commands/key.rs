@@ -9,13 +9,13 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, JsonArgs, load_without_directory as load};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use crate::config::Config;
 use crate::directory::digest;
 use crate::identity::{
-    Alone, Former, FormerKeyCard, Identity, IdentityError, PrivateKeys, PublicKeyCard, PublishedKey, RotationError,
-    new_key_file,
+    FormerKeyCard, FormerKeySelector, Identity, IdentityError, KeyLock, PrivateKeys, PublicKeyCard, PublishedKey,
+    RotationError, new_key_file,
 };
 
 /// Arguments of `key`.
@@ -85,12 +85,12 @@ pub struct RetireArgs {
 }
 
 /// Runs `mqbridge key`, which manages the keys for decrypting and signing.
-pub fn run(args: &KeyArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &KeyArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let now = surroundings.now;
     let (said, json) = match &args.command {
         KeyCommand::New(args) => (Ok(new(args).map_err(RotationError::from)), args.json),
         KeyCommand::Show(args) => {
-            (load(&args.config.config, surroundings).map(|config| Ok(Shown::of(&config)?.said())), args.json)
+            (load(&args.config.config, surroundings).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
         }
         KeyCommand::Rotate(args) => {
             (load(&args.config.config, surroundings).map(|config| rotate(&config, now)), args.json)
@@ -108,13 +108,13 @@ pub fn run(args: &KeyArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     }
 }
 
-fn answer(said: Result<Said, RotationError>, json: bool, surroundings: &mut Surroundings<'_>) -> Exit {
+fn answer(said: Result<CommandOutput, RotationError>, json: bool, surroundings: &mut CommandContext<'_>) -> Exit {
     match said {
         Ok(said) => {
             said.print(json, surroundings.out);
             Exit::Done
         }
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
@@ -122,7 +122,7 @@ fn open(config: &Config) -> Result<Identity, IdentityError> {
     Identity::open(&config.queue_manager.state_dir, config.keys.private_key_file.as_deref())
 }
 
-fn new(args: &NewKeyArgs) -> Result<Said, IdentityError> {
+fn new(args: &NewKeyArgs) -> Result<CommandOutput, IdentityError> {
     let key = new_key_file(&args.file, &mut rand::rng())?;
     // Print an absolute path, because the configuration resolves relative paths from its own folder.
     let file = std::path::absolute(&args.file).unwrap_or_else(|_| args.file.clone());
@@ -138,10 +138,10 @@ fn new(args: &NewKeyArgs) -> Result<Said, IdentityError> {
         fingerprint,
         file = file.display(),
     );
-    Ok(Said::new(text, json))
+    Ok(CommandOutput::new(text, json))
 }
 
-fn rotate(config: &Config, now: Timestamp) -> Result<Said, RotationError> {
+fn rotate(config: &Config, now: Timestamp) -> Result<CommandOutput, RotationError> {
     let manager = &config.queue_manager;
     let rotated = Identity::rotate(manager, &config.keys, &mut rand::rng(), now)?;
     let guid = rotated.identity.guid;
@@ -188,13 +188,13 @@ fn rotate(config: &Config, now: Timestamp) -> Result<Said, RotationError> {
             _ => None,
         },
     });
-    Ok(Said::new(text, json))
+    Ok(CommandOutput::new(text, json))
 }
 
-fn retire(config: &Config, args: &RetireArgs) -> Result<Said, RotationError> {
+fn retire(config: &Config, args: &RetireArgs) -> Result<CommandOutput, RotationError> {
     let former = match (&args.file, args.former) {
-        (Some(file), _) => Former::File(file.clone()),
-        (None, number) => Former::Number(number.unwrap_or_default()),
+        (Some(file), _) => FormerKeySelector::File(file.clone()),
+        (None, number) => FormerKeySelector::Number(number.unwrap_or_default()),
     };
     let retired = Identity::retire(&config.queue_manager.state_dir, &config.keys, &former)?;
     let what = match &retired.remains_in {
@@ -204,12 +204,12 @@ fn retire(config: &Config, args: &RetireArgs) -> Result<Said, RotationError> {
         Some(place) => format!("The same key is also in {}, so nothing is lost.", place.display()),
     };
     let json = json!({ "file": retired.file, "remains_in": retired.remains_in });
-    Ok(Said::new(format!("removed former key {}\n{what}\n", retired.file.display()), json))
+    Ok(CommandOutput::new(format!("removed former key {}\n{what}\n", retired.file.display()), json))
 }
 
-fn new_certificate(config: &Config, now: Timestamp) -> Result<Said, IdentityError> {
+fn new_certificate(config: &Config, now: Timestamp) -> Result<CommandOutput, IdentityError> {
     let manager = &config.queue_manager;
-    let _alone = Alone::wait(&manager.state_dir, Alone::COMMAND)?;
+    let _alone = KeyLock::wait(&manager.state_dir, KeyLock::COMMAND)?;
     let identity = open(config)?;
     let made = identity.renew_certificate(&manager.state_dir, &manager.name, &mut rand::rng(), now)?;
     let file = Identity::certificate_file(&manager.state_dir);
@@ -223,29 +223,29 @@ fn new_certificate(config: &Config, now: Timestamp) -> Result<Said, IdentityErro
         digest(made.der()),
         identity.guid
     );
-    Ok(Said::new(text, json))
+    Ok(CommandOutput::new(text, json))
 }
 
 /// Output of `key show`. The field names are those of `--json`.
 #[derive(Serialize)]
-struct Shown {
+struct KeysView {
     /// The signing key. It is also published for each provider that has no key of its own.
-    key: ShownKey,
-    published: Vec<ShownKey>,
+    key: PublicKeyView,
+    published: Vec<PublicKeyView>,
     former: Vec<FormerKeyCard>,
     /// `None` until the first message is signed.
-    certificate: Option<ShownCertificate>,
+    certificate: Option<CertificateView>,
 }
 
 #[derive(Serialize)]
-struct ShownKey {
+struct PublicKeyView {
     file: String,
     #[serde(flatten)]
     public: PublicKeyCard,
 }
 
 #[derive(Serialize)]
-struct ShownCertificate {
+struct CertificateView {
     file: String,
     /// The hash by which MSMQ's own directory lists the certificate.
     md5: Option<String>,
@@ -253,7 +253,7 @@ struct ShownCertificate {
     fault: Option<String>,
 }
 
-impl Shown {
+impl KeysView {
     fn of(config: &Config) -> Result<Self, IdentityError> {
         let state_dir: &Path = &config.queue_manager.state_dir;
         let identity = open(config)?;
@@ -263,7 +263,7 @@ impl Shown {
             Err(error) => (None, Some(error.to_string())),
         };
         let file = Identity::certificate_file(state_dir).display().to_string();
-        let certificate = (md5.is_some() || fault.is_some()).then_some(ShownCertificate { file, md5, fault });
+        let certificate = (md5.is_some() || fault.is_some()).then_some(CertificateView { file, md5, fault });
         let is_own = |key: &&PublishedKey| key.key.public() == identity.key.public();
         let own = PublishedKey {
             key: identity.key.clone(),
@@ -271,18 +271,18 @@ impl Shown {
             providers: keys.published.iter().find(is_own).map(|key| key.providers.clone()).unwrap_or_default(),
         };
         Ok(Self {
-            key: ShownKey::of(&own)?,
-            published: keys.published.iter().map(ShownKey::of).collect::<Result<_, _>>()?,
+            key: PublicKeyView::of(&own)?,
+            published: keys.published.iter().map(PublicKeyView::of).collect::<Result<_, _>>()?,
             former: keys.former.iter().map(FormerKeyCard::of).collect(),
             certificate,
         })
     }
 
-    fn said(&self) -> Said {
+    fn said(&self) -> CommandOutput {
         let json = serde_json::to_value(self).unwrap_or_default();
         let mut text = String::new();
         // Writing to a string does not fail.
-        for ShownKey { file, public } in &self.published {
+        for PublicKeyView { file, public } in &self.published {
             let _ = writeln!(
                 text,
                 "key          {file}, RSA with {} bits{}, fingerprint {}",
@@ -298,8 +298,8 @@ impl Shown {
             let _ = writeln!(text, "former key   {former}");
         }
         let _ = match &self.certificate {
-            Some(ShownCertificate { fault: Some(fault), .. }) => writeln!(text, "certificate  unusable: {fault}"),
-            Some(ShownCertificate { file, md5, .. }) => {
+            Some(CertificateView { fault: Some(fault), .. }) => writeln!(text, "certificate  unusable: {fault}"),
+            Some(CertificateView { file, md5, .. }) => {
                 writeln!(text, "certificate  {file}, MD5 {}", md5.as_deref().unwrap_or_default())
             }
             None => {
@@ -309,15 +309,15 @@ impl Shown {
                 )
             }
         };
-        for ShownKey { public, .. } in &self.published {
+        for PublicKeyView { public, .. } in &self.published {
             let _ = writeln!(text, "\npublic key{}\n{}", public.purpose(), public.pem);
             let _ = writeln!(text, "the same as PUBLICKEYBLOB, hexadecimal\n{}", public.publickeyblob);
         }
-        Said::new(text, json)
+        CommandOutput::new(text, json)
     }
 }
 
-impl ShownKey {
+impl PublicKeyView {
     fn of(key: &PublishedKey) -> Result<Self, IdentityError> {
         let public =
             PublicKeyCard::of_published(key).map_err(|why| IdentityError::Key { path: key.file.clone(), why })?;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgMatches, Command, FromArgMatches, value_parser};
 use serde_json::json;
 
+use super::context::{CommandContext, Exit, report_failure};
 use super::key::NewKeyArgs;
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::output::CommandOutput;
 use crate::identity::{IdentityError, new_key_file};
 use crate::security::PublicKey;
 
@@ -40,17 +40,17 @@ impl KeyPairArgs {
     }
 }
 
-pub(super) fn run(args: &KeyPairArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) fn run(args: &KeyPairArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     match create(&args.private.file, &args.public_file) {
         Ok(said) => {
             said.print(args.private.json, surroundings.out);
             Exit::Done
         }
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
-fn create(private_file: &Path, public_file: &Path) -> Result<Said, IdentityError> {
+fn create(private_file: &Path, public_file: &Path) -> Result<CommandOutput, IdentityError> {
     let key = new_key_file(private_file, &mut rand::rng())?;
     // Both files or none, so that the command can be repeated.
     write_public(public_file, &key).inspect_err(|_| drop(fs::remove_file(private_file)))?;
@@ -62,7 +62,7 @@ fn create(private_file: &Path, public_file: &Path) -> Result<Said, IdentityError
         file.display(),
         public_file.display()
     );
-    Ok(Said::new(text, json!({ "file": file, "bits": bits, "fingerprint": fingerprint })))
+    Ok(CommandOutput::new(text, json!({ "file": file, "bits": bits, "fingerprint": fingerprint })))
 }
 
 fn write_public(path: &Path, key: &PublicKey) -> Result<(), IdentityError> {

@@ -8,7 +8,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
 use super::Invocation;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
 use super::version::VERSION;
 
 /// Arguments of `man`.
@@ -23,7 +23,7 @@ pub struct ManualArgs {
 const SECTION: &str = "1";
 
 /// Runs `mqbridge man`, which generates a manual page from each command's help.
-pub fn run(args: &ManualArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &ManualArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     match write_pages(&args.folder) {
         Ok(files) => {
             for file in files {
@@ -32,7 +32,7 @@ pub fn run(args: &ManualArgs, surroundings: &mut Surroundings<'_>) -> Exit {
             }
             Exit::Done
         }
-        Err((path, error)) => complain(surroundings, &format!("{} can't be written: {error}", path.display())),
+        Err((path, error)) => report_failure(surroundings, &format!("{} can't be written: {error}", path.display())),
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod check;
 pub(crate) mod completions;
 mod config_file;
 pub(crate) mod configuration;
+pub(crate) mod context;
 pub(crate) mod decode;
 pub(crate) mod directory;
 mod files;
@@ -14,6 +15,7 @@ pub(crate) mod key;
 mod key_pair;
 pub(crate) mod man;
 mod new;
+pub(crate) mod output;
 mod printed_body;
 mod progress;
 pub(crate) mod queue;
@@ -21,11 +23,9 @@ mod receive;
 pub(crate) mod reload;
 pub(crate) mod route;
 pub(crate) mod run;
-pub(crate) mod said;
 pub(crate) mod send;
 pub(crate) mod status;
 mod store;
-pub(crate) mod surroundings;
 mod tap;
 pub(crate) mod version;
 
@@ -37,6 +37,7 @@ use clap::{Parser, Subcommand};
 use self::check::CheckArgs;
 use self::completions::CompletionsArgs;
 use self::configuration::JsonArgs;
+use self::context::report_failure;
 use self::decode::DecodeArgs;
 use self::directory::DirectoryArgs;
 use self::init::InitArgs;
@@ -49,12 +50,14 @@ use self::route::RouteArgs;
 use self::run::RunArgs;
 use self::send::SendArgs;
 use self::status::StatusArgs;
-use self::surroundings::complain;
 use self::version::{VERSION, VersionArgs};
 use crate::daemon::MakeConnector;
 
+pub use self::context::{CommandContext, Exit};
 pub use self::invocation::Invocation;
-pub use self::surroundings::{Exit, Surroundings};
+
+#[doc(hidden)]
+pub use crate::compat::names::commands::*;
 
 /// An MSMQ queue manager for Linux that bridges to RabbitMQ.
 #[derive(Debug, Parser)]
@@ -197,7 +200,7 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, Exit>
 
 /// The broker connectors that are compiled into the program.
 #[derive(Clone, Copy, Debug)]
-pub struct BuiltIn {
+pub struct BuiltInConnectors {
     /// Creates a connector from its configuration.
     pub make_connector: MakeConnector,
     /// Log targets of connector libraries that are too verbose.
@@ -207,16 +210,21 @@ pub struct BuiltIn {
 /// [`Invocation::execute`] for a bare command.
 pub fn execute(
     command: Command,
-    built_in: &BuiltIn,
+    built_in: &BuiltInConnectors,
     shielded: &io::Result<()>,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> Exit {
     Invocation::from(command).execute(built_in, shielded, surroundings)
 }
 
 impl Invocation {
     /// Runs the command. `shielded` is the result of [`crate::daemon::shield_memory`].
-    pub fn execute(self, built_in: &BuiltIn, shielded: &io::Result<()>, surroundings: &mut Surroundings<'_>) -> Exit {
+    pub fn execute(
+        self,
+        built_in: &BuiltInConnectors,
+        shielded: &io::Result<()>,
+        surroundings: &mut CommandContext<'_>,
+    ) -> Exit {
         let command = match self.action {
             Action::Released(command) => command,
             Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
@@ -249,11 +257,11 @@ impl Invocation {
 
 /// Runs an async command on a single-threaded runtime.
 fn wait_for<'a, 'w>(
-    command: impl AsyncFnOnce(&'a mut Surroundings<'w>) -> Exit,
-    surroundings: &'a mut Surroundings<'w>,
+    command: impl AsyncFnOnce(&'a mut CommandContext<'w>) -> Exit,
+    surroundings: &'a mut CommandContext<'w>,
 ) -> Exit {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(command(surroundings)),
-        Err(error) => complain(surroundings, &format!("the runtime can't be started: {error}")),
+        Err(error) => report_failure(surroundings, &format!("the runtime can't be started: {error}")),
     }
 }

@@ -6,7 +6,7 @@ use base64ct::{Base64, Encoding};
 use serde::Serialize;
 
 use crate::bridge::{BodyForm, ReadableBody};
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::telemetry::text::counted;
 
 /// A message body prepared for output. The field names are those of `--json`.
@@ -60,7 +60,7 @@ impl PrintedBody {
         };
         let mut text = String::new();
         for (index, line) in body.lines().chain(self.body_cut.then_some("… (cut)")).enumerate() {
-            let _ = writeln!(text, "  {:<12}{}", if index == 0 { "body" } else { "" }, Visible(line));
+            let _ = writeln!(text, "  {:<12}{}", if index == 0 { "body" } else { "" }, Escaped(line));
         }
         text
     }

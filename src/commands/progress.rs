@@ -49,11 +49,11 @@ impl Progress {
         }
     }
 
-    pub(super) fn one_more(&self) {
+    pub(super) fn increment(&self) {
         self.0.inc(1);
     }
 
-    pub(super) fn so_far(&self, messages: u64) {
+    pub(super) fn set_position(&self, messages: u64) {
         self.0.set_position(messages);
     }
 

@@ -7,10 +7,10 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, show};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use crate::admin::reload::ReloadReport;
-use crate::admin::socket::{AskError, Request, ask};
+use crate::admin::socket::{ControlError, Request, ask};
 use crate::config::{self, LogLevel};
 
 /// Arguments of `reload`.
@@ -32,7 +32,7 @@ fn level() -> impl TypedValueParser<Value = LogLevel> {
 }
 
 /// Runs `mqbridge reload`.
-pub async fn run(args: &ReloadArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: &ReloadArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;
     // Only the socket path is needed here; the running bridge reports other errors.
     let Some(socket) = config::control_socket(path, surroundings.environment) else {
@@ -49,15 +49,15 @@ pub async fn run(args: &ReloadArgs, surroundings: &mut Surroundings<'_>) -> Exit
         Some(level) => change_level(&socket, level, args.json, surroundings).await,
         None => reload(&socket, args.json, surroundings).await,
     };
-    done.unwrap_or_else(|error| complain(surroundings, &error))
+    done.unwrap_or_else(|error| report_failure(surroundings, &error))
 }
 
-async fn reload(socket: &Path, json: bool, surroundings: &mut Surroundings<'_>) -> Result<Exit, AskError> {
+async fn reload(socket: &Path, json: bool, surroundings: &mut CommandContext<'_>) -> Result<Exit, ControlError> {
     let answer = ask(socket, Request::Reload).await?;
-    let unknown = || AskError::Unknown { socket: socket.display().to_string() };
+    let unknown = || ControlError::Unknown { socket: socket.display().to_string() };
     let report: ReloadReport = serde_json::from_value(answer).map_err(|_| unknown())?;
     let out = if report.taken || json { &mut *surroundings.out } else { &mut *surroundings.err };
-    Said::new(report.to_string(), json!(report)).print(json, out);
+    CommandOutput::new(report.to_string(), json!(report)).print(json, out);
     Ok(if report.taken { Exit::Done } else { Exit::Configuration })
 }
 
@@ -65,11 +65,11 @@ async fn change_level(
     socket: &Path,
     level: LogLevel,
     json: bool,
-    surroundings: &mut Surroundings<'_>,
-) -> Result<Exit, AskError> {
+    surroundings: &mut CommandContext<'_>,
+) -> Result<Exit, ControlError> {
     let word = level.word();
     ask(socket, Request::LogLevel { level: word.to_owned() }).await?;
     let text = format!("the log level is {word} until the next reload\n");
-    Said::new(text, json!({ "log_level": word })).print(json, surroundings.out);
+    CommandOutput::new(text, json!({ "log_level": word })).print(json, surroundings.out);
     Ok(Exit::Done)
 }

@@ -12,14 +12,14 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, show};
-use super::said::Said;
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use super::send::{Delivery, label, number};
-use super::surroundings::{Exit, Surroundings, complain};
 use crate::admin::socket::ask_status;
 use crate::admin::stored_names;
 use crate::bridge::{
-    Element, Example, ExampleDelivery, Explainer, Line, Origin, Outcome, QueueStatus, StatusReport, StoredNames, Terms,
-    Verdict,
+    Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow, NameExplanation,
+    QueueStatus, RefusalCode, StatusReport, StoredNames, Verdict,
 };
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::daemon::STORE_FILE;
@@ -133,7 +133,7 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 }
 
 /// Runs `mqbridge route`.
-pub async fn run(args: RouteArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: RouteArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let args = match args.command {
         RouteCommand::Explain(args) => args,
         RouteCommand::Import(args) => return import::run(&args, surroundings),
@@ -145,17 +145,17 @@ pub async fn run(args: RouteArgs, surroundings: &mut Surroundings<'_>) -> Exit {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             let shown = json!({ "names": elements, "notes": notes });
-            Said::new(in_words(&elements, &notes), shown).print(args.json, surroundings.out);
+            CommandOutput::new(in_words(&elements, &notes), shown).print(args.json, surroundings.out);
             if is_refused { Exit::Failed } else { Exit::Done }
         }
-        Err(why) => complain(surroundings, &why),
+        Err(why) => report_failure(surroundings, &why),
     }
 }
 
-fn is_refused(element: &Element) -> bool {
+fn is_refused(element: &NameExplanation) -> bool {
     match (element.verdict, &element.example) {
         (Verdict::Refused, _) => true,
-        (Verdict::Taken, Some(outcome)) => !matches!(outcome, Outcome::Published { .. }),
+        (Verdict::Taken, Some(outcome)) => !matches!(outcome, ExampleOutcome::Published { .. }),
         _ => false,
     }
 }
@@ -164,10 +164,10 @@ async fn explain(
     config: Settings,
     snapshot: Option<Snapshot>,
     args: &ExplainArgs,
-) -> Result<(Vec<Element>, Vec<String>), String> {
+) -> Result<(Vec<NameExplanation>, Vec<String>), String> {
     let clock = Clock::start();
     let mut notes = Vec::new();
-    let Queues { own, stored, forsaken } = queues(&config, &mut notes).await?;
+    let KnownQueues { own, stored, routeless } = queues(&config, &mut notes).await?;
     let directory: Option<Arc<dyn Directory>> = match (&config.directory, snapshot) {
         (Some(DirectoryConfig::File(path)), Some(snapshot)) => Some(Arc::new(FileDirectory::of(path, snapshot))),
         (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
@@ -193,7 +193,7 @@ async fn explain(
     for name in &args.names.0 {
         let mut element = explainer.explain(name, &example).await.map_err(|why| why.to_string())?;
         if let FormatName::Direct(direct) = name {
-            tell_of_forsaken(&mut element, &direct.queue.to_string(), &forsaken);
+            explain_routeless_queue(&mut element, &direct.queue.to_string(), &routeless);
         }
         elements.push(element);
     }
@@ -201,28 +201,28 @@ async fn explain(
 }
 
 /// Queue state that is known only to a running bridge or its state directory.
-struct Queues {
+struct KnownQueues {
     /// The GUID of this queue manager.
     own: Guid,
     /// The private queue numbers, and the queue GUIDs learned from the directory.
     stored: StoredNames,
     /// Message counts of the queues that have no route, as reported by the running bridge.
-    forsaken: BTreeMap<String, u64>,
+    routeless: BTreeMap<String, u64>,
 }
 
 /// Reads the queue state from the running bridge, or else from its files. Queue numbers depend on creation order, which
 /// only the store records.
-async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, String> {
+async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<KnownQueues, String> {
     let state_dir = &config.queue_manager.state_dir;
     if let Ok(report) = ask_status(&config.admin.socket).await {
         let own =
             report.queue_manager.guid.parse().map_err(|_| "the running bridge reported an invalid GUID".to_owned())?;
         notes.extend(difference(config, &report));
-        let is_forsaken = |queue: &&QueueStatus| queue.has_no_route() && queue.messages > 0;
-        let forsaken = report.queues.iter().filter(is_forsaken);
-        let forsaken = forsaken.map(|queue| (queue.name.to_lowercase(), queue.messages)).collect();
+        let is_routeless = |queue: &&QueueStatus| queue.has_no_route() && queue.messages > 0;
+        let routeless = report.queues.iter().filter(is_routeless);
+        let routeless = routeless.map(|queue| (queue.name.to_lowercase(), queue.messages)).collect();
         let stored = or_note(stored_names::ask(&config.admin.socket).await, notes);
-        return Ok(Queues { own, stored, forsaken });
+        return Ok(KnownQueues { own, stored, routeless });
     }
     let identity = Identity::open(state_dir, config.keys.private_key_file.as_deref());
     let own = match identity {
@@ -234,7 +234,7 @@ async fn queues(config: &Config, notes: &mut Vec<String>) -> Result<Queues, Stri
     };
     let store = state_dir.join(STORE_FILE);
     let stored = if store.exists() { or_note(StoredNames::of_file(&store), notes) } else { StoredNames::default() };
-    Ok(Queues { own, stored, forsaken: BTreeMap::new() })
+    Ok(KnownQueues { own, stored, routeless: BTreeMap::new() })
 }
 
 fn or_note(read: Result<StoredNames, impl Display>, notes: &mut Vec<String>) -> StoredNames {
@@ -248,10 +248,10 @@ fn or_note(read: Result<StoredNames, impl Display>, notes: &mut Vec<String>) -> 
 
 /// If the unknown queue lost its route but still holds messages, reports that instead of suggesting a similar queue
 /// name.
-fn tell_of_forsaken(element: &mut Element, queue: &str, forsaken: &BTreeMap<String, u64>) {
-    if let Some(Outcome::Refused { outcome, why, .. }) = &mut element.example
-        && outcome == Terms::UNKNOWN_QUEUE.reason
-        && let Some(messages) = forsaken.get(&queue.to_lowercase())
+fn explain_routeless_queue(element: &mut NameExplanation, queue: &str, routeless: &BTreeMap<String, u64>) {
+    if let Some(ExampleOutcome::Refused { outcome, why, .. }) = &mut element.example
+        && outcome == RefusalCode::UNKNOWN_QUEUE.reason
+        && let Some(messages) = routeless.get(&queue.to_lowercase())
     {
         *why = format!(
             "no route has the queue {} any more, but earlier messages wait in it (messages: {messages}): add a \
@@ -283,7 +283,7 @@ fn difference(config: &Config, report: &StatusReport) -> Option<String> {
     ))
 }
 
-fn in_words(elements: &[Element], notes: &[String]) -> String {
+fn in_words(elements: &[NameExplanation], notes: &[String]) -> String {
     let mut text = String::new();
     for element in elements {
         text.push_str(&element_in_words(element));
@@ -294,12 +294,12 @@ fn in_words(elements: &[Element], notes: &[String]) -> String {
     text
 }
 
-fn element_in_words(element: &Element) -> String {
+fn element_in_words(element: &NameExplanation) -> String {
     let mut text = String::new();
     let verdict = match element.verdict {
         Verdict::Taken => "accepted",
         Verdict::LeadsElsewhere => "leads to another machine",
-        Verdict::Refused if matches!(element.example, Some(Outcome::Held { .. })) => "undecided",
+        Verdict::Refused if matches!(element.example, Some(ExampleOutcome::Held { .. })) => "undecided",
         Verdict::Refused => "refused",
     };
     let _ = writeln!(text, "{}: {verdict}", element.format_name);
@@ -347,12 +347,12 @@ fn element_in_words(element: &Element) -> String {
     text
 }
 
-fn lines(text: &mut String, head: &str, lines: &[Line]) {
+fn lines(text: &mut String, head: &str, lines: &[ExplanationRow]) {
     if lines.is_empty() {
         return;
     }
     let _ = writeln!(text, "{head}");
-    for Line { what, is, class, outcome } in lines {
+    for ExplanationRow { what, is, class, outcome } in lines {
         let otherwise = match (class, outcome) {
             (Some(class), Some(outcome)) => format!("; otherwise {class} ({outcome})"),
             _ => String::new(),
@@ -361,17 +361,17 @@ fn lines(text: &mut String, head: &str, lines: &[Line]) {
     }
 }
 
-fn outcome_in_words(text: &mut String, outcome: &Outcome, is_address: bool) {
+fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, is_address: bool) {
     let mut say = |what: &dyn Display| {
         let _ = writeln!(text, "{what}");
     };
     match outcome {
-        Outcome::Refused { class, outcome, why } => {
+        ExampleOutcome::Refused { class, outcome, why } => {
             say(&format_args!("such a message is refused: {class} ({outcome})\n  {why}"));
         }
-        Outcome::SetAside { why } => say(&format_args!("such a message is accepted and set aside\n  {why}")),
-        Outcome::Held { why } => say(&format_args!("such a message stays with its sender for now\n  {why}")),
-        Outcome::Published { exchange, routing_key, properties, headers } => {
+        ExampleOutcome::SetAside { why } => say(&format_args!("such a message is accepted and set aside\n  {why}")),
+        ExampleOutcome::Held { why } => say(&format_args!("such a message stays with its sender for now\n  {why}")),
+        ExampleOutcome::Published { exchange, routing_key, properties, headers } => {
             if is_address {
                 say(&format_args!("such a message is sent to address \"{routing_key}\""));
             } else {
@@ -382,7 +382,7 @@ fn outcome_in_words(text: &mut String, outcome: &Outcome, is_address: bool) {
             let further = if is_address { "application properties" } else { "headers" };
             for (head, origins) in [("properties", properties), (further, headers)] {
                 say(&format_args!("  {head}"));
-                for Origin { name, value, from } in origins {
+                for ExplainedProperty { name, value, from } in origins {
                     say(&format_args!("    {name}: {value}  ({from})"));
                 }
             }

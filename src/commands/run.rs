@@ -5,9 +5,9 @@ use std::path::Path;
 
 use clap::Args;
 
-use super::BuiltIn;
+use super::BuiltInConnectors;
 use super::configuration::{ConfigArgs, load_to_run};
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
 use crate::daemon::{self, DaemonError, Process};
 use crate::telemetry::log::{self, JOURNAL_SOCKET};
 
@@ -28,13 +28,13 @@ pub struct RunArgs {
 /// Runs `mqbridge run`. `shielded` is the result of disabling core dumps and debugger access.
 pub(super) fn run(
     args: &RunArgs,
-    built_in: &BuiltIn,
+    built_in: &BuiltInConnectors,
     shielded: &io::Result<()>,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> Exit {
     let process = match Process::begin() {
         Ok(process) => process,
-        Err(error) => return complain(surroundings, &error),
+        Err(error) => return report_failure(surroundings, &error),
     };
     let config = match load_to_run(&args.config.config, surroundings) {
         Ok(config) => config,
@@ -42,7 +42,7 @@ pub(super) fn run(
     };
     let log = match log::init(&config.log, built_in.chatty_log_targets, Path::new(JOURNAL_SOCKET)) {
         Ok(log) => log,
-        Err(error) => return complain(surroundings, &error),
+        Err(error) => return report_failure(surroundings, &error),
     };
     if let Err(error) = shielded {
         tracing::warn!(

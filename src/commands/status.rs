@@ -6,13 +6,13 @@ use std::path::Path;
 use clap::Args;
 
 use super::configuration::{ConfigArgs, control_socket};
-use super::said::print_json;
-use super::surroundings::{Exit, Surroundings, complain};
-use crate::admin::socket::{AskError, Request, ask};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::print_json;
+use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
     DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, QueueStatus, StatusReport,
 };
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
 use crate::telemetry::text::{counted, span};
 
@@ -31,7 +31,7 @@ pub struct StatusArgs {
 }
 
 /// Runs `mqbridge status`.
-pub async fn run(args: &StatusArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: &StatusArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let socket = match control_socket(&args.config.config, surroundings) {
         Ok(socket) => socket,
         Err(exit) => return exit,
@@ -48,19 +48,19 @@ pub async fn run(args: &StatusArgs, surroundings: &mut Surroundings<'_>) -> Exit
             };
             Exit::Done
         }
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
-async fn ask_full_status(socket: &Path) -> Result<FullStatus, AskError> {
+async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
-    serde_json::from_value(answer).map_err(|_| AskError::Unknown { socket: socket.display().to_string() })
+    serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }
 
 /// Like `writeln!`, but escapes control characters: names and reasons come from other machines.
 macro_rules! write_escaped {
     ($out:expr, $($format:tt)+) => {
-        writeln!($out, "{}", Visible(&format!($($format)+)))
+        writeln!($out, "{}", Escaped(&format!($($format)+)))
     };
 }
 
@@ -123,10 +123,10 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     let DirectoryStatus { kind, state, server, reason, unreachable_for_s, cache } = status;
     write!(out, "directory {kind}: {state}")?;
     if let Some(server) = server {
-        write!(out, ", {}", Visible(server))?;
+        write!(out, ", {}", Escaped(server))?;
     }
     if let Some(seconds) = unreachable_for_s {
-        write!(out, " for {}: {}", span(*seconds), Visible(reason.as_deref().unwrap_or_default()))?;
+        write!(out, " for {}: {}", span(*seconds), Escaped(reason.as_deref().unwrap_or_default()))?;
     }
     if let Some(cache) = cache {
         let CacheCounts { hits, misses, lookups } = cache.total();
@@ -176,10 +176,10 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     // Omit empty outgoing queues, which are already listed under destinations.
     let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
     for queue in report.queues.iter().filter(is_shown) {
-        let forsaken = if queue.has_no_route() { "  no route has this queue" } else { "" };
+        let routeless = if queue.has_no_route() { "  no route has this queue" } else { "" };
         write_escaped!(
             out,
-            "  {:<40} {:>10} messages {:>14} bytes{forsaken}",
+            "  {:<40} {:>10} messages {:>14} bytes{routeless}",
             queue.name,
             queue.messages,
             queue.bytes

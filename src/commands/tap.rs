@@ -9,13 +9,13 @@ use clap::Args;
 use serde::Serialize;
 
 use super::configuration::{ConfigArgs, control_socket};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::json_line;
 use super::printed_body::PrintedBody;
-use super::said::json_line;
-use super::surroundings::{Exit, Surroundings, complain};
-use crate::admin::socket::{Answer, AskError, Conversation};
+use crate::admin::socket::{ControlClient, ControlError, ResponseLine};
 use crate::admin::tap::{TapItem, TapProgress, TapRequest};
-use crate::config::problem::Visible;
-use crate::telemetry::tap::Passage;
+use crate::config::problem::Escaped;
+use crate::telemetry::tap::TapEvent;
 use crate::telemetry::text::counted;
 
 /// Show the messages that pass through the running bridge
@@ -46,7 +46,7 @@ pub(super) struct TapArgs {
 #[derive(Debug, thiserror::Error)]
 enum TapError {
     #[error(transparent)]
-    Ask(#[from] AskError),
+    Ask(#[from] ControlError),
     #[error("the running bridge is an older version that can't be tapped; restart it")]
     OlderBridge,
     #[error("the connection to the bridge has ended: {0}")]
@@ -57,7 +57,7 @@ enum TapError {
     Output(io::Error),
 }
 
-pub(super) async fn run(args: &TapArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) async fn run(args: &TapArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let socket = match control_socket(&args.config.config, surroundings) {
         Ok(socket) => socket,
         Err(exit) => return exit,
@@ -66,37 +66,37 @@ pub(super) async fn run(args: &TapArgs, surroundings: &mut Surroundings<'_>) -> 
         Ok(()) => Exit::Done,
         // A reader such as `head` has closed the pipe.
         Err(TapError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
-async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut Surroundings<'_>) -> Result<(), TapError> {
+async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut CommandContext<'_>) -> Result<(), TapError> {
     let mut bridge =
-        Conversation::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
+        ControlClient::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
     match bridge.next().await {
-        Ok(Answer::Begin(_)) => {}
+        Ok(ResponseLine::Begin(_)) => {}
         Ok(_) => return Err(bridge.unknown().into()),
-        Err(AskError::Refused(why)) if why.starts_with("not a request") => return Err(TapError::OlderBridge),
+        Err(ControlError::Refused(why)) if why.starts_with("not a request") => return Err(TapError::OlderBridge),
         Err(error) => return Err(error.into()),
     }
-    let Surroundings { out, err, .. } = surroundings;
+    let CommandContext { out, err, .. } = surroundings;
     let subject = args.route.as_ref().map_or_else(|| "all routes".to_owned(), |route| format!("route {route}"));
     let _ = writeln!(err, "tapping {subject}, {} bodies", if args.body { "with" } else { "without" });
     let (mut shown, mut was_missing) = (0, false);
     while args.count != Some(shown) {
         let answer = bridge.next().await.map_err(|error| match error {
-            AskError::NoAnswer { source, .. } => TapError::CutOff(source),
+            ControlError::NoAnswer { source, .. } => TapError::CutOff(source),
             error => error.into(),
         })?;
         match answer {
-            Answer::Item(item) => {
+            ResponseLine::Item(item) => {
                 let printed =
-                    serde_json::from_value(item).ok().and_then(Printed::new).ok_or_else(|| bridge.unknown())?;
+                    serde_json::from_value(item).ok().and_then(PrintedMessage::new).ok_or_else(|| bridge.unknown())?;
                 let text = if args.json { json_line(&printed) } else { printed.to_text() };
                 out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(TapError::Output)?;
                 (shown, was_missing) = (shown + 1, false);
             }
-            Answer::Progress(progress) => {
+            ResponseLine::Progress(progress) => {
                 let TapProgress { lost, route_is_missing } =
                     serde_json::from_value(progress).map_err(|_| bridge.unknown())?;
                 if lost > 0 {
@@ -107,14 +107,14 @@ async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut Surroundings<'
                 }
                 was_missing = route_is_missing;
             }
-            Answer::End(_) => {
+            ResponseLine::End(_) => {
                 if let Some(wanted) = args.count {
                     return Err(TapError::Stopped { shown, wanted });
                 }
                 let _ = writeln!(err, "the bridge has stopped");
                 break;
             }
-            Answer::Begin(_) => return Err(bridge.unknown().into()),
+            ResponseLine::Begin(_) => return Err(bridge.unknown().into()),
         }
     }
     Ok(())
@@ -122,14 +122,14 @@ async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut Surroundings<'
 
 /// A tapped message prepared for output. The field names are those of `--json`.
 #[derive(Serialize)]
-struct Printed {
+struct PrintedMessage {
     #[serde(flatten)]
     item: TapItem,
     #[serde(flatten)]
     body: Option<PrintedBody>,
 }
 
-impl Printed {
+impl PrintedMessage {
     /// Decodes the item's body. Returns `None` if it is not valid base64.
     fn new(mut item: TapItem) -> Option<Self> {
         let Some((base64, body_type)) = item.raw_body.take() else { return Some(Self { item, body: None }) };
@@ -169,11 +169,11 @@ impl Printed {
                 None => Ok(()),
             };
         }
-        format!("{}\n{}", Visible(&line), self.body.as_ref().map(PrintedBody::to_text).unwrap_or_default())
+        format!("{}\n{}", Escaped(&line), self.body.as_ref().map(PrintedBody::to_text).unwrap_or_default())
     }
 }
 
-fn encryption(passage: &Passage) -> Option<String> {
+fn encryption(passage: &TapEvent) -> Option<String> {
     Some(match (&passage.encryption_in, &passage.encryption_out) {
         (None, None) => return None,
         // The message is not forwarded.

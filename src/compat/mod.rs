@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "hidden from the documentation")]
 
 pub mod cli;
+pub(crate) mod names;
 
 pub(crate) mod admin {
     pub mod commands {
@@ -18,9 +19,10 @@ pub(crate) mod admin {
     }
     pub mod describe {
         pub use crate::commands::decode::capture;
-        pub use crate::commands::decode::evidence::Looking;
+        pub use crate::commands::decode::inspection::DecodeOptions as Looking;
         pub use crate::commands::decode::packets::{
-            Content, NotPackets, Piece, decode_file, in_words, packet_to_json, ping_to_json,
+            Content, DecodeInputError as NotPackets, DecodedRange as Piece, decode_file, in_words, packet_to_json,
+            ping_to_json,
         };
     }
     pub mod domain {

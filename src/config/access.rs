@@ -8,13 +8,13 @@ const ROOT: u32 = 0;
 
 /// The owner and mode of a file. Its error texts are worded to follow the file's name.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Access {
+pub(super) struct FileAccess {
     owner: u32,
     group: u32,
     mode: u32,
 }
 
-impl Access {
+impl FileAccess {
     pub(super) fn of(metadata: &Metadata) -> Self {
         Self { owner: metadata.uid(), group: metadata.gid(), mode: metadata.mode() & 0o7777 }
     }
@@ -88,7 +88,7 @@ mod tests {
             (OTHER, BRIDGE, true, None),
         ] {
             for mode in 0..=0o777 {
-                let access = Access { owner, group: BRIDGE, mode };
+                let access = FileAccess { owner, group: BRIDGE, mode };
                 let accepted = access.check(user, in_state_dir, Path::new("secret")).is_ok();
                 assert_eq!(accepted, widest.is_some_and(|widest| mode & !widest == 0), "{access:?}, user {user}");
             }

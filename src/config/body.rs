@@ -1,6 +1,6 @@
 //! `to.body` and `to.body_policy`.
 
-use msmq_bodies::{Target, Wanted};
+use msmq_bodies::{OutputFormat, TargetFormat};
 
 use super::raw::Section;
 use super::route::SecurityMode;
@@ -23,21 +23,21 @@ pub enum BodyPolicy {
     SetAside,
 }
 
-pub(super) const TO_AMQP: [(&str, Option<Wanted>); 3] =
-    [("as-is", None), ("text", Some(Wanted::Text)), ("json", Some(Wanted::Json))];
+pub(super) const TO_AMQP: [(&str, Option<OutputFormat>); 3] =
+    [("as-is", None), ("text", Some(OutputFormat::Text)), ("json", Some(OutputFormat::Json))];
 
-pub(super) const TO_MSMQ: [(&str, Option<Target>); 4] = [
+pub(super) const TO_MSMQ: [(&str, Option<TargetFormat>); 4] = [
     ("as-is", None),
-    ("activex-string", Some(Target::ActiveXString)),
-    ("xml-string", Some(Target::XmlString)),
-    ("xml", Some(Target::Xml)),
+    ("activex-string", Some(TargetFormat::ActiveXString)),
+    ("xml-string", Some(TargetFormat::XmlString)),
+    ("xml", Some(TargetFormat::Xml)),
 ];
 
-impl BodyConversion<Wanted> {
+impl BodyConversion<OutputFormat> {
     pub(crate) fn describe(self) -> String {
         let form = match self.form {
-            Wanted::Text => "text in UTF-8",
-            Wanted::Json => "JSON",
+            OutputFormat::Text => "text in UTF-8",
+            OutputFormat::Json => "JSON",
         };
         let others = match self.policy {
             BodyPolicy::Pass => "pass unchanged, with the header msmq-body-unread",
@@ -47,12 +47,12 @@ impl BodyConversion<Wanted> {
     }
 }
 
-impl BodyConversion<Target> {
+impl BodyConversion<TargetFormat> {
     pub(crate) fn describe(self) -> String {
         let form = match self.form {
-            Target::ActiveXString => "text becomes a string for COM and ActiveXMessageFormatter",
-            Target::XmlString => "text becomes a string for XmlMessageFormatter",
-            Target::Xml => "JSON becomes XML",
+            TargetFormat::ActiveXString => "text becomes a string for COM and ActiveXMessageFormatter",
+            TargetFormat::XmlString => "text becomes a string for XmlMessageFormatter",
+            TargetFormat::Xml => "JSON becomes XML",
         };
         let others = match self.policy {
             BodyPolicy::Pass => "pass unchanged",

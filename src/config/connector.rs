@@ -9,7 +9,7 @@ pub use connector_api::{ClientCertificate, TlsFiles};
 use super::directory::{Password, PasswordSource};
 use super::files::{self, FileUse};
 use super::problem::Severity;
-use super::raw::{At, Section};
+use super::raw::{Located, Section};
 
 /// The settings of an AMQP 0-9-1 connector. Programs match on this enum, so it gets no further variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,7 +178,7 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
     for (name, entry) in section.entries() {
         connectors.names.push(name.to_owned());
         if !is_name(name) {
-            entry.fault_here("a connector name may contain only letters, digits, \"-\" and \"_\"".to_owned());
+            entry.section_error("a connector name may contain only letters, digits, \"-\" and \"_\"".to_owned());
         }
         let is_amqp10 = entry.choice("type", &[("amqp091", false), ("amqp10", true)]);
         if is_amqp10.is_none() && !entry.has("type") {
@@ -253,7 +253,7 @@ fn read_broker(entry: &Section<'_>, machine: &str, secret_line: &mut Option<u32>
     }
 }
 
-fn read_uris(entry: &Section<'_>, texts: &[At<String>], secret_line: &mut Option<u32>) -> Vec<AmqpUri> {
+fn read_uris(entry: &Section<'_>, texts: &[Located<String>], secret_line: &mut Option<u32>) -> Vec<AmqpUri> {
     let mut uris = Vec::new();
     for text in texts {
         let Some(uri) = entry.parsed("uris", text, AmqpUri::parse) else { continue };

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::files::{self, FileUse};
 use super::problem::Quoted;
-use super::raw::{At, Section};
+use super::raw::{Located, Section};
 
 /// `[directory]`: where users, machines and queues are looked up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,24 +201,25 @@ const OF_LDAP: [&str; 9] = [
 /// Reads `[directory]`. Returns its settings if they are valid, and the line of a password that is written in the file
 /// itself.
 pub(super) fn read(section: &Section<'_>) -> (Option<DirectoryConfig>, Option<u32>) {
-    let kind = section.choice("kind", &[("file", Kind::File), ("ldap", Kind::Ldap)]).map(|kind| kind.value);
+    let kind =
+        section.choice("kind", &[("file", DirectoryKind::File), ("ldap", DirectoryKind::Ldap)]).map(|kind| kind.value);
     if section.is_present() && !section.has("kind") {
         section.missing("kind", "write kind = \"file\", or remove [directory]");
     }
     // A missing file is reported in more detail when it is read.
     let path = section.path("path", FileUse::OurOwn);
-    let is_ldap = kind == Some(Kind::Ldap);
+    let is_ldap = kind == Some(DirectoryKind::Ldap);
     let (ldap, secret_line) = read_ldap(section, is_ldap);
     section.finish();
     match kind {
-        Some(Kind::File) => {
+        Some(DirectoryKind::File) => {
             for key in OF_LDAP.into_iter().filter(|key| section.has(key)) {
                 section.fault(key, "belongs to kind = \"ldap\"; kind = \"file\" needs only path".to_owned());
             }
             let path = path.map_or_else(|| section.beside(USUAL_DIRECTORY), |path| path.value);
             (Some(DirectoryConfig::File(path)), secret_line)
         }
-        Some(Kind::Ldap) => {
+        Some(DirectoryKind::Ldap) => {
             if section.has("path") {
                 section.fault("path", "belongs to kind = \"file\"; remove one of the two".to_owned());
             }
@@ -229,7 +230,7 @@ pub(super) fn read(section: &Section<'_>) -> (Option<DirectoryConfig>, Option<u3
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum DirectoryKind {
     File,
     Ldap,
 }
@@ -269,8 +270,8 @@ fn read_ldap(section: &Section<'_>, is_ldap: bool) -> (Option<LdapConfig>, Optio
 
 fn read_uris(
     section: &Section<'_>,
-    texts: Option<Vec<At<String>>>,
-    starttls: Option<&At<bool>>,
+    texts: Option<Vec<Located<String>>>,
+    starttls: Option<&Located<bool>>,
     tls: &Section<'_>,
 ) -> Vec<LdapUri> {
     if section.is_empty_list("uris") {

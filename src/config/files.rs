@@ -11,7 +11,7 @@ use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::access::Access;
+use super::access::FileAccess;
 use super::connector;
 use super::problem::{Problem, Severity};
 use crate::security::{Keyring, PrivateKey, Trust};
@@ -65,8 +65,8 @@ impl NamedFile {
         let fault = match self.used_as {
             FileUse::OurOwn => return None,
             FileUse::Public if self.key.ends_with(".public_key_file") => fault_of_public_key(&self.path),
-            FileUse::Public => about(&self.path, Opened::file(&self.path)),
-            FileUse::Secret => about(&self.path, Opened::secret(&self.path, None)),
+            FileUse::Public => about(&self.path, OpenedFile::file(&self.path)),
+            FileUse::Secret => about(&self.path, OpenedFile::secret(&self.path, None)),
             FileUse::Authorities => add_authorities(&mut Trust::default(), &self.path).err(),
             FileUse::PrivateKey { min_bits } => private_key_with(&self.path, min_bits, state_dir).err(),
             FileUse::Uris => {
@@ -125,12 +125,12 @@ pub(super) type Fingerprint = [u8; 32];
 
 /// Returns a file's fingerprint, or `None` if it can't be read.
 pub(super) fn fingerprint(path: &Path) -> Option<Fingerprint> {
-    let bytes = Opened::file(path).and_then(|opened| opened.bytes(MAX_FILE_SIZE)).ok()?;
+    let bytes = OpenedFile::file(path).and_then(|opened| opened.bytes(MAX_FILE_SIZE)).ok()?;
     Some(Sha256::digest(&*bytes).into())
 }
 
 /// Returns the error message for a file that could not be opened.
-fn about(path: &Path, opened: Result<Opened, String>) -> Option<String> {
+fn about(path: &Path, opened: Result<OpenedFile, String>) -> Option<String> {
     opened.err().map(|why| format!("{} {why}", path.display()))
 }
 
@@ -164,7 +164,7 @@ pub fn private_key(path: &Path, min_bits: usize) -> Result<PrivateKey, String> {
 /// Like [`private_key`]; a key in `state_dir` counts as the bridge's own.
 pub(crate) fn private_key_with(path: &Path, min_bits: usize, state_dir: Option<&Path>) -> Result<PrivateKey, String> {
     let shown = path.display();
-    let bytes = Opened::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
+    let bytes = OpenedFile::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
     let bytes = bytes.map_err(|why| format!("{shown} {why}"))?;
     let key = PrivateKey::from_file(&bytes).map_err(|why| format!("{shown} is not usable: {why}"))?;
     match key.public().bits() {
@@ -195,7 +195,7 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 /// # Errors
 /// What is wrong, worded to follow the file's name.
 pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, String> {
-    Opened::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
+    OpenedFile::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
 }
 
 /// Reads a secret text file, leaving no other copy in memory.
@@ -204,7 +204,7 @@ pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, String> {
 /// What is wrong with the file, with the command that fixes it.
 pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
     let read = || {
-        let mut bytes = Opened::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
+        let mut bytes = OpenedFile::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
         match String::from_utf8(mem::take(&mut *bytes)) {
             Ok(text) => Ok(Zeroizing::new(text)),
             Err(error) => Err(why_no_text(&Zeroizing::new(error.into_bytes()))),
@@ -225,12 +225,12 @@ fn why_no_text(bytes: &[u8]) -> String {
 
 /// An open file with its metadata, so that replacing the path after the checks has no effect. All referenced files are
 /// read through it. Errors are worded to follow the file's name.
-struct Opened {
+struct OpenedFile {
     file: File,
     metadata: Metadata,
 }
 
-impl Opened {
+impl OpenedFile {
     /// Opens a regular file.
     fn file(path: &Path) -> Result<Self, String> {
         Self::regular(open(path).map_err(|error| why(&error))?)
@@ -250,13 +250,13 @@ impl Opened {
         let user = rustix::process::geteuid().as_raw();
         let file = open(path).map_err(|error| match fs::metadata(path) {
             Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
-                format!("{}; {}", why(&error), Access::of(&metadata).explain_denial(user, path))
+                format!("{}; {}", why(&error), FileAccess::of(&metadata).explain_denial(user, path))
             }
             _ => why(&error),
         })?;
         let opened = Self::regular(file)?;
         let in_state_dir = state_dir.is_some_and(|state_dir| resolve_within(state_dir, path).is_some());
-        Access::of(&opened.metadata).check(user, in_state_dir, path)?;
+        FileAccess::of(&opened.metadata).check(user, in_state_dir, path)?;
         Ok(opened)
     }
 

@@ -129,7 +129,7 @@ pub(super) fn read(section: &Section<'_>, bridge: &QueueManagerConfig) -> Foreig
         let public_key_file = entry.path("public_key_file", FileUse::Public).map(|path| path.value);
         entry.finish();
         if let Some(fault) = fault_of_name(name, bridge, &computers) {
-            entry.fault_here(format!("{} {fault}", Quoted(name)));
+            entry.section_error(format!("{} {fault}", Quoted(name)));
             continue;
         }
         let computer =

@@ -27,29 +27,29 @@ pub enum Host {
 #[error(
     "an IP address or a host name, with or without a port, is expected, such as 10.1.2.3, 10.1.2.3:1801 or win01.corp.example"
 )]
-pub struct NotAMachineAddress(());
+pub struct ParseMachineAddressError(());
 
 impl FromStr for MachineAddress {
-    type Err = NotAMachineAddress;
+    type Err = ParseMachineAddressError;
 
-    fn from_str(text: &str) -> Result<Self, NotAMachineAddress> {
+    fn from_str(text: &str) -> Result<Self, ParseMachineAddressError> {
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
         if let Ok(ip) = bare.parse() {
             return Ok(Self { host: Host::Ip(ip), port: None });
         }
         if let Ok(address) = text.parse::<SocketAddr>() {
-            let port = Some(address.port()).filter(|port| *port > 0).ok_or(NotAMachineAddress(()))?;
+            let port = Some(address.port()).filter(|port| *port > 0).ok_or(ParseMachineAddressError(()))?;
             return Ok(Self { host: Host::Ip(address.ip()), port: Some(port) });
         }
         let (name, port) = match text.split_once(':') {
             Some((name, port)) => {
-                let port = port.parse().ok().filter(|port: &u16| *port > 0).ok_or(NotAMachineAddress(()))?;
+                let port = port.parse().ok().filter(|port: &u16| *port > 0).ok_or(ParseMachineAddressError(()))?;
                 (name, Some(port))
             }
             None => (text, None),
         };
         if !is_host_name(name) {
-            return Err(NotAMachineAddress(()));
+            return Err(ParseMachineAddressError(()));
         }
         Ok(Self { host: Host::Name(name.to_owned()), port })
     }

@@ -5,14 +5,14 @@
 //! "not given".
 //!
 //! This module depends only on MSMQ names and cipher names. It opens no socket and resolves no name. Referenced files
-//! are read only by [`NamedFile::inspect`], and by [`Contents::read`] to detect changes.
+//! are read only by [`NamedFile::inspect`], and by [`FileFingerprints::read`] to detect changes.
 
 mod access;
 mod address;
 mod addresses;
 pub(crate) mod admissibility;
 mod body;
-mod comparison;
+mod changes;
 mod connector;
 mod directory;
 mod environment;
@@ -41,7 +41,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use addresses::Addresses;
 pub use body::{BodyConversion, BodyPolicy};
-pub use comparison::{Contents, InForce};
+pub use changes::{ActiveConfig, FileFingerprints};
 pub use connector::{
     Amqp10Config, Amqp091Config, AmqpUri, AnyConnector, ClientCertificate, ConnectorConfig, TlsFiles, UriSource,
 };
@@ -52,7 +52,7 @@ pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub use problem::{Problem, Problems, Severity};
 pub use process::{
-    AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, NotALogLevel,
+    AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
     QueueManagerConfig, StoreConfig,
 };
 pub use queue_name::check_sub_queue;
@@ -60,8 +60,8 @@ pub use return_route::{
     AckWanted, AmqpSource, Delivery, Destination, MsmqTarget, Protection, ReturnRoute, check_sendable,
 };
 pub use route::{
-    Accepts, Acknowledge, AmqpTarget, Aside, Authenticate, ExtensionPolicy, MsmqSource, OnQuota, Privacy, Reseal,
-    ResealForm, Route, SecurityMode, Unroutable,
+    Accepts, Acknowledge, AmqpTarget, Authenticate, ExtensionPolicy, FailureDestination, MsmqSource, OnQuota, Privacy,
+    Reseal, ResealForm, Route, SecurityMode, Unroutable,
 };
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
 pub use senders::Senders;
@@ -70,14 +70,17 @@ pub(crate) use settings::{ReturnOptions, RouteOptions};
 pub(crate) use strength::ciphers_line;
 pub use strength::{CipherChoice, Hash, Signature};
 pub use summary::Summary;
-pub use values::{NotAQuantity, parse_size, parse_time};
+pub use values::{ParseQuantityError, parse_size, parse_time};
 
 use crate::mqqb::wire::FormatName;
 use connector::Connectors;
 use problem::Quoted;
-use process::Process;
+use process::ProcessSections;
 use raw::{Context, Document};
-use route::{AnyRoute, RouteDraft, Surroundings};
+use route::{AnyRoute, RouteContext, RouteDraft};
+
+#[doc(hidden)]
+pub use crate::compat::names::config::*;
 
 /// The main file of an installed bridge.
 pub(crate) const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
@@ -193,11 +196,11 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         warn_without_directory(&routes, path, &context);
     }
     if let Some(main) = &main {
-        warn_of_room(main.process.store, &routes, path, &context);
+        warn_of_store_quota(main.process.store, &routes, path, &context);
         warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
     }
     let problems = Problems::sorted(context.problems.take(), &source_files);
-    let Some(Main { process, addresses, mut connectors, .. }) = main.filter(|_| problems.is_fine()) else {
+    let Some(MainFile { process, addresses, mut connectors, .. }) = main.filter(|_| problems.is_fine()) else {
         return Err(problems);
     };
     let config = Config {
@@ -288,14 +291,14 @@ impl StatePaths {
 }
 
 /// The parsed main file.
-struct Main {
-    process: Process,
+struct MainFile {
+    process: ProcessSections,
     addresses: Addresses,
     foreign: ForeignComputers,
     connectors: Connectors,
 }
 
-fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<Main> {
+fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<MainFile> {
     let document = Document::new(path, text, context);
     let table = document.parse()?;
     let root = document.root(table.get_ref());
@@ -305,12 +308,12 @@ fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<Main> {
     let foreign = foreign::read(&root.section("foreign_computers"), &process.queue_manager);
     root.finish();
     warn_of_modes(path, process.secret_line.or(connectors.secret_line), context);
-    Some(Main { process, addresses, foreign, connectors })
+    Some(MainFile { process, addresses, foreign, connectors })
 }
 
 fn read_routes(
     path: &Path,
-    main: Option<&Main>,
+    main: Option<&MainFile>,
     context: &Context<'_>,
     source_files: &mut Vec<PathBuf>,
 ) -> (Vec<Route>, Vec<ReturnRoute>, Options) {
@@ -341,7 +344,7 @@ fn read_routes(
         let text = format!("there is no route: {} holds no file NAME.toml", directory.display());
         context.report(Severity::Warning, path, None, None, text);
     }
-    let surroundings = Surroundings {
+    let surroundings = RouteContext {
         // Without the machine's name, local queues can't be recognised.
         machine: main.map(|main| &main.process.queue_manager).filter(|machine| !machine.name.is_empty()),
         connectors: main.map(|main| &main.connectors),
@@ -384,7 +387,7 @@ fn warn_of_strays(directory: &Path, strays: &[String], context: &Context<'_>) {
     context.report(Severity::Warning, directory, None, None, text);
 }
 
-fn read_route(path: &Path, surroundings: Surroundings<'_>, context: &Context<'_>) -> Option<RouteDraft> {
+fn read_route(path: &Path, surroundings: RouteContext<'_>, context: &Context<'_>) -> Option<RouteDraft> {
     let text = match files::read(path) {
         Ok(text) => text,
         Err(why) => {
@@ -400,7 +403,7 @@ fn read_route(path: &Path, surroundings: Surroundings<'_>, context: &Context<'_>
 }
 
 /// Warns if dead letters and journals can fill the store and leave no space for incoming messages.
-fn warn_of_room(store: StoreConfig, routes: &[Route], path: &Path, context: &Context<'_>) {
+fn warn_of_store_quota(store: StoreConfig, routes: &[Route], path: &Path, context: &Context<'_>) {
     let journals: u64 = routes.iter().filter_map(|route| route.from.journal).sum();
     let kept = journals.saturating_add(2 * store.dead_letter_quota);
     if kept >= store.quota {
@@ -518,11 +521,11 @@ mod tests {
         });
         assert_eq!(of_process, nothing);
         let of_route = undocumented(&uncommented("routes/orders.toml"), |document, root| {
-            route::read(document, root, Surroundings::default());
+            route::read(document, root, RouteContext::default());
         });
         assert_eq!(of_route, nothing);
         let of_return_route = undocumented(&uncommented("routes/replies.toml"), |document, root| {
-            route::read(document, root, Surroundings::default());
+            route::read(document, root, RouteContext::default());
         });
         assert_eq!(of_return_route, nothing);
     }

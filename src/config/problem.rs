@@ -40,7 +40,7 @@ fn as_shown<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Visible(&self.file.to_string_lossy()))?;
+        write!(f, "{}", Escaped(&self.file.to_string_lossy()))?;
         if let Some(line) = self.line {
             write!(f, ":{line}")?;
         }
@@ -49,9 +49,9 @@ impl fmt::Display for Problem {
             f.write_str("warning: ")?;
         }
         if let Some(key) = &self.key {
-            write!(f, "{}: ", Visible(key))?;
+            write!(f, "{}: ", Escaped(key))?;
         }
-        write!(f, "{}", Visible(&self.text))
+        write!(f, "{}", Escaped(&self.text))
     }
 }
 
@@ -120,17 +120,17 @@ impl fmt::Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const READABLE: usize = 120;
         match self.0.char_indices().nth(READABLE) {
-            Some((cut, _)) => write!(f, "\"{}…\"", Visible(&self.0[..cut])),
-            None => write!(f, "\"{}\"", Visible(self.0)),
+            Some((cut, _)) => write!(f, "\"{}…\"", Escaped(&self.0[..cut])),
+            None => write!(f, "\"{}\"", Escaped(self.0)),
         }
     }
 }
 
 /// Displays text with the characters that could [break lines](breaks_lines) escaped. Backslashes stay single, because
 /// queue names are full of them.
-pub(crate) struct Visible<'a>(pub(crate) &'a str);
+pub(crate) struct Escaped<'a>(pub(crate) &'a str);
 
-impl fmt::Display for Visible<'_> {
+impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for character in self.0.chars() {
             if breaks_lines(character) {

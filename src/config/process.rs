@@ -13,7 +13,7 @@ use crate::security::{Keyring, Provider, PublicKey};
 use super::directory::{self, DirectoryConfig};
 use super::files::FileUse;
 use super::problem::Quoted;
-use super::raw::{At, Section};
+use super::raw::{Located, Section};
 
 /// `[queue_manager]`: the bridge's identity and settings as an MSMQ queue manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,18 +210,18 @@ impl LogLevel {
 /// Error for an unknown log level name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log level must be error, warn, info, debug or trace")]
-pub struct NotALogLevel;
+pub struct ParseLogLevelError;
 
 impl FromStr for LogLevel {
-    type Err = NotALogLevel;
+    type Err = ParseLogLevelError;
 
-    fn from_str(word: &str) -> Result<Self, NotALogLevel> {
-        Self::WORDS.into_iter().find(|(known, _)| *known == word).map(|(_, level)| level).ok_or(NotALogLevel)
+    fn from_str(word: &str) -> Result<Self, ParseLogLevelError> {
+        Self::WORDS.into_iter().find(|(known, _)| *known == word).map(|(_, level)| level).ok_or(ParseLogLevelError)
     }
 }
 
 /// The sections of `mqbridge.toml` except connectors and routes.
-pub(super) struct Process {
+pub(super) struct ProcessSections {
     pub(super) queue_manager: QueueManagerConfig,
     pub(super) store: StoreConfig,
     pub(super) keys: KeysConfig,
@@ -232,7 +232,7 @@ pub(super) struct Process {
     pub(super) admin: AdminConfig,
     pub(super) http: Option<HttpConfig>,
     pub(super) log: LogConfig,
-    pub(super) routes_dir: Option<At<PathBuf>>,
+    pub(super) routes_dir: Option<Located<PathBuf>>,
     /// The line of a password that is written in the file itself.
     pub(super) secret_line: Option<u32>,
 }
@@ -242,11 +242,11 @@ const ONE_HOUR: Duration = Duration::from_hours(1);
 const ONE_DAY: Duration = Duration::from_hours(24);
 
 /// Reads the process-wide sections.
-pub(super) fn read(root: &Section<'_>) -> Process {
+pub(super) fn read(root: &Section<'_>) -> ProcessSections {
     let queue_manager = read_queue_manager(&root.section("queue_manager"));
     let admin = read_admin(&root.section("admin"), &queue_manager);
     let (directory, secret_line) = directory::read(&root.section("directory"));
-    Process {
+    ProcessSections {
         store: read_store(&root.section("store")),
         keys: read_keys(&root.section("keys")),
         key_cache: read_key_cache(&root.section("key_cache")),
@@ -386,7 +386,7 @@ fn read_keys(section: &Section<'_>) -> KeysConfig {
 
 fn read_key_cache(section: &Section<'_>) -> KeyCacheConfig {
     let defaults = KeyCacheConfig::default();
-    let number = |number: Option<At<u64>>, default| {
+    let number = |number: Option<Located<u64>>, default| {
         number.and_then(|number| usize::try_from(number.value).ok()).and_then(NonZeroUsize::new).unwrap_or(default)
     };
     let config = KeyCacheConfig {

@@ -2,9 +2,9 @@
 
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
-use super::problem::{Quoted, Visible, breaks_lines, with_backslash};
+use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
-use super::raw::{At, Section};
+use super::raw::{Located, Section};
 
 /// Parses the name of a queue that this machine receives for. If `machine` is `None`, any machine name is accepted.
 ///
@@ -22,7 +22,7 @@ pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<
     let Some(meant) = endpoint_meant(text) else {
         return local_misspelling(text, machine).or_else(|| stray_characters(text));
     };
-    let (text, meant) = (Quoted(text), Visible(&meant));
+    let (text, meant) = (Quoted(text), Escaped(&meant));
     Some(format!("{text} is treated as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
 }
 
@@ -36,10 +36,10 @@ fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option
 pub(crate) fn parse_with_hint<T>(
     section: &Section<'_>,
     key: &'static str,
-    text: &At<String>,
+    text: &Located<String>,
     hint: Option<String>,
     parse: impl FnOnce(&str) -> Result<T, String>,
-) -> Option<At<T>> {
+) -> Option<Located<T>> {
     let name = section.parsed(key, text, |text| parse(text).map_err(|why| hint.clone().unwrap_or(why)))?;
     if let Some(hint) = hint {
         section.warning(key, text.line, hint);
@@ -56,7 +56,7 @@ fn stray_characters(text: &str) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("{} has {what}; did you mean '{}'?", Quoted(text), Visible(&tidied(text))))
+    Some(format!("{} has {what}; did you mean '{}'?", Quoted(text), Escaped(&tidied(text))))
 }
 
 fn tidied(text: &str) -> String {
@@ -104,11 +104,11 @@ pub(crate) fn check_spelling(text: &str) -> Result<(), String> {
         return Err(why);
     }
     if let Some((framework, meant)) = framework_meant(text) {
-        let (text, meant) = (Quoted(text), Visible(&meant));
+        let (text, meant) = (Quoted(text), Escaped(&meant));
         return Err(format!("{text} is how {framework} writes the name of a queue; write '{meant}'"));
     }
     match private_queue_meant(text) {
-        Some(meant) => Err(format!("{} is not a private queue; did you mean '{}'?", Quoted(text), Visible(&meant))),
+        Some(meant) => Err(format!("{} is not a private queue; did you mean '{}'?", Quoted(text), Escaped(&meant))),
         None => Ok(()),
     }
 }

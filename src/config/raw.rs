@@ -15,7 +15,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::environment::substitute;
 use super::files::{FileUse, NamedFile};
-use super::problem::{Problem, Quoted, Severity, Visible, suggestion};
+use super::problem::{Escaped, Problem, Quoted, Severity, suggestion};
 use super::values::{self, Size, Time};
 
 /// Maximum number of syntax errors shown for one file; later ones usually follow from the first.
@@ -49,17 +49,17 @@ pub(crate) struct Document<'a> {
 
 /// A configuration value with its line number.
 #[derive(Clone, Debug)]
-pub(crate) struct At<T> {
+pub(crate) struct Located<T> {
     pub(crate) value: T,
     pub(crate) line: u32,
     /// Whether the value came wholly or partly from the environment.
     pub(crate) from_environment: bool,
 }
 
-impl<T> At<T> {
+impl<T> Located<T> {
     /// Returns another value with the same position.
-    pub(crate) fn with<U>(&self, value: U) -> At<U> {
-        At { value, line: self.line, from_environment: self.from_environment }
+    pub(crate) fn with<U>(&self, value: U) -> Located<U> {
+        Located { value, line: self.line, from_environment: self.from_environment }
     }
 }
 
@@ -121,7 +121,7 @@ impl<'a> Document<'a> {
                 .to_owned();
         }
         if let Some(header) = header_before_more(line) {
-            return format!("; write {} in a line of its own, and its keys in the lines below", Visible(header));
+            return format!("; write {} in a line of its own, and its keys in the lines below", Escaped(header));
         }
         // Search only the text before and after the quoted value.
         let mut around = line.split(['"', '\'']);
@@ -208,7 +208,7 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the user-defined keys, each with its line and its string or list of strings.
-    pub(crate) fn named_texts(&self) -> Vec<(&'a str, u32, Vec<At<String>>)> {
+    pub(crate) fn named_texts(&self) -> Vec<(&'a str, u32, Vec<Located<String>>)> {
         const EXPECTED: &str = "a string or a list of strings";
         let mut entries = Vec::new();
         for (name, value) in self.table.into_iter().flatten() {
@@ -255,13 +255,13 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a string.
-    pub(crate) fn text(&self, key: &'static str) -> Option<At<String>> {
+    pub(crate) fn text(&self, key: &'static str) -> Option<Located<String>> {
         let value = self.value(key)?;
         self.string(key, value, "a string")
     }
 
     /// Reads a list of strings.
-    pub(crate) fn texts(&self, key: &'static str) -> Option<Vec<At<String>>> {
+    pub(crate) fn texts(&self, key: &'static str) -> Option<Vec<Located<String>>> {
         let value = self.value(key)?;
         match value.get_ref() {
             DeValue::Array(items) => {
@@ -275,12 +275,12 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a boolean.
-    pub(crate) fn flag(&self, key: &'static str) -> Option<At<bool>> {
+    pub(crate) fn flag(&self, key: &'static str) -> Option<Located<bool>> {
         self.choice(key, &[("true", true), ("false", false)])
     }
 
     /// Reads an integer within `range`.
-    pub(crate) fn integer(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<At<u64>> {
+    pub(crate) fn integer(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<Located<u64>> {
         let value = self.value(key)?;
         let number = self.number(key, value, "a whole number")?;
         if !range.contains(&number.value) {
@@ -292,7 +292,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a size in bytes within `range`.
-    pub(crate) fn size(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<At<u64>> {
+    pub(crate) fn size(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<Located<u64>> {
         let value = self.value(key)?;
         let size = if value.get_ref().is_integer() {
             self.number(key, value, "a size")?
@@ -310,7 +310,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a duration within `range`.
-    pub(crate) fn time(&self, key: &'static str, range: RangeInclusive<Duration>) -> Option<At<Duration>> {
+    pub(crate) fn time(&self, key: &'static str, range: RangeInclusive<Duration>) -> Option<Located<Duration>> {
         let value = self.value(key)?;
         let text = self.string(key, value, "a time such as \"30s\"")?;
         let time = self.parsed(key, &text, values::parse_time)?;
@@ -324,7 +324,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a duration, or `"infinite"` as `None`.
-    pub(crate) fn time_or_infinite(&self, key: &'static str) -> Option<At<Option<Duration>>> {
+    pub(crate) fn time_or_infinite(&self, key: &'static str) -> Option<Located<Option<Duration>>> {
         let value = self.value(key)?;
         let text = self.string(key, value, "a time such as \"4d\" or \"infinite\"")?;
         self.parsed(key, &text, |text| match text {
@@ -334,13 +334,13 @@ impl<'a> Section<'a> {
     }
 
     /// Reads one of the `valid` names. `true` and `false` among them match booleans.
-    pub(crate) fn choice<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<At<T>> {
+    pub(crate) fn choice<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<Located<T>> {
         let value = self.value(key)?;
         self.chosen(key, value, valid)
     }
 
     /// Reads a list of the `valid` names.
-    pub(crate) fn choices<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<Vec<At<T>>> {
+    pub(crate) fn choices<T: Copy>(&self, key: &'static str, valid: &[(&'static str, T)]) -> Option<Vec<Located<T>>> {
         let value = self.value(key)?;
         match value.get_ref() {
             DeValue::Array(items) => Some(items.iter().filter_map(|item| self.chosen(key, item, valid)).collect()),
@@ -352,7 +352,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a path, relative to the directory of the main file.
-    pub(crate) fn path(&self, key: &'static str, used_as: FileUse) -> Option<At<PathBuf>> {
+    pub(crate) fn path(&self, key: &'static str, used_as: FileUse) -> Option<Located<PathBuf>> {
         let text = self.text(key)?;
         if text.value.is_empty() {
             self.error(key, text.line, "the path is empty".to_owned());
@@ -362,8 +362,8 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a list of paths, each relative to the directory of the main file. Returns `None` if the key is absent.
-    pub(crate) fn paths(&self, key: &'static str, used_as: FileUse) -> Option<Vec<At<PathBuf>>> {
-        let mut paths: Vec<At<PathBuf>> = Vec::new();
+    pub(crate) fn paths(&self, key: &'static str, used_as: FileUse) -> Option<Vec<Located<PathBuf>>> {
+        let mut paths: Vec<Located<PathBuf>> = Vec::new();
         for text in self.texts(key)? {
             if text.value.is_empty() {
                 self.error(key, text.line, "the path is empty".to_owned());
@@ -376,7 +376,7 @@ impl<'a> Section<'a> {
         Some(paths)
     }
 
-    pub(crate) fn named(&self, key: &'static str, text: &At<String>, used_as: FileUse) -> At<PathBuf> {
+    pub(crate) fn named(&self, key: &'static str, text: &Located<String>, used_as: FileUse) -> Located<PathBuf> {
         let path = self.beside(&text.value);
         if used_as != FileUse::OurOwn {
             self.document.context.named_files.borrow_mut().push(NamedFile {
@@ -399,11 +399,11 @@ impl<'a> Section<'a> {
     pub(crate) fn parsed<T, E: std::fmt::Display>(
         &self,
         key: &'static str,
-        text: &At<String>,
+        text: &Located<String>,
         parse: impl FnOnce(&str) -> Result<T, E>,
-    ) -> Option<At<T>> {
+    ) -> Option<Located<T>> {
         match parse(&text.value) {
-            Ok(value) => Some(At { value, line: text.line, from_environment: text.from_environment }),
+            Ok(value) => Some(Located { value, line: text.line, from_environment: text.from_environment }),
             Err(error) => {
                 self.error(key, text.line, error.to_string());
                 None
@@ -431,7 +431,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reports an error for the section itself.
-    pub(crate) fn fault_here(&self, text: String) {
+    pub(crate) fn section_error(&self, text: String) {
         self.report(Severity::Error, self.line, self.path.clone(), text);
     }
 
@@ -466,14 +466,14 @@ impl<'a> Section<'a> {
         self.lookup(key)
     }
 
-    fn string(&self, key: &str, value: &Spanned<DeValue<'_>>, expected: &str) -> Option<At<String>> {
+    fn string(&self, key: &str, value: &Spanned<DeValue<'_>>, expected: &str) -> Option<Located<String>> {
         let line = self.line_of(value);
         let DeValue::String(text) = value.get_ref() else {
             self.wrong_type(key, value, expected, value.get_ref());
             return None;
         };
         match substitute(text, self.document.context.environment) {
-            Ok((value, from_environment)) => Some(At { value, line, from_environment }),
+            Ok((value, from_environment)) => Some(Located { value, line, from_environment }),
             Err(why) => {
                 self.error(key, line, why);
                 None
@@ -482,7 +482,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a number, or a string that environment substitution turns into one.
-    fn number(&self, key: &str, value: &Spanned<DeValue<'_>>, expected: &str) -> Option<At<u64>> {
+    fn number(&self, key: &str, value: &Spanned<DeValue<'_>>, expected: &str) -> Option<Located<u64>> {
         let line = self.line_of(value);
         match value.get_ref() {
             DeValue::Integer(number) => {
@@ -490,7 +490,7 @@ impl<'a> Section<'a> {
                 if parsed.is_none() {
                     self.error(key, line, format!("{number} is not a positive number"));
                 }
-                parsed.map(|value| At { value, line, from_environment: false })
+                parsed.map(|value| Located { value, line, from_environment: false })
             }
             DeValue::String(text) if text.contains("${") => {
                 let text = self.string(key, value, expected)?;
@@ -498,7 +498,7 @@ impl<'a> Section<'a> {
                 if parsed.is_none() {
                     self.error(key, line, format!("{} is not a number", Quoted(&text.value)));
                 }
-                parsed.map(|value| At { value, line, from_environment: true })
+                parsed.map(|value| Located { value, line, from_environment: true })
             }
             other => {
                 self.wrong_type(key, value, expected, other);
@@ -507,7 +507,12 @@ impl<'a> Section<'a> {
         }
     }
 
-    fn chosen<T: Copy>(&self, key: &str, value: &Spanned<DeValue<'_>>, valid: &[(&'static str, T)]) -> Option<At<T>> {
+    fn chosen<T: Copy>(
+        &self,
+        key: &str,
+        value: &Spanned<DeValue<'_>>,
+        valid: &[(&'static str, T)],
+    ) -> Option<Located<T>> {
         let line = self.line_of(value);
         let is_truth = |word: &str| word == "true" || word == "false";
         let written = |word: &str| if is_truth(word) { word.to_owned() } else { format!("\"{word}\"") };
@@ -526,7 +531,7 @@ impl<'a> Section<'a> {
         let may_be_truth = value.get_ref().is_bool() || from_environment;
         let found = valid.iter().find(|(word, _)| *word == given && (may_be_truth || !is_truth(word)));
         if let Some((_, meaning)) = found {
-            return Some(At { value: *meaning, line, from_environment });
+            return Some(Located { value: *meaning, line, from_environment });
         }
         let text = match super::problem::nearest(&given, valid.iter().map(|(word, _)| *word)) {
             Some(word) => format!("{quoted} is not {expected}; did you mean {}?", written(word)),

@@ -8,7 +8,7 @@ use super::framework::Framework;
 use super::process::QueueManagerConfig;
 use super::queue_name::{check_name, check_spelling, parse_with_hint};
 use super::raw::Section;
-use super::route::{Acknowledge, SecurityMode, Surroundings, check_connector};
+use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
 use super::settings::ReturnOptions;
 use crate::security::{Cipher, SignatureForm};
 
@@ -75,7 +75,7 @@ pub struct MsmqTarget {
     /// The MSMQ body type; if `None`, derived from the header or content type.
     pub body_type: Option<u32>,
     /// The body conversion, if any. Never set on a transparent route.
-    pub body: Option<BodyConversion<msmq_bodies::Target>>,
+    pub body: Option<BodyConversion<msmq_bodies::TargetFormat>>,
     /// Whether delivered messages are copied to the journal.
     pub journal: bool,
     /// Whether a message that can't be delivered is kept as a dead letter.
@@ -146,7 +146,7 @@ pub(super) fn read(
     root: &Section<'_>,
     security: &Section<'_>,
     mode: SecurityMode,
-    surroundings: Surroundings<'_>,
+    surroundings: RouteContext<'_>,
     required: bool,
 ) -> Option<(ReturnRoute, ReturnOptions)> {
     let (from, to) = (root.section("from"), root.section("to"));
@@ -185,7 +185,7 @@ pub(super) fn read(
     Some((route, ReturnOptions { acknowledge, keep_message_id, keep_expired, ..ReturnOptions::default() }))
 }
 
-fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: Surroundings<'_>) -> Protection {
+fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> Protection {
     let sign = security.flag("sign").filter(|sign| sign.value);
     let encrypt = security.choice("encrypt", &Cipher::ALL.map(|cipher| (cipher.name(), cipher)));
     let form = [("property", SignatureForm::Property), ("wire", SignatureForm::Wire)];

@@ -9,10 +9,10 @@ use super::connector::{AnyConnector, Connectors, is_name};
 use super::files::FileUse;
 use super::foreign::{self, ForeignComputers};
 use super::framework::Unpack;
-use super::problem::{Quoted, Severity, Visible, suggestion};
+use super::problem::{Escaped, Quoted, Severity, suggestion};
 use super::process::QueueManagerConfig;
 use super::queue_name;
-use super::raw::{At, Context, Document, Section};
+use super::raw::{Context, Document, Located, Section};
 use super::return_route::{self, ReturnRoute};
 use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
@@ -35,7 +35,7 @@ pub struct Route {
     /// route.
     pub reseal: Option<Reseal>,
     /// Where a message goes that the broker refuses, or that can't be represented in AMQP.
-    pub refused: Aside,
+    pub refused: FailureDestination,
     /// What happens to a message that the broker can't route to any queue.
     pub unroutable: Unroutable,
     /// Whether the bridge counts as ready only while this route works.
@@ -44,8 +44,8 @@ pub struct Route {
 
 impl Route {
     /// Returns where a message goes that has expired or that `to.extension_policy` dead-letters.
-    pub(crate) fn dead_letters(&self) -> &Aside {
-        if self.from.acknowledge == Acknowledge::Confirmed { &self.refused } else { &Aside::DeadLetter }
+    pub(crate) fn dead_letters(&self) -> &FailureDestination {
+        if self.from.acknowledge == Acknowledge::Confirmed { &self.refused } else { &FailureDestination::DeadLetter }
     }
 
     /// Returns a warning if an exchange in `[on_failure]` has a surprising effect.
@@ -69,8 +69,8 @@ impl Route {
             Unroutable::SetAside(place) => Some(place),
         };
         std::iter::once(&self.refused).chain(unroutable).filter_map(|place| match place {
-            Aside::Exchange(name) => Some(name.as_str()),
-            Aside::DeadLetter | Aside::SubQueue(_) => None,
+            FailureDestination::Exchange(name) => Some(name.as_str()),
+            FailureDestination::DeadLetter | FailureDestination::SubQueue(_) => None,
         })
     }
 }
@@ -208,7 +208,7 @@ pub struct AmqpTarget {
     /// The content type; if `None`, derived from the body type.
     pub content_type: Option<String>,
     /// The body conversion, if any. Never set on a transparent route.
-    pub body: Option<BodyConversion<msmq_bodies::Wanted>>,
+    pub body: Option<BodyConversion<msmq_bodies::OutputFormat>>,
     /// Maximum number of published but unconfirmed messages.
     pub max_in_flight: u16,
     /// Whether a message is published only after the one before it was confirmed.
@@ -259,7 +259,7 @@ pub enum ResealForm {
 
 /// `on_failure.refused`: where a message goes that can't be forwarded, so that the next one proceeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Aside {
+pub enum FailureDestination {
     /// The message becomes a dead letter, and its sender is notified.
     DeadLetter,
     /// The message moves to this sub-queue of its queue. Its sender is not notified.
@@ -268,7 +268,7 @@ pub enum Aside {
     Exchange(String),
 }
 
-impl Aside {
+impl FailureDestination {
     /// The sub-queue for refused messages if no other destination is configured or accepts them.
     pub(crate) const FAILED: &str = "failed";
 }
@@ -279,7 +279,7 @@ pub enum Unroutable {
     /// The route waits and retries, so no message is lost or overtaken.
     Retry,
     /// The message is set aside and the next one proceeds.
-    SetAside(Aside),
+    SetAside(FailureDestination),
 }
 
 /// A route of either direction.
@@ -295,16 +295,16 @@ pub(super) struct RouteDraft {
     name: String,
     file: PathBuf,
     /// The queue, if its name was valid.
-    queue: Option<At<QueuePath>>,
+    queue: Option<Located<QueuePath>>,
     /// The foreign computer that has the queue.
     computer: Option<String>,
-    private_id: Option<At<u32>>,
-    guid: Option<At<Guid>>,
+    private_id: Option<Located<u32>>,
+    guid: Option<Located<Guid>>,
 }
 
 /// The parts of the main file that a route is checked against; all `None` if it could not be read.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Surroundings<'a> {
+pub(super) struct RouteContext<'a> {
     pub(super) machine: Option<&'a QueueManagerConfig>,
     pub(super) connectors: Option<&'a Connectors>,
     pub(super) foreign: Option<&'a ForeignComputers>,
@@ -312,7 +312,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) has_directory: Option<bool>,
 }
 
-impl Surroundings<'_> {
+impl RouteContext<'_> {
     /// Reports an error for a key that needs a directory, if there is none.
     pub(super) fn need_directory(&self, section: &Section<'_>, key: &str, line: u32) {
         if self.has_directory == Some(false) {
@@ -323,7 +323,7 @@ impl Surroundings<'_> {
 }
 
 /// Reads one route file.
-pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Surroundings<'_>) -> RouteDraft {
+pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: RouteContext<'_>) -> RouteDraft {
     let connectors = surroundings.connectors;
     let name = document.path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
     if !is_name(&name) {
@@ -400,8 +400,8 @@ fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Op
 fn read_queue(
     from: &Section<'_>,
     mode: SecurityMode,
-    surroundings: Surroundings<'_>,
-) -> Option<(At<QueuePath>, Option<String>)> {
+    surroundings: RouteContext<'_>,
+) -> Option<(Located<QueuePath>, Option<String>)> {
     let Some(text) = from.text("queue") else {
         if !from.has("queue") {
             from.missing("queue", "write the MSMQ queue of this machine, such as queue = 'private$\\orders'");
@@ -417,7 +417,7 @@ fn read_queue(
             Some(host) if mode == SecurityMode::Transparent && queue_name::parse_local(text, None).is_ok() => {
                 format!(
                     "{why}, or [foreign_computers.{}] to the main file if the bridge stands in for it",
-                    Visible(&host)
+                    Escaped(&host)
                 )
             }
             _ => why,
@@ -429,7 +429,7 @@ fn read_queue(
     Some((queue, computer.map(|computer| computer.name.clone())))
 }
 
-fn read_private_id(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<At<u32>> {
+fn read_private_id(from: &Section<'_>, queue: Option<&Located<QueuePath>>) -> Option<Located<u32>> {
     /// The number of `order_queue$` on every queue manager.
     const ORDER_QUEUE: u32 = 4;
     let id = from.integer("private_id", 1..=u64::from(u32::MAX))?;
@@ -441,10 +441,10 @@ fn read_private_id(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<
         let text = "a public queue has no such number; write guid, or private$\\ before the queue's name".to_owned();
         from.error("private_id", id.line, text);
     }
-    Some(At { value, line: id.line, from_environment: id.from_environment })
+    Some(Located { value, line: id.line, from_environment: id.from_environment })
 }
 
-fn read_guid(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<At<Guid>> {
+fn read_guid(from: &Section<'_>, queue: Option<&Located<QueuePath>>) -> Option<Located<Guid>> {
     let text = from.text("guid")?;
     let guid = from.parsed("guid", &text, str::parse::<Guid>)?;
     if guid.value.is_null() {
@@ -456,7 +456,7 @@ fn read_guid(from: &Section<'_>, queue: Option<&At<QueuePath>>) -> Option<At<Gui
     Some(guid)
 }
 
-fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: Surroundings<'_>) -> Option<MsmqSource> {
+fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteContext<'_>) -> Option<MsmqSource> {
     let accepts = from.choice(
         "transactional",
         &[("true", Accepts::Transactional), ("false", Accepts::NonTransactional), ("both", Accepts::Both)],
@@ -621,7 +621,7 @@ fn read_address(to: &Section<'_>) -> Option<RoutingKeyTemplate> {
     Some(to.parsed("address", &to.text("address")?, address::parse)?.value)
 }
 
-pub(super) fn check_connector(section: &Section<'_>, connector: &At<String>, connectors: Option<&Connectors>) {
+pub(super) fn check_connector(section: &Section<'_>, connector: &Located<String>, connectors: Option<&Connectors>) {
     // Without a readable main file, the connectors are unknown.
     let Some(connectors) = connectors else { return };
     if connectors.names.contains(&connector.value) {
@@ -632,7 +632,7 @@ pub(super) fn check_connector(section: &Section<'_>, connector: &At<String>, con
     section.error("connector", connector.line, format!("there is no connector {}{hint}", Quoted(&connector.value)));
 }
 
-fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroundings<'_>) -> Option<Reseal> {
+fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> Option<Reseal> {
     let machine = security.text("reseal_for");
     let form = security.choice("reseal_as", &[("msmq", ResealForm::Msmq), ("jwe", ResealForm::Jwe)]);
     let Some(machine) = machine else {
@@ -659,7 +659,7 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: Surroun
 }
 
 /// Reads `[on_failure]`. The returned flag is set for `unroutable = "drop"`.
-fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unroutable, bool) {
+fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestination, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
     let unroutable = section.text("unroutable");
@@ -676,25 +676,29 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (Aside, Unrouta
         if !section.has("refused") {
             section.missing("refused", REMEDY);
         }
-        if refused.as_ref().is_some_and(|it| !matches!(it.value, Aside::Exchange(_))) {
+        if refused.as_ref().is_some_and(|it| !matches!(it.value, FailureDestination::Exchange(_))) {
             section.fault("refused", REMEDY.to_owned());
         }
-        if unroutable.as_ref().is_some_and(|it| !matches!(it.value, Unroutable::SetAside(Aside::Exchange(_)))) {
+        if unroutable
+            .as_ref()
+            .is_some_and(|it| !matches!(it.value, Unroutable::SetAside(FailureDestination::Exchange(_))))
+        {
             section
                 .fault("unroutable", format!("{REMEDY} or \"drop\", or remove the key to use the exchange of refused"));
         }
     }
     section.finish();
-    let refused = refused.map_or_else(|| Aside::SubQueue(Aside::FAILED.to_owned()), |refused| refused.value);
+    let refused = refused
+        .map_or_else(|| FailureDestination::SubQueue(FailureDestination::FAILED.to_owned()), |refused| refused.value);
     let default = if is_confirmed { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
     (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)
 }
 
 /// Parses `"dead-letter"`, `"exchange:NAME"` or a sub-queue name with its semicolon. `others` lists further valid
 /// values for the error message.
-fn aside(text: &str, others: &str) -> Result<Aside, String> {
+fn aside(text: &str, others: &str) -> Result<FailureDestination, String> {
     if text == "dead-letter" {
-        return Ok(Aside::DeadLetter);
+        return Ok(FailureDestination::DeadLetter);
     }
     if let Some(name) = text.strip_prefix("exchange:") {
         // The default exchange would put raw packets into the queue with the route's name, which often holds its normal
@@ -705,7 +709,7 @@ fn aside(text: &str, others: &str) -> Result<Aside, String> {
                 Quoted(text)
             ));
         }
-        return Ok(Aside::Exchange(name.to_owned()));
+        return Ok(FailureDestination::Exchange(name.to_owned()));
     }
     let Some(name) = text.strip_prefix(';') else {
         return Err(format!(
@@ -714,11 +718,11 @@ fn aside(text: &str, others: &str) -> Result<Aside, String> {
         ));
     };
     queue_name::check_sub_queue(name).map_err(|why| format!("{} can't be a sub-queue: {why}", Quoted(text)))?;
-    Ok(Aside::SubQueue(name.to_lowercase()))
+    Ok(FailureDestination::SubQueue(name.to_lowercase()))
 }
 
 /// Checks for conflicts between routes: no two may receive for the same queue under any of its names.
-pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundings: Surroundings<'_>) {
+pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundings: RouteContext<'_>) {
     let mut names: HashMap<String, &RouteDraft> = HashMap::new();
     let mut queues: HashMap<(Option<&str>, String), &RouteDraft> = HashMap::new();
     let mut private_ids: HashMap<(Option<&str>, u32), &RouteDraft> = HashMap::new();

@@ -5,11 +5,11 @@ use super::problem::{Quoted, suggestion};
 
 /// A template for routing keys: fixed text and placeholders, such as `orders.{label}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RoutingKeyTemplate(Vec<Part>);
+pub struct RoutingKeyTemplate(Vec<TemplatePart>);
 
 /// A piece of a [`RoutingKeyTemplate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
+enum TemplatePart {
     Text(String),
     Value(Placeholder),
 }
@@ -57,14 +57,14 @@ impl RoutingKeyTemplate {
     pub fn fixed(&self) -> Option<String> {
         match self.0.as_slice() {
             [] => Some(String::new()),
-            [Part::Text(text)] => Some(text.clone()),
+            [TemplatePart::Text(text)] => Some(text.clone()),
             _ => None,
         }
     }
 
     /// Returns the text before the first placeholder.
     pub(super) fn beginning(&self) -> &str {
-        if let Some(Part::Text(text)) = self.0.first() { text } else { "" }
+        if let Some(TemplatePart::Text(text)) = self.0.first() { text } else { "" }
     }
 
     /// Builds the key for one message. A long label can make it exceed [`RoutingKeyTemplate::MAX_LENGTH`].
@@ -72,8 +72,8 @@ impl RoutingKeyTemplate {
         let mut key = String::new();
         for part in &self.0 {
             match part {
-                Part::Text(text) => key.push_str(text),
-                Part::Value(placeholder) => key.push_str(&value(*placeholder)),
+                TemplatePart::Text(text) => key.push_str(text),
+                TemplatePart::Value(placeholder) => key.push_str(&value(*placeholder)),
             }
         }
         key
@@ -99,9 +99,9 @@ impl FromStr for RoutingKeyTemplate {
                 rest = after;
             } else if let Some((name, after)) = from_brace.strip_prefix('{').and_then(|inner| inner.split_once('}')) {
                 if !literal.is_empty() {
-                    parts.push(Part::Text(std::mem::take(&mut literal)));
+                    parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
                 }
-                parts.push(Part::Value(placeholder(name)?));
+                parts.push(TemplatePart::Value(placeholder(name)?));
                 rest = after;
             } else {
                 let why = format!("{} has a single brace; write {{{{ or }}}} for a literal brace", Quoted(text));
@@ -110,9 +110,10 @@ impl FromStr for RoutingKeyTemplate {
         }
         literal.push_str(rest);
         if !literal.is_empty() {
-            parts.push(Part::Text(literal));
+            parts.push(TemplatePart::Text(literal));
         }
-        let fixed: usize = parts.iter().map(|part| if let Part::Text(text) = part { text.len() } else { 0 }).sum();
+        let fixed: usize =
+            parts.iter().map(|part| if let TemplatePart::Text(text) = part { text.len() } else { 0 }).sum();
         if fixed > Self::MAX_LENGTH {
             return Err(BadRoutingKey(format!("a routing key has at most {} bytes, not {fixed}", Self::MAX_LENGTH)));
         }
@@ -134,8 +135,8 @@ impl fmt::Display for RoutingKeyTemplate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for part in &self.0 {
             match part {
-                Part::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}"))?,
-                Part::Value(placeholder) => write!(f, "{{{}}}", placeholder.name())?,
+                TemplatePart::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}"))?,
+                TemplatePart::Value(placeholder) => write!(f, "{{{}}}", placeholder.name())?,
             }
         }
         Ok(())

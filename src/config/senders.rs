@@ -2,7 +2,7 @@ use crate::mqqb::wire::Sid;
 use crate::security::{Access, AccessEntry, AccessList, Trustee};
 
 use super::problem::{Quoted, breaks_lines, with_backslash};
-use super::raw::{At, Section};
+use super::raw::{Located, Section};
 
 /// `from.senders`: the senders that a route admits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Senders {
 }
 
 /// Validates the entries of `from.senders`. A `DOMAIN\name` entry needs a directory.
-pub(super) fn read(from: &Section<'_>, senders: Vec<At<String>>, has_directory: bool) -> Senders {
+pub(super) fn read(from: &Section<'_>, senders: Vec<Located<String>>, has_directory: bool) -> Senders {
     if from.is_empty_list("senders") {
         from.fault(
             "senders",

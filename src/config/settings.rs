@@ -59,7 +59,7 @@ impl Settings {
         super::read_files(path, &environment)
     }
 
-    /// Splits the settings for [`crate::bridge::Bridge::start_with`] and [`crate::bridge::Refit::plan_with`].
+    /// Splits the settings for [`crate::bridge::Bridge::start_with`] and [`crate::bridge::Reloader::plan_with`].
     pub fn split(self) -> (Config, Options) {
         (self.config, self.options)
     }

@@ -3,12 +3,12 @@ use std::fmt;
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 use super::files::meant_as;
-use super::problem::Visible;
+use super::problem::Escaped;
 use super::process::{HttpConfig, KeysConfig};
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
-    Accepts, Acknowledge, Aside, Authenticate, ExtensionPolicy, OnQuota, Privacy, Reseal, ResealForm, Route,
-    SecurityMode, Unroutable,
+    Accepts, Acknowledge, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm,
+    Route, SecurityMode, Unroutable,
 };
 use super::senders::Senders;
 use super::strength::Signature;
@@ -167,7 +167,7 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions,
     };
     let senders = match &from.senders {
         Senders::Everyone => "everyone".to_owned(),
-        Senders::Listed(senders) => Visible(&senders.join(", ")).to_string(),
+        Senders::Listed(senders) => Escaped(&senders.join(", ")).to_string(),
     };
     let authenticate = match from.authenticate {
         Authenticate::Optional => "signed or not",
@@ -252,11 +252,11 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOpt
     Ok(())
 }
 
-fn place(aside: &Aside) -> String {
+fn place(aside: &FailureDestination) -> String {
     match aside {
-        Aside::DeadLetter => "dead letters".to_owned(),
-        Aside::SubQueue(name) => format!(";{name}"),
-        Aside::Exchange(name) => format!("exchange \"{name}\""),
+        FailureDestination::DeadLetter => "dead letters".to_owned(),
+        FailureDestination::SubQueue(name) => format!(";{name}"),
+        FailureDestination::Exchange(name) => format!("exchange \"{name}\""),
     }
 }
 

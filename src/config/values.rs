@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Error for text that is not a valid size or duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct NotAQuantity(String);
+pub struct ParseQuantityError(String);
 
 const SIZE_UNITS: [(&str, u64); 5] = [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
 
@@ -18,10 +18,10 @@ const TIME_UNITS: [(&str, u64); 5] =
 /// # Errors
 /// Decimal units such as `MB` are refused with a suggestion of the binary unit, because queue managers and brokers
 /// count in powers of two.
-pub fn parse_size(text: &str) -> Result<u64, NotAQuantity> {
+pub fn parse_size(text: &str) -> Result<u64, ParseQuantityError> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
-    let expected = |hint: &str| NotAQuantity(format!("{quoted} is not a size; {hint}"));
+    let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a size; {hint}"));
     let number: u64 =
         number.parse().map_err(|_| expected("a whole number with B, KiB, MiB, GiB or TiB is expected"))?;
     if unit.is_empty() {
@@ -43,10 +43,10 @@ pub fn parse_size(text: &str) -> Result<u64, NotAQuantity> {
 ///
 /// # Errors
 /// A bare number is refused, because its unit is ambiguous.
-pub fn parse_time(text: &str) -> Result<Duration, NotAQuantity> {
+pub fn parse_time(text: &str) -> Result<Duration, ParseQuantityError> {
     let (number, unit) = split(text);
     let quoted = super::problem::Quoted(text);
-    let expected = |hint: &str| NotAQuantity(format!("{quoted} is not a time; {hint}"));
+    let expected = |hint: &str| ParseQuantityError(format!("{quoted} is not a time; {hint}"));
     let number: u64 = number.parse().map_err(|_| expected("a whole number with ms, s, m, h or d is expected"))?;
     let Some((_, factor)) = TIME_UNITS.iter().find(|(name, _)| *name == unit) else {
         return Err(match unit {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::bridge::Credentials;
 use crate::config::{Config, KeysConfig, QueueManagerConfig, ReturnRoute};
-use crate::identity::{Alone, Identity, IdentityError, PrivateKeys, configured_keys, repair_modes};
+use crate::identity::{Identity, IdentityError, KeyLock, PrivateKeys, configured_keys, repair_modes};
 use crate::security::Keyring;
 
 /// Loads the private keys and the signing certificate from the state directory.
@@ -33,7 +33,7 @@ impl KeySource {
     pub(super) fn open(&self, config: &KeysConfig) -> Result<(Keyring, Option<Credentials>), IdentityError> {
         let Self { state_dir, .. } = self;
         // Lock the state directory: during a key rotation, a new key could otherwise get a second certificate here.
-        let _alone = Alone::wait(state_dir, Alone::BRIDGE)?;
+        let _alone = KeyLock::wait(state_dir, KeyLock::BRIDGE)?;
         repair_modes(state_dir, &configured_keys(config)).log();
         let identity = Identity::open(state_dir, config.private_key_file.as_deref())?;
         let keys = PrivateKeys::open(&identity, state_dir, config)?;

@@ -10,11 +10,13 @@ use futures_util::FutureExt;
 use tokio::signal::unix::Signal;
 
 use super::keys::KeySource;
-use super::service::Service;
+use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
-use crate::admin::reload::{Asked, ReloadReport, Requests};
-use crate::bridge::{Credentials, KeySlots, Plan, Refit, Renewal, Stopping};
-use crate::config::{Config, Contents, InForce, LdapConfig, Options, Problem, Problems, Settings, Severity};
+use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
+use crate::bridge::{Credentials, KeySlots, ReloadInput, ReloadPlan, Reloader, Stopping};
+use crate::config::{
+    ActiveConfig, Config, FileFingerprints, LdapConfig, Options, Problem, Problems, Settings, Severity,
+};
 use crate::directory::Directory;
 use crate::directory::cached::CachedDirectory;
 use crate::directory::file::FileDirectory;
@@ -24,32 +26,32 @@ use crate::security::Keyring;
 use crate::telemetry::log::LogHandle;
 
 /// The reload task, with handles to everything that a reload can change.
-pub(super) struct Reload {
+pub(super) struct ReloadTask {
     /// The configuration in effect.
-    pub(super) in_force: InForce,
+    pub(super) in_force: ActiveConfig,
     /// The directory, if one is configured.
-    pub(super) directory: Option<KnownFrom>,
+    pub(super) directory: Option<DirectorySource>,
     /// Loads the private keys.
     pub(super) keys: KeySource,
     /// Installs reloaded keys in the bridge.
     pub(super) slots: KeySlots,
     /// Applies changes to routes and connectors.
-    pub(super) refit: Refit,
+    pub(super) refit: Reloader,
     /// The log, whose level may change.
     pub(super) log: LogHandle,
     /// The connector factory.
     pub(super) make_connector: MakeConnector,
     /// Notifies systemd of reloads.
-    pub(super) service: Service,
+    pub(super) service: SystemdNotifier,
 }
 
 /// The configured directory of users, machines and queues: a file, or Active Directory behind a cache.
-pub(super) enum KnownFrom {
+pub(super) enum DirectorySource {
     File(FileDirectory),
     Ldap { behind: LdapDirectory, cache: CachedDirectory },
 }
 
-impl KnownFrom {
+impl DirectorySource {
     /// Sets up Active Directory. It connects only at the first lookup.
     pub(super) fn ldap(config: &LdapConfig, clock: Clock) -> Self {
         let behind = LdapDirectory::new(config.clone(), clock);
@@ -67,8 +69,8 @@ impl KnownFrom {
 }
 
 /// A configuration that was read from disk and passed the checks that need only the files.
-struct Reading {
-    next: InForce,
+struct LoadedConfig {
+    next: ActiveConfig,
     options: Options,
     /// The reread directory file, if its path is the one already in use.
     directory: Option<FileDirectory>,
@@ -77,20 +79,20 @@ struct Reading {
 }
 
 /// A fully validated reload, ready to apply.
-struct Next {
-    reading: Reading,
+struct PreparedReload {
+    reading: LoadedConfig,
     keys: KeySource,
-    plan: Plan,
+    plan: ReloadPlan,
     keyring: Keyring,
     credentials: Option<Credentials>,
 }
 
-impl Reload {
+impl ReloadTask {
     /// Reloads on each SIGHUP or control socket request. All those pending when a reload starts share it. Later
     /// ones get another reload, because the files may have changed again.
-    pub(super) async fn run(mut self, mut hangup: Signal, mut requests: Requests) {
+    pub(super) async fn run(mut self, mut hangup: Signal, mut requests: ReloadRequests) {
         loop {
-            let mut askers: Vec<Asked> = Vec::new();
+            let mut askers: Vec<ReloadReply> = Vec::new();
             tokio::select! {
                 Some(()) = hangup.recv() => {}
                 Some(asker) = requests.recv() => askers.push(asker),
@@ -129,12 +131,18 @@ impl Reload {
                 return Ok(ReloadReport::faulty(&file, &problems));
             }
         };
-        let Next { reading: Reading { next, directory, warnings, .. }, keys, plan, keyring, credentials } = next;
+        let PreparedReload {
+            reading: LoadedConfig { next, directory, warnings, .. },
+            keys,
+            plan,
+            keyring,
+            credentials,
+        } = next;
         self.keys = keys;
         for warning in warnings.warnings() {
             tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
         }
-        if let (Some(KnownFrom::File(current)), Some(read)) = (&self.directory, &directory) {
+        if let (Some(DirectorySource::File(current)), Some(read)) = (&self.directory, &directory) {
             current.adopt(read);
             super::remember(&self.in_force.config, read);
             tracing::info!(event = "directory_reloaded", "reloaded the directory file");
@@ -177,7 +185,7 @@ impl Reload {
     /// Clears the Active Directory caches, even if the configuration is invalid, because a permission may have been
     /// revoked.
     async fn forget_domain(&self) {
-        if let Some(KnownFrom::Ldap { behind, cache }) = &self.directory {
+        if let Some(DirectorySource::Ldap { behind, cache }) = &self.directory {
             // Clear the cache first, because resetting the LDAP client can take as long as a connection attempt. Clear
             // it again afterwards, because until then it may be refilled from the client's stale data.
             cache.forget();
@@ -188,21 +196,21 @@ impl Reload {
     }
 
     /// Reads and validates the configuration and keys, or returns all problems found.
-    async fn read(&self, file: PathBuf) -> Result<Next, Problems> {
+    async fn read(&self, file: PathBuf) -> Result<PreparedReload, Problems> {
         let (in_force, make_connector) = (self.in_force.clone(), self.make_connector);
         let running = match &self.directory {
-            Some(KnownFrom::File(directory)) => Some(directory.clone()),
-            Some(KnownFrom::Ldap { .. }) | None => None,
+            Some(DirectorySource::File(directory)) => Some(directory.clone()),
+            Some(DirectorySource::Ldap { .. }) | None => None,
         };
         // The files may be on a slow network file system.
-        let reading = blocking(move || Reading::of(&file, &in_force, running, make_connector)).await?;
+        let reading = blocking(move || LoadedConfig::of(&file, &in_force, running, make_connector)).await?;
         let config = &reading.next.config;
-        let current = self.directory.as_ref().map(KnownFrom::directory);
+        let current = self.directory.as_ref().map(DirectorySource::directory);
         let directory = match &reading.directory {
             Some(read) => Some(read as &dyn Directory),
             None => current.as_deref(),
         };
-        let renewal = Renewal {
+        let renewal = ReloadInput {
             config,
             connectors: reading.connectors.clone(),
             routes: self.in_force.other_routes(&reading.next).into_iter().map(str::to_owned).collect::<BTreeSet<_>>(),
@@ -215,22 +223,22 @@ impl Reload {
         let source = keys.clone();
         let opened = blocking(move || Ok(source.open(&files))).await?;
         let (keyring, credentials) = opened.map_err(|error| sorted(vec![fault(config, "keys", error.to_string())]))?;
-        Ok(Next { reading, keys, plan, keyring, credentials })
+        Ok(PreparedReload { reading, keys, plan, keyring, credentials })
     }
 }
 
-impl Reading {
+impl LoadedConfig {
     /// Reads and checks the configuration files. `running` is the directory file in use.
     fn of(
         file: &Path,
-        in_force: &InForce,
+        in_force: &ActiveConfig,
         running: Option<FileDirectory>,
         make_connector: MakeConnector,
     ) -> Result<Self, Problems> {
         let (settings, snapshot, problems) = configuration::read(file, &environment);
         let Some(Settings { config, options }) = settings else { return Err(problems) };
-        let contents = Contents::read(&config);
-        let next = InForce { config, contents };
+        let contents = FileFingerprints::read(&config);
+        let next = ActiveConfig { config, contents };
         let mut connectors = BTreeMap::new();
         let mut found = Vec::new();
         let mut definitions = next.config.all_connectors();

@@ -22,7 +22,7 @@ use lru::LruCache;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use super::{Answer, CertificateDigest, Condition, Directory, Machine, PathName, Queue, Unavailable, User};
+use super::{Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
@@ -31,12 +31,12 @@ use crate::net::Clock;
 #[derive(Clone)]
 pub struct CachedDirectory {
     behind: Arc<dyn Directory>,
-    users_by_sid: Arc<Shelf<Sid, User>>,
-    users_by_certificate: Arc<Shelf<CertificateDigest, User>>,
-    machines_by_guid: Arc<Shelf<Guid, Machine>>,
-    machines_by_name: Arc<Shelf<String, Machine>>,
-    queues_by_guid: Arc<Shelf<Guid, Queue>>,
-    queues_by_path: Arc<Shelf<String, Queue>>,
+    users_by_sid: Arc<LookupCache<Sid, User>>,
+    users_by_certificate: Arc<LookupCache<CertificateDigest, User>>,
+    machines_by_guid: Arc<LookupCache<Guid, Machine>>,
+    machines_by_name: Arc<LookupCache<String, Machine>>,
+    queues_by_guid: Arc<LookupCache<Guid, Queue>>,
+    queues_by_path: Arc<LookupCache<String, Queue>>,
 }
 
 /// Hit and miss counters of one directory cache.
@@ -91,14 +91,14 @@ impl CacheReport {
 /// Lifetime of a cached "not found" result.
 const ABSENT: Duration = Duration::from_secs(30);
 /// A result younger than this counts as fresh.
-const JUST_NOW: Duration = Duration::from_secs(1);
+const FRESH_AGE: Duration = Duration::from_secs(1);
 /// Minimum interval between refreshes of a result that has already caused a refusal.
 const BETWEEN_REFUSALS: Duration = Duration::from_secs(30);
 /// Initial back-off after a failed lookup; doubles with each further failure.
-const FIRST_REST: Duration = Duration::from_secs(2);
-const LONGEST_REST: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Timeout for one lookup in the underlying directory.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of cached entries per kind of lookup.
 const ENTRIES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// Maximum number of negative, failed and pending results per kind. They are cached separately, so that lookups of
@@ -106,23 +106,23 @@ const ENTRIES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 const OTHERS: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// Limits on concurrent lookups. They are separate because senders choose which users and machines are looked up, and
 /// must not starve the lookups of the bridge's own queues.
-const TURNS_FOR_USERS: usize = 16;
-const TURNS_FOR_MACHINES: usize = 8;
-const TURNS_FOR_QUEUES: usize = 8;
+const MAX_USER_LOOKUPS: usize = 16;
+const MAX_MACHINE_LOOKUPS: usize = 8;
+const MAX_QUEUE_LOOKUPS: usize = 8;
 
 impl CachedDirectory {
     /// Creates a cache in front of `behind` whose entries are valid for `lifetime`.
     pub fn new(behind: Arc<dyn Directory>, lifetime: Duration, clock: Clock) -> Self {
         let turns = |turns| Arc::new(Semaphore::new(turns));
-        let (users, machines, queues) = (turns(TURNS_FOR_USERS), turns(TURNS_FOR_MACHINES), turns(TURNS_FOR_QUEUES));
+        let (users, machines, queues) = (turns(MAX_USER_LOOKUPS), turns(MAX_MACHINE_LOOKUPS), turns(MAX_QUEUE_LOOKUPS));
         Self {
             behind,
-            users_by_sid: Arc::new(Shelf::new(lifetime, clock, &users)),
-            users_by_certificate: Arc::new(Shelf::new(lifetime, clock, &users)),
-            machines_by_guid: Arc::new(Shelf::new(lifetime, clock, &machines)),
-            machines_by_name: Arc::new(Shelf::new(lifetime, clock, &machines)),
-            queues_by_guid: Arc::new(Shelf::new(lifetime, clock, &queues)),
-            queues_by_path: Arc::new(Shelf::new(lifetime, clock, &queues)),
+            users_by_sid: Arc::new(LookupCache::new(lifetime, clock, &users)),
+            users_by_certificate: Arc::new(LookupCache::new(lifetime, clock, &users)),
+            machines_by_guid: Arc::new(LookupCache::new(lifetime, clock, &machines)),
+            machines_by_name: Arc::new(LookupCache::new(lifetime, clock, &machines)),
+            queues_by_guid: Arc::new(LookupCache::new(lifetime, clock, &queues)),
+            queues_by_path: Arc::new(LookupCache::new(lifetime, clock, &queues)),
         }
     }
 
@@ -151,9 +151,9 @@ impl CachedDirectory {
     /// Returns the cached result for `key`, or looks it up with `ask`.
     async fn answer<K, T>(
         &self,
-        shelf: &Arc<Shelf<K, T>>,
+        shelf: &Arc<LookupCache<K, T>>,
         key: K,
-        wanted: Wanted,
+        wanted: Freshness,
         ask: impl FnOnce(Arc<dyn Directory>, K) -> BoxFuture<'static, Answer<T>> + Send + 'static,
     ) -> Answer<T>
     where
@@ -161,9 +161,9 @@ impl CachedDirectory {
         T: Send + Sync + 'static,
     {
         let flight = match shelf.look(&key, wanted) {
-            Found::Answer(answer) => return answer,
-            Found::Flight(flight) => flight,
-            Found::Nothing { number, failures, sender } => {
+            CacheProbe::Answer(answer) => return answer,
+            CacheProbe::Flight(flight) => flight,
+            CacheProbe::Nothing { number, failures, sender } => {
                 let flight = sender.subscribe();
                 let (shelf, behind) = (Arc::clone(shelf), Arc::clone(&self.behind));
                 let asked_for = key.clone();
@@ -174,20 +174,21 @@ impl CachedDirectory {
                         let _turn = shelf.turns.acquire().await;
                         ask(behind, asked_for).await
                     };
-                    let answer = tokio::time::timeout(PATIENCE, asked).await;
-                    let answer = answer
-                        .unwrap_or_else(|_| Err(Unavailable { reason: format!("no answer within {PATIENCE:?}") }));
+                    let answer = tokio::time::timeout(LOOKUP_TIMEOUT, asked).await;
+                    let answer = answer.unwrap_or_else(|_| {
+                        Err(Unavailable { reason: format!("no answer within {LOOKUP_TIMEOUT:?}") })
+                    });
                     shelf.keep(key, number, asked_at, wanted, failures, &answer);
                     let _ = sender.send(Some(answer));
                 });
                 flight
             }
         };
-        landed(flight).await
+        await_lookup(flight).await
     }
 }
 
-async fn landed<T>(mut flight: Flight<T>) -> Answer<T> {
+async fn await_lookup<T>(mut flight: Flight<T>) -> Answer<T> {
     let lost =
         || Unavailable { reason: "the lookup ended without a result; this is a bug, please report it".to_owned() };
     let answer = flight.wait_for(Option::is_some).await.map_err(|_| lost())?.clone();
@@ -205,8 +206,8 @@ impl Directory for CachedDirectory {
         self.behind.is_kept_elsewhere()
     }
 
-    fn condition(&self) -> Condition {
-        Condition { cache: Some(self.report()), ..self.behind.condition() }
+    fn condition(&self) -> DirectoryHealth {
+        DirectoryHealth { cache: Some(self.report()), ..self.behind.condition() }
     }
 
     fn name(&self) -> String {
@@ -218,67 +219,67 @@ impl Directory for CachedDirectory {
     }
 
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(sid, Wanted::Kept))
+        Box::pin(self.user(sid, Freshness::Kept))
     }
 
     fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.user(sid, Wanted::New))
+        Box::pin(self.user(sid, Freshness::New))
     }
 
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
         let ask = |behind: Arc<dyn Directory>, digest| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.user_by_certificate(digest).await })
         };
-        Box::pin(self.answer(&self.users_by_certificate, digest, Wanted::Kept, ask))
+        Box::pin(self.answer(&self.users_by_certificate, digest, Freshness::Kept, ask))
     }
 
     fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        Box::pin(self.machine(guid, Wanted::Kept))
+        Box::pin(self.machine(guid, Freshness::Kept))
     }
 
     fn machine_by_guid_anew(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {
-        Box::pin(self.machine(guid, Wanted::New))
+        Box::pin(self.machine(guid, Freshness::New))
     }
 
     fn machine_by_name<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Answer<Machine>> {
         let ask = |behind: Arc<dyn Directory>, name: String| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.machine_by_name(&name).await })
         };
-        Box::pin(self.answer(&self.machines_by_name, name.to_lowercase(), Wanted::Kept, ask))
+        Box::pin(self.answer(&self.machines_by_name, name.to_lowercase(), Freshness::Kept, ask))
     }
 
     fn queue_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Queue>> {
         let ask = |behind: Arc<dyn Directory>, guid| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.queue_by_guid(guid).await })
         };
-        Box::pin(self.answer(&self.queues_by_guid, guid, Wanted::Kept, ask))
+        Box::pin(self.answer(&self.queues_by_guid, guid, Freshness::Kept, ask))
     }
 
     fn queue_by_path<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        Box::pin(self.queue(path, Wanted::Kept))
+        Box::pin(self.queue(path, Freshness::Kept))
     }
 
     fn queue_by_path_anew<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
-        Box::pin(self.queue(path, Wanted::New))
+        Box::pin(self.queue(path, Freshness::New))
     }
 }
 
 impl CachedDirectory {
-    async fn user(&self, sid: &Sid, wanted: Wanted) -> Answer<User> {
+    async fn user(&self, sid: &Sid, wanted: Freshness) -> Answer<User> {
         let ask = |behind: Arc<dyn Directory>, sid: Sid| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.user_by_sid(&sid).await })
         };
         self.answer(&self.users_by_sid, sid.clone(), wanted, ask).await
     }
 
-    async fn machine(&self, guid: Guid, wanted: Wanted) -> Answer<Machine> {
+    async fn machine(&self, guid: Guid, wanted: Freshness) -> Answer<Machine> {
         let ask = |behind: Arc<dyn Directory>, guid| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.machine_by_guid(guid).await })
         };
         self.answer(&self.machines_by_guid, guid, wanted, ask).await
     }
 
-    async fn queue(&self, path: &PathName, wanted: Wanted) -> Answer<Queue> {
+    async fn queue(&self, path: &PathName, wanted: Freshness) -> Answer<Queue> {
         let asked_for = path.clone();
         let ask = move |behind: Arc<dyn Directory>, _| -> BoxFuture<'static, _> {
             Box::pin(async move { behind.queue_by_path(&asked_for).await })
@@ -289,7 +290,7 @@ impl CachedDirectory {
 
 /// How fresh a lookup result must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
+enum Freshness {
     /// Any unexpired cached result.
     Kept,
     /// A fresh result, subject to the refresh rate limit.
@@ -298,56 +299,56 @@ enum Wanted {
 
 /// When a cached result was requested, for deciding whether to refresh it.
 #[derive(Clone, Copy, Debug)]
-struct Age {
+struct ResultAge {
     asked_at: Moment,
     /// Whether the result has been used to confirm a refusal.
     has_refused: bool,
 }
 
-impl Age {
+impl ResultAge {
     /// Returns whether the result is fresh enough. One that has already caused a refusal is refreshed less often.
-    fn serves(self, wanted: Wanted, now: Moment) -> bool {
-        let stays_new_for = if self.has_refused { BETWEEN_REFUSALS } else { JUST_NOW };
-        wanted == Wanted::Kept || self.asked_at + stays_new_for > now
+    fn serves(self, wanted: Freshness, now: Moment) -> bool {
+        let stays_new_for = if self.has_refused { BETWEEN_REFUSALS } else { FRESH_AGE };
+        wanted == Freshness::Kept || self.asked_at + stays_new_for > now
     }
 
     /// Records whether the result was used to confirm a refusal.
-    fn note(&mut self, wanted: Wanted) {
-        self.has_refused |= wanted == Wanted::New;
+    fn note(&mut self, wanted: Freshness) {
+        self.has_refused |= wanted == Freshness::New;
     }
 }
 
 /// The cache for one kind of lookup.
-struct Shelf<K: Eq + Hash, T> {
+struct LookupCache<K: Eq + Hash, T> {
     lifetime: Duration,
     clock: Clock,
     /// Limits concurrent lookups.
     turns: Arc<Semaphore>,
-    places: Mutex<Places<K, T>>,
+    places: Mutex<CacheState<K, T>>,
     hits: AtomicU64,
     misses: AtomicU64,
     lookups: AtomicU64,
 }
 
-struct Places<K: Eq + Hash, T> {
-    entries: LruCache<K, Entry<T>>,
-    others: LruCache<K, Other<T>>,
+struct CacheState<K: Eq + Hash, T> {
+    entries: LruCache<K, CacheEntry<T>>,
+    others: LruCache<K, LookupState<T>>,
     /// Number of lookups started; identifies the latest one.
     number: u64,
 }
 
 /// A cached object that the directory returned.
-struct Entry<T> {
+struct CacheEntry<T> {
     /// Expiry time.
     until: Moment,
-    age: Age,
+    age: ResultAge,
     what: Arc<T>,
 }
 
 /// A negative, failed or pending lookup. May coexist with a cached entry that is being refreshed.
-enum Other<T> {
+enum LookupState<T> {
     /// The object was not found; valid until `until`.
-    Absent { until: Moment, age: Age },
+    Absent { until: Moment, age: ResultAge },
     /// The last `failures` lookups failed; no retry before `until`.
     Failed { until: Moment, failures: u32, why: Unavailable },
     /// A lookup is in progress.
@@ -358,7 +359,7 @@ enum Other<T> {
 type Flight<T> = watch::Receiver<Option<Answer<T>>>;
 
 /// Result of checking the cache.
-enum Found<T> {
+enum CacheProbe<T> {
     Answer(Answer<T>),
     Flight(Flight<T>),
     /// Cache miss: the caller must perform the lookup and publish its result through `sender`.
@@ -369,22 +370,22 @@ enum Found<T> {
     },
 }
 
-impl<K: Clone + Eq + Hash, T> Shelf<K, T> {
+impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
     fn new(lifetime: Duration, clock: Clock, turns: &Arc<Semaphore>) -> Self {
         let turns = Arc::clone(turns);
-        let places = Places { entries: LruCache::new(ENTRIES), others: LruCache::new(OTHERS), number: 0 };
+        let places = CacheState { entries: LruCache::new(ENTRIES), others: LruCache::new(OTHERS), number: 0 };
         let zero = || AtomicU64::new(0);
         Self { lifetime, clock, turns, places: Mutex::new(places), hits: zero(), misses: zero(), lookups: zero() }
     }
 
-    fn look(&self, key: &K, wanted: Wanted) -> Found<T> {
+    fn look(&self, key: &K, wanted: Freshness) -> CacheProbe<T> {
         let now = self.clock.now();
         let mut places = self.places();
         if let Some(entry) = places.entries.get_mut(key) {
             if entry.until > now && entry.age.serves(wanted, now) {
                 entry.age.note(wanted);
                 self.hits.fetch_add(1, Ordering::Relaxed);
-                return Found::Answer(Ok(Some(Arc::clone(&entry.what))));
+                return CacheProbe::Answer(Ok(Some(Arc::clone(&entry.what))));
             }
             if entry.until <= now {
                 places.entries.pop(key);
@@ -392,53 +393,55 @@ impl<K: Clone + Eq + Hash, T> Shelf<K, T> {
         }
         let mut failures = 0;
         match places.others.get_mut(key) {
-            Some(Other::Absent { until, age }) if *until > now && age.serves(wanted, now) => {
+            Some(LookupState::Absent { until, age }) if *until > now && age.serves(wanted, now) => {
                 age.note(wanted);
                 self.hits.fetch_add(1, Ordering::Relaxed);
-                return Found::Answer(Ok(None));
+                return CacheProbe::Answer(Ok(None));
             }
-            Some(Other::Failed { until, why, .. }) if *until > now => {
+            Some(LookupState::Failed { until, why, .. }) if *until > now => {
                 self.hits.fetch_add(1, Ordering::Relaxed);
-                return Found::Answer(Err(why.clone()));
+                return CacheProbe::Answer(Err(why.clone()));
             }
             // Ignore a lookup whose task ended without a result.
-            Some(Other::Asked { flight, .. }) if flight.has_changed().is_ok() || flight.borrow().is_some() => {
+            Some(LookupState::Asked { flight, .. }) if flight.has_changed().is_ok() || flight.borrow().is_some() => {
                 self.misses.fetch_add(1, Ordering::Relaxed);
-                return Found::Flight(flight.clone());
+                return CacheProbe::Flight(flight.clone());
             }
-            Some(Other::Failed { failures: so_far, .. } | Other::Asked { failures: so_far, .. }) => failures = *so_far,
-            Some(Other::Absent { .. }) | None => {}
+            Some(LookupState::Failed { failures: so_far, .. } | LookupState::Asked { failures: so_far, .. }) => {
+                failures = *so_far
+            }
+            Some(LookupState::Absent { .. }) | None => {}
         }
         self.misses.fetch_add(1, Ordering::Relaxed);
         self.lookups.fetch_add(1, Ordering::Relaxed);
         places.number += 1;
         let number = places.number;
         let (sender, flight) = watch::channel(None);
-        places.others.put(key.clone(), Other::Asked { number, failures, flight });
-        Found::Nothing { number, failures, sender }
+        places.others.put(key.clone(), LookupState::Asked { number, failures, flight });
+        CacheProbe::Nothing { number, failures, sender }
     }
 
     /// Caches a result, unless the cache was cleared after the lookup started.
-    fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: Wanted, failures: u32, answer: &Answer<T>) {
+    fn keep(&self, key: K, number: u64, asked_at: Moment, wanted: Freshness, failures: u32, answer: &Answer<T>) {
         let mut places = self.places();
-        if !matches!(places.others.peek(&key), Some(Other::Asked { number: current, .. }) if *current == number) {
+        if !matches!(places.others.peek(&key), Some(LookupState::Asked { number: current, .. }) if *current == number) {
             return;
         }
         places.others.pop(&key);
-        let age = Age { asked_at, has_refused: wanted == Wanted::New };
+        let age = ResultAge { asked_at, has_refused: wanted == Freshness::New };
         match answer {
             Ok(Some(what)) => {
                 let until = asked_at + self.lifetime;
-                places.entries.put(key, Entry { until, age, what: Arc::clone(what) });
+                places.entries.put(key, CacheEntry { until, age, what: Arc::clone(what) });
             }
             Ok(None) => {
                 places.entries.pop(&key);
-                places.others.put(key, Other::Absent { until: asked_at + ABSENT, age });
+                places.others.put(key, LookupState::Absent { until: asked_at + ABSENT, age });
             }
             Err(why) => {
-                let rest = LONGEST_REST.min(FIRST_REST.saturating_mul(1 << failures.min(10)));
+                let rest = MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(1 << failures.min(10)));
                 let (until, failures) = (self.clock.now() + rest, failures.saturating_add(1));
-                places.others.put(key, Other::Failed { until, failures, why: why.clone() });
+                places.others.put(key, LookupState::Failed { until, failures, why: why.clone() });
             }
         }
     }
@@ -454,7 +457,7 @@ impl<K: Clone + Eq + Hash, T> Shelf<K, T> {
         CacheCounts { hits: read(&self.hits), misses: read(&self.misses), lookups: read(&self.lookups) }
     }
 
-    fn places(&self) -> MutexGuard<'_, Places<K, T>> {
+    fn places(&self) -> MutexGuard<'_, CacheState<K, T>> {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

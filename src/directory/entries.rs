@@ -7,7 +7,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 pub(super) use crate::config::machine_address::is_host_name;
-pub use crate::config::machine_address::{Host, MachineAddress, NotAMachineAddress};
+pub use crate::config::machine_address::{Host, MachineAddress, ParseMachineAddressError};
 use crate::config::queue_name::check_name;
 use crate::mqqb::wire::{Guid, QueuePath, Sid};
 use crate::security::{AccessList, Cipher, Provider, PublicKey};

@@ -5,8 +5,8 @@
 //! unknown sender is refused permanently, but a directory outage only delays it.
 //!
 //! * [`User`], [`Machine`], [`Queue`]: the directory entries.
-//! * [`Condition`]: reachability and cache counters.
-//! * [`Standing`]: whether the bridge's own objects are registered with the expected GUIDs.
+//! * [`DirectoryHealth`]: reachability and cache counters.
+//! * [`RegistrationStatus`]: whether the bridge's own objects are registered with the expected GUIDs.
 //! * [`mod@file`]: a directory in one file, `directory.toml`.
 //! * [`ldap`]: Active Directory.
 //! * [`cached`]: a cache for slow directories.
@@ -14,13 +14,13 @@
 //! * [`registration`]: the objects that a queue manager needs there, and the changes that create them.
 
 pub mod cached;
-mod condition;
 mod entries;
 pub mod file;
+mod health;
 pub mod ldap;
 pub mod published;
 pub mod registration;
-mod standing;
+mod registration_status;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -30,12 +30,15 @@ use futures_util::future::BoxFuture;
 
 use crate::mqqb::wire::{Guid, Sid};
 
-pub use condition::{Condition, Reach};
 pub use entries::{
-    CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAMachineAddress, NotAPathName, PathName, PrivacyLevel,
-    PublicKeys, Queue, User, digest,
+    CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAPathName, ParseMachineAddressError, PathName,
+    PrivacyLevel, PublicKeys, Queue, User, digest,
 };
-pub use standing::Standing;
+pub use health::{DirectoryHealth, Reachability};
+pub use registration_status::RegistrationStatus;
+
+#[doc(hidden)]
+pub use crate::compat::names::directory::*;
 
 /// A source of users, machines and queues.
 ///
@@ -53,8 +56,8 @@ pub trait Directory: Send + Sync + fmt::Debug {
     }
 
     /// Returns the directory's status. The default suits an in-memory directory, which is always reachable.
-    fn condition(&self) -> Condition {
-        Condition { kind: "file", reach: Reach::Reachable { server: None }, cache: None }
+    fn condition(&self) -> DirectoryHealth {
+        DirectoryHealth { kind: "file", reach: Reachability::Reachable { server: None }, cache: None }
     }
 
     /// Looks up a user by security identifier.

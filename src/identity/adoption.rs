@@ -11,7 +11,7 @@ use crate::mqqb::wire::Guid;
 
 impl Identity {
     /// Sets the queue manager's GUID. Senders then see a different machine, so the caller must hold
-    /// [`Alone`](super::Alone) and ensure that all queues are empty.
+    /// [`KeyLock`](super::KeyLock) and ensure that all queues are empty.
     pub fn adopt<R: Rng + ?Sized>(
         state_dir: &Path,
         guid: Guid,

@@ -15,7 +15,7 @@ use crate::config::KeysConfig;
 use crate::config::files::resolve_within;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum StateFileKind {
     Key,
     /// Created with mode 0600.
     Private,
@@ -24,7 +24,7 @@ enum Kind {
     Directory,
 }
 
-impl Kind {
+impl StateFileKind {
     /// Classifies a file by name. Returns `None` for files that the bridge does not create: the directory may hold the
     /// operator's files too.
     fn of(name: &str) -> Option<Self> {
@@ -57,7 +57,7 @@ impl Kind {
 #[derive(Debug)]
 pub(crate) struct ModeChange {
     path: PathBuf,
-    kind: Kind,
+    kind: StateFileKind,
     from: u32,
     to: u32,
 }
@@ -74,7 +74,7 @@ impl ModeChange {
     }
 
     const fn is_exposed_key(&self) -> bool {
-        matches!(self.kind, Kind::Key) && self.from & 0o007 != 0
+        matches!(self.kind, StateFileKind::Key) && self.from & 0o007 != 0
     }
 }
 
@@ -86,13 +86,13 @@ impl fmt::Display for ModeChange {
 
 /// The result of [`repair_modes`].
 #[derive(Debug, Default)]
-pub(crate) struct Repairs {
+pub(crate) struct ModeRepairs {
     pub(crate) done: Vec<ModeChange>,
     /// Not fatal: some file systems have no modes.
     pub(crate) errors: Vec<String>,
 }
 
-impl Repairs {
+impl ModeRepairs {
     pub(crate) fn log(&self) {
         let reason = self.done.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         if self.done.iter().any(ModeChange::is_exposed_key) {
@@ -118,8 +118,8 @@ pub(crate) fn configured_keys(config: &KeysConfig) -> Vec<&Path> {
 
 /// Removes group and other access from the bridge's files in the state directory, including any of `keys` that are
 /// inside it.
-pub(crate) fn repair_modes(state_dir: &Path, keys: &[&Path]) -> Repairs {
-    let mut repairs = Repairs::default();
+pub(crate) fn repair_modes(state_dir: &Path, keys: &[&Path]) -> ModeRepairs {
+    let mut repairs = ModeRepairs::default();
     match needed_changes(state_dir, keys) {
         Ok(changes) => {
             for change in changes {
@@ -137,7 +137,7 @@ pub(crate) fn repair_modes(state_dir: &Path, keys: &[&Path]) -> Repairs {
 /// Returns the key files that their group can access. They are accepted, and repaired at the next start.
 pub(super) fn keys_open_to_group(state_dir: &Path, keys: &[&Path]) -> io::Result<Vec<ModeChange>> {
     let mut changes = needed_changes(state_dir, keys)?;
-    changes.retain(|change| change.kind == Kind::Key && !change.is_exposed_key());
+    changes.retain(|change| change.kind == StateFileKind::Key && !change.is_exposed_key());
     Ok(changes)
 }
 
@@ -145,11 +145,11 @@ fn needed_changes(state_dir: &Path, keys: &[&Path]) -> io::Result<Vec<ModeChange
     if !state_dir.try_exists()? {
         return Ok(Vec::new());
     }
-    let mut candidates = vec![(state_dir.to_owned(), Kind::Directory)];
-    candidates.extend(keys.iter().map(|&key| (key.to_owned(), Kind::Key)));
+    let mut candidates = vec![(state_dir.to_owned(), StateFileKind::Directory)];
+    candidates.extend(keys.iter().map(|&key| (key.to_owned(), StateFileKind::Key)));
     for entry in fs::read_dir(state_dir)? {
         let entry = entry?;
-        candidates.extend(entry.file_name().to_str().and_then(Kind::of).map(|kind| (entry.path(), kind)));
+        candidates.extend(entry.file_name().to_str().and_then(StateFileKind::of).map(|kind| (entry.path(), kind)));
     }
     let mut changes = Vec::new();
     for (path, kind) in candidates {

@@ -69,7 +69,7 @@ impl PrivateKeys {
                 None => published.push(PublishedKey { key, file: file.clone(), providers: vec![provider] }),
             }
         }
-        let is_left_out = |file: &Path| left_out.is_some_and(|left_out| are_one(file, left_out));
+        let is_left_out = |file: &Path| left_out.is_some_and(|left_out| is_same_file(file, left_out));
         let mut keys = Self { published, former: Vec::new() };
         for number in numbers_in(state_dir)? {
             let file = state_dir.join(former_file(number));
@@ -153,7 +153,7 @@ pub(super) fn numbers_in(state_dir: &Path) -> Result<Vec<u32>, IdentityError> {
 }
 
 /// Returns whether two paths resolve to the same file; `false` if either does not exist.
-pub(super) fn are_one(one: &Path, other: &Path) -> bool {
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
     fs::canonicalize(one).is_ok_and(|one| fs::canonicalize(other).is_ok_and(|other| one == other))
 }
 

@@ -10,14 +10,14 @@ use jiff::Timestamp;
 use rand::CryptoRng;
 
 use super::files::{create_once, sync_directory, write_beside};
-use super::private_keys::{PrivateKeys, are_one, former_file, numbers_in, read};
+use super::private_keys::{PrivateKeys, former_file, is_same_file, numbers_in, read};
 use super::{IDENTITY_FILE, Identity, IdentityError, KEY_FILE, is_absent};
 use crate::config::{KeysConfig, QueueManagerConfig};
 use crate::security::{Certificate, Keyring, PrivateKey, PublicKey};
 
 /// Result of a key rotation.
 #[derive(Debug)]
-pub struct Rotated {
+pub struct RotationResult {
     /// The identity, with its new key.
     pub identity: Identity,
     /// Path of the former key's file.
@@ -30,7 +30,7 @@ pub struct Rotated {
 
 /// Selects a former key to retire.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Former {
+pub enum FormerKeySelector {
     /// The key with this number in the state directory.
     Number(u32),
     /// The key in this file.
@@ -39,7 +39,7 @@ pub enum Former {
 
 /// Result of retiring a former key.
 #[derive(Debug)]
-pub struct Retired {
+pub struct RetiredKey {
     /// Path of the deleted file.
     pub file: PathBuf,
     /// Another file that still holds the same key, for example after an interrupted rotation. If `None`, messages
@@ -111,9 +111,9 @@ pub enum RotationError {
 /// Exclusive lock on the keys and certificate. Hold it to change them or to read them consistently, because a rotation
 /// replaces the key before the certificate.
 #[derive(Debug)]
-pub struct Alone(#[expect(dead_code, reason = "the lock is held as long as the file is open")] File);
+pub struct KeyLock(#[expect(dead_code, reason = "the lock is held as long as the file is open")] File);
 
-impl Alone {
+impl KeyLock {
     /// Lock timeout for a command, in tenths of a second.
     pub const COMMAND: u32 = 10;
     /// Lock timeout for the running bridge, in tenths of a second. Longer than key generation takes, because a failed
@@ -148,14 +148,14 @@ impl Identity {
         config: &KeysConfig,
         random: &mut R,
         now: Timestamp,
-    ) -> Result<Rotated, RotationError> {
+    ) -> Result<RotationResult, RotationError> {
         if let Some(file) = &config.private_key_file {
             // Show an absolute path, because relative paths in the configuration start at its own directory.
             let file = std::path::absolute(file).unwrap_or_else(|_| file.clone());
             return Err(RotationError::Configured(file));
         }
         let state_dir = &manager.state_dir;
-        let _alone = Alone::wait(state_dir, Alone::COMMAND)?;
+        let _alone = KeyLock::wait(state_dir, KeyLock::COMMAND)?;
         let identity = Self::open(state_dir, None)?;
         let held = PrivateKeys::open(&identity, state_dir, config)?;
         let former = held.former.iter().filter(|former| former.key.public() != identity.key.public()).count();
@@ -175,12 +175,16 @@ impl Identity {
             _ => Some(identity.renew_certificate(state_dir, &manager.name, random, now)),
         };
         let former_file = state_dir.join(former_file(number));
-        Ok(Rotated { identity, former_file, former: number, certificate })
+        Ok(RotationResult { identity, former_file, former: number, certificate })
     }
 
     /// Deletes a former key from the state directory. Messages encrypted for it can no longer be decrypted.
-    pub fn retire(state_dir: &Path, config: &KeysConfig, former: &Former) -> Result<Retired, RotationError> {
-        let _alone = Alone::wait(state_dir, Alone::COMMAND)?;
+    pub fn retire(
+        state_dir: &Path,
+        config: &KeysConfig,
+        former: &FormerKeySelector,
+    ) -> Result<RetiredKey, RotationError> {
+        let _alone = KeyLock::wait(state_dir, KeyLock::COMMAND)?;
         let identity = Self::open(state_dir, config.private_key_file.as_deref())?;
         let file = find_former(&identity, state_dir, config, former)?;
         let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
@@ -189,7 +193,7 @@ impl Identity {
         fs::remove_file(&file)
             .and_then(|()| sync_directory(state_dir))
             .map_err(|why| IdentityError::Write { path: file.clone(), why })?;
-        Ok(Retired { file, remains_in })
+        Ok(RetiredKey { file, remains_in })
     }
 }
 
@@ -255,29 +259,29 @@ fn find_former(
     identity: &Identity,
     state_dir: &Path,
     config: &KeysConfig,
-    former: &Former,
+    former: &FormerKeySelector,
 ) -> Result<PathBuf, RotationError> {
     let numbers = numbers_in(state_dir)?;
     let mut files = numbers.iter().map(|number| state_dir.join(former_file(*number)));
     let (found, what, named) = match former {
-        Former::Number(number) => {
+        FormerKeySelector::Number(number) => {
             let named = state_dir.join(former_file(*number));
             (files.find(|file| *file == named), format!("number {number}"), named)
         }
-        Former::File(named) => {
+        FormerKeySelector::File(named) => {
             // A bare file name refers to the state directory.
             let named = if named.exists() { named.clone() } else { state_dir.join(named) };
-            (files.find(|file| are_one(file, &named)), named.display().to_string(), named)
+            (files.find(|file| is_same_file(file, &named)), named.display().to_string(), named)
         }
     };
     // After a rollback, the configuration may publish a former key's file again.
     let published = std::iter::once(&identity.key_file).chain(config.of_providers.values());
     for published in published {
-        if are_one(published, &named) {
+        if is_same_file(published, &named) {
             return Err(RotationError::Published(named));
         }
     }
-    if config.former_key_files.iter().any(|file| are_one(file, &named)) {
+    if config.former_key_files.iter().any(|file| is_same_file(file, &named)) {
         return Err(RotationError::ConfiguredFormer(named));
     }
     let Some(file) = found else {

@@ -6,27 +6,27 @@ use bytes::Bytes;
 
 use super::hash::Hasher;
 use super::signed_fields::{find_reading, hash_beginning};
-use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, Reading, SignatureVersion};
+use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, SignatureLayout, SignatureVersion};
 use crate::mqqb::wire::{UserMessage, WideText};
-use signed_hash::{Place, SignedHash};
+use signed_hash::{SignaturePosition, SignedHash};
 
-/// The result of verifying a message's signature. Only [`OpenedSignature::verify`] creates a [`Proof`].
+/// The result of verifying a message's signature. Only [`RecoveredSignature::verify`] creates a [`VerifiedSignature`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authenticity {
     /// The message has no signature. A certificate alone proves nothing.
     Unsigned,
-    /// The message was signed with the certificate's key. [`Owner`](super::Owner) determines whose certificate it is.
-    Proven(Box<Proof>),
+    /// The message was signed with the certificate's key. [`Owner`](super::SenderIdentity) determines whose certificate it is.
+    Proven(Box<VerifiedSignature>),
 }
 
 /// The details of a verified signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof {
+pub struct VerifiedSignature {
     certificate: Certificate,
     version: SignatureVersion,
     hash: HashAlgorithm,
-    reading: Reading,
-    place: Place,
+    reading: SignatureLayout,
+    place: SignaturePosition,
 }
 
 /// The minimum requirements for accepting a signature.
@@ -174,7 +174,7 @@ pub struct SignatureClaim {
 /// A signature from which the certificate's key recovered one or two hashes, not yet compared with the message. Only
 /// [`SignatureClaim::open`] creates it. It needs no plaintext, so forged signatures are refused before any decryption.
 #[derive(Clone, Debug)]
-pub struct OpenedSignature {
+pub struct RecoveredSignature {
     claim: SignatureClaim,
     signed: Vec<SignedHash>,
 }
@@ -217,13 +217,13 @@ impl SignatureClaim {
 
     /// Recovers the signed hash with the certificate's key. Costs one or two RSA operations, or up to four if the field
     /// may hold two signatures.
-    pub fn open(self) -> Result<OpenedSignature, BadSignature> {
+    pub fn open(self) -> Result<RecoveredSignature, BadSignature> {
         let signed = SignedHash::open_all(&self.signature.value, self.certificate.key(), self.hash)?;
-        Ok(OpenedSignature { claim: self, signed })
+        Ok(RecoveredSignature { claim: self, signed })
     }
 }
 
-impl OpenedSignature {
+impl RecoveredSignature {
     /// Returns the signer's certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.claim.certificate
@@ -265,7 +265,7 @@ impl OpenedSignature {
             body.take_alternative();
         }
         let place = signed.place;
-        Ok(Authenticity::Proven(Box::new(Proof { certificate, version, hash, reading, place })))
+        Ok(Authenticity::Proven(Box::new(VerifiedSignature { certificate, version, hash, reading, place })))
     }
 }
 
@@ -279,7 +279,7 @@ impl Authenticity {
     }
 
     /// Returns the proof if the message is signed.
-    pub fn proof(&self) -> Option<&Proof> {
+    pub fn proof(&self) -> Option<&VerifiedSignature> {
         match self {
             Self::Unsigned => None,
             Self::Proven(proof) => Some(proof),
@@ -287,7 +287,7 @@ impl Authenticity {
     }
 }
 
-impl Proof {
+impl VerifiedSignature {
     /// Returns the signer's certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
@@ -304,7 +304,7 @@ impl Proof {
     }
 
     /// Returns the interpretation of the specification under which the signature verified.
-    pub const fn reading(&self) -> Reading {
+    pub const fn reading(&self) -> SignatureLayout {
         self.reading
     }
 

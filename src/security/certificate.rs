@@ -82,11 +82,11 @@ impl Certificate {
     pub fn names(&self) -> String {
         let Ok(certificate) = x509_cert::Certificate::from_der(&self.der) else { return "without names".to_owned() };
         let tbs = certificate.tbs_certificate();
-        let subject = Readable(tbs.subject().to_string());
+        let subject = EscapedName(tbs.subject().to_string());
         if tbs.issuer() == tbs.subject() {
             return format!("\"{subject}\", self-signed");
         }
-        format!("\"{subject}\", issued by \"{}\"", Readable(tbs.issuer().to_string()))
+        format!("\"{subject}\", issued by \"{}\"", EscapedName(tbs.issuer().to_string()))
     }
 
     /// Creates a self-signed certificate like MSMQ's "internal" user certificates: v3, `O=MSMQ`, the machine as
@@ -113,7 +113,7 @@ impl Certificate {
         let [first, ..] = &mut serial;
         *first = *first & 0x7F | 0x40;
         let encoding = |_| NOT_MADE("a name in it can't be encoded");
-        let profile = Internal(distinguished_name(user, machine).map_err(encoding)?);
+        let profile = InternalCertificateProfile(distinguished_name(user, machine).map_err(encoding)?);
         let signer = SigningKey::<sha2::Sha256>::new(key.inner().clone());
         let info = SubjectPublicKeyInfoOwned::from_key(key.inner().as_public_key())
             .map_err(|_| NOT_MADE("its key can't be encoded"))?;
@@ -131,9 +131,9 @@ impl Certificate {
 }
 
 /// Displays a name truncated, with control and bidirectional formatting characters escaped.
-struct Readable(String);
+struct EscapedName(String);
 
-impl fmt::Display for Readable {
+impl fmt::Display for EscapedName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// Maximum length in characters, after escaping.
         const LONGEST: usize = 120;
@@ -157,9 +157,9 @@ impl fmt::Display for Readable {
 }
 
 /// The builder profile of an internal certificate: one name as subject and issuer, and the key usage.
-struct Internal(Name);
+struct InternalCertificateProfile(Name);
 
-impl BuilderProfile for Internal {
+impl BuilderProfile for InternalCertificateProfile {
     fn get_issuer(&self, subject: &Name) -> Name {
         subject.clone()
     }

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::{PrivateKey, PublicKey};
 
-pub use received::{BadJwe, OpenedJwe, ReceivedJwe};
+pub use received::{BadJwe, DecryptedJwe, ReceivedJwe};
 
 /// A body in the compact form of JSON Web Encryption (RFC 7516), using RSA-OAEP-256 for the key and A256GCM for the
 /// content. Unlike MSMQ's own format, it is widely supported and detects tampering.
@@ -22,11 +22,11 @@ pub struct Jwe(String);
 /// An error in creating a JWE.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the receiver's key is too short for RSA-OAEP-256 (it needs 784 bits), or the random number generator failed")]
-pub struct CannotSealJwe;
+pub struct JweEncryptError;
 
 /// An error in decrypting a compact JWE.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UnopenedJwe {
+pub enum JweDecryptError {
     /// The text is not five base64url parts with a JSON header.
     #[error("the text is not a JWE in compact form")]
     Form,
@@ -58,17 +58,17 @@ impl Jwe {
         plaintext: &[u8],
         receiver: &PublicKey,
         random: &mut R,
-    ) -> Result<Self, CannotSealJwe> {
+    ) -> Result<Self, JweEncryptError> {
         let mut key = Zeroizing::new([0; KEY_SIZE]);
         let mut nonce = [0; NONCE_SIZE];
-        random.try_fill_bytes(&mut key[..]).map_err(|_| CannotSealJwe)?;
-        random.try_fill_bytes(&mut nonce).map_err(|_| CannotSealJwe)?;
-        let wrapped = receiver.encrypt_oaep(&key[..], random).ok_or(CannotSealJwe)?;
+        random.try_fill_bytes(&mut key[..]).map_err(|_| JweEncryptError)?;
+        random.try_fill_bytes(&mut nonce).map_err(|_| JweEncryptError)?;
+        let wrapped = receiver.encrypt_oaep(&key[..], random).ok_or(JweEncryptError)?;
         let header = Base64UrlUnpadded::encode_string(HEADER.as_bytes());
         let mut body = plaintext.to_vec();
         let tag = Aes256Gcm::new(&(*key).into())
             .encrypt_inout_detached(&Nonce::from(nonce), header.as_bytes(), body.as_mut_slice().into())
-            .map_err(|_| CannotSealJwe)?;
+            .map_err(|_| JweEncryptError)?;
         let parts = [&wrapped[..], &nonce, &body, &tag].map(Base64UrlUnpadded::encode_string);
         Ok(Self(format!("{header}.{}", parts.join("."))))
     }
@@ -83,18 +83,18 @@ impl Jwe {
         text: &str,
         keys: impl IntoIterator<Item = &'a PrivateKey>,
         random: &mut R,
-    ) -> Result<Bytes, UnopenedJwe> {
+    ) -> Result<Bytes, JweDecryptError> {
         let mut parts = text.split('.');
-        let mut part = || parts.next().ok_or(UnopenedJwe::Form);
+        let mut part = || parts.next().ok_or(JweDecryptError::Form);
         let header = part()?;
-        let mut decoded = || Base64UrlUnpadded::decode_vec(part()?).map_err(|_| UnopenedJwe::Form);
+        let mut decoded = || Base64UrlUnpadded::decode_vec(part()?).map_err(|_| JweDecryptError::Form);
         let (wrapped, nonce, body, tag) = (decoded()?, decoded()?, decoded()?, decoded()?);
         if parts.next().is_some() {
-            return Err(UnopenedJwe::Form);
+            return Err(JweDecryptError::Form);
         }
         read_header(header)?;
-        let nonce = <[u8; NONCE_SIZE]>::try_from(nonce).map_err(|_| UnopenedJwe::Form)?;
-        let tag = <[u8; TAG_SIZE]>::try_from(tag).map_err(|_| UnopenedJwe::Form)?;
+        let nonce = <[u8; NONCE_SIZE]>::try_from(nonce).map_err(|_| JweDecryptError::Form)?;
+        let tag = <[u8; TAG_SIZE]>::try_from(tag).map_err(|_| JweDecryptError::Form)?;
         for key in keys {
             let Some(key) = key.decrypt_oaep(&wrapped, random) else { continue };
             let Ok(cipher) = Aes256Gcm::new_from_slice(&key) else { continue };
@@ -109,19 +109,19 @@ impl Jwe {
                 return Ok(plaintext.into());
             }
         }
-        Err(UnopenedJwe::Closed)
+        Err(JweDecryptError::Closed)
     }
 }
 
-fn read_header(header: &str) -> Result<(), UnopenedJwe> {
-    let header = Base64UrlUnpadded::decode_vec(header).map_err(|_| UnopenedJwe::Form)?;
-    let header: Header = serde_json::from_slice(&header).map_err(|_| UnopenedJwe::Form)?;
+fn read_header(header: &str) -> Result<(), JweDecryptError> {
+    let header = Base64UrlUnpadded::decode_vec(header).map_err(|_| JweDecryptError::Form)?;
+    let header: Header = serde_json::from_slice(&header).map_err(|_| JweDecryptError::Form)?;
     let expected = header.alg == "RSA-OAEP-256" && header.enc == "A256GCM";
     if expected && header.zip.is_none() && header.crit.is_none() {
         return Ok(());
     }
     let zip = header.zip.map(|zip| format!(", compressed by {zip}")).unwrap_or_default();
-    Err(UnopenedJwe::Algorithm(format!("{} with {}{zip}", header.alg, header.enc)))
+    Err(JweDecryptError::Algorithm(format!("{} with {}{zip}", header.alg, header.enc)))
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
         PrivateKey::from_pem(include_str!("../../tests/fixtures/vectors/keys/qm-other-1024.pem")).unwrap()
     }
 
-    fn open(text: &str) -> Result<Bytes, UnopenedJwe> {
+    fn open(text: &str) -> Result<Bytes, JweDecryptError> {
         Jwe::open(text, [&other_key(), &key()], &mut rand::rng())
     }
 
@@ -149,7 +149,7 @@ mod tests {
             assert_eq!(jwe.as_str().matches('.').count(), 4);
             assert_eq!(open(jwe.as_str()).unwrap(), body);
             let opened = Jwe::open(jwe.as_str(), [&other_key()], &mut rand::rng());
-            assert_eq!(opened, Err(UnopenedJwe::Closed));
+            assert_eq!(opened, Err(JweDecryptError::Closed));
         }
     }
 
@@ -174,7 +174,7 @@ mod tests {
         for text in
             ["", ".", "....", "a.b.c", &format!("{}.", jwe.as_str()), &format!("%.{rest}"), &format!("e30.{rest}")]
         {
-            assert_eq!(open(text), Err(UnopenedJwe::Form), "{text}");
+            assert_eq!(open(text), Err(JweDecryptError::Form), "{text}");
         }
         for header in [
             r#"{"alg":"RSA1_5","enc":"A256GCM"}"#,
@@ -183,11 +183,11 @@ mod tests {
             r#"{"alg":"RSA-OAEP-256","enc":"A256GCM","crit":["exp"]}"#,
         ] {
             let text = format!("{}.{rest}", Base64UrlUnpadded::encode_string(header.as_bytes()));
-            assert!(matches!(open(&text), Err(UnopenedJwe::Algorithm(_))), "{header}");
+            assert!(matches!(open(&text), Err(JweDecryptError::Algorithm(_))), "{header}");
         }
         // The header is authenticated byte for byte, so an equivalent one fails.
         let header = r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#;
         let text = format!("{}.{rest}", Base64UrlUnpadded::encode_string(header.as_bytes()));
-        assert_eq!(open(&text), Err(UnopenedJwe::Closed));
+        assert_eq!(open(&text), Err(JweDecryptError::Closed));
     }
 }

@@ -15,8 +15,8 @@ use dashmap::mapref::one::Ref;
 use dashmap::{DashMap, Entry};
 use lru::LruCache;
 
-use super::flight::{Flight, Flights, Landing};
-use super::{Cipher, ProvenKey, Provider, SealedBody, UnwrappedKeys};
+use super::single_flight::{KeyUnwrapFuture, KeyUnwrapGuard, PendingKeyUnwraps};
+use super::{Cipher, EncryptedBody, ProvenKey, Provider, UnwrappedKeys};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 
@@ -38,10 +38,10 @@ pub struct CacheLimits {
 /// the cost of a well-formed message and an RSA operation each.
 #[derive(Debug)]
 pub struct KeyCache {
-    machines: DashMap<Guid, Machine>,
+    machines: DashMap<Guid, MachineEntry>,
     /// Held while a machine is added, so that the limit is never exceeded.
     growing: Mutex<()>,
-    flights: Arc<Flights>,
+    flights: Arc<PendingKeyUnwraps>,
     limits: CacheLimits,
     /// Hits of evicted machines.
     past_hits: Arc<AtomicU64>,
@@ -52,7 +52,7 @@ pub struct KeyCache {
 
 /// The statistics of a key cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CacheFigures {
+pub struct KeyCacheStats {
     /// Lookups that found a key.
     pub hits: u64,
     /// Lookups that required an RSA operation.
@@ -74,12 +74,12 @@ pub struct CacheFigures {
 pub enum Lookup {
     /// The key is cached and can decrypt the body.
     Hit(UnwrappedKeys),
-    /// The key is not cached. Perform the RSA operation, [publish](Flight::land) its result, decrypt the body, put the
+    /// The key is not cached. Perform the RSA operation, [publish](KeyUnwrapGuard::land) its result, decrypt the body, put the
     /// key into the cache, and only then drop the guard.
-    Miss(Flight),
+    Miss(KeyUnwrapGuard),
     /// Another caller is unwrapping this key. Await it, decrypt the body, and put the key into the cache, because the
     /// other caller's body may fail to decrypt. On `None` it was cancelled; repeat the lookup.
-    Joined(Landing),
+    Joined(KeyUnwrapFuture),
 }
 
 /// Identifies a cached key within its source machine.
@@ -101,17 +101,17 @@ impl Hash for KeyId {
 /// The cache entry of one source machine. The fields that a hit writes are adjacent, to share one cache line.
 #[derive(Debug)]
 #[repr(C)]
-struct Machine {
+struct MachineEntry {
     /// Time of the last lookup, in nanoseconds since the clock's start.
     last_used: AtomicU64,
     /// Counted per machine, because a global counter would be contended on every hit. Written only while `keys` is
     /// locked.
     hits: AtomicU64,
     past_hits: Arc<AtomicU64>,
-    keys: Mutex<Keys>,
+    keys: Mutex<MachineKeys>,
 }
 
-impl Drop for Machine {
+impl Drop for MachineEntry {
     fn drop(&mut self) {
         self.past_hits.fetch_add(*self.hits.get_mut(), Ordering::Relaxed);
     }
@@ -122,21 +122,21 @@ impl Drop for Machine {
 /// A key is promoted only on its first hit after each insertion. Promoting on every hit would write to several cache
 /// lines that other threads are reading.
 #[derive(Debug)]
-struct Keys {
-    held: LruCache<KeyId, Held>,
+struct MachineKeys {
+    held: LruCache<KeyId, CachedKey>,
     /// Number of keys inserted so far.
     came: u64,
 }
 
 #[derive(Debug)]
-struct Held {
+struct CachedKey {
     key: UnwrappedKeys,
     since: Moment,
     /// The insertion count when this key was last promoted.
     at_front: u64,
 }
 
-impl Keys {
+impl MachineKeys {
     fn new(most: NonZeroUsize) -> Self {
         Self { held: LruCache::sparse(most), came: 0 }
     }
@@ -155,7 +155,7 @@ impl Keys {
     /// Inserts a new key. Returns whether another one was evicted.
     fn add(&mut self, id: KeyId, key: UnwrappedKeys, since: Moment) -> bool {
         self.came += 1;
-        self.held.push(id, Held { key, since, at_front: self.came }).is_some()
+        self.held.push(id, CachedKey { key, since, at_front: self.came }).is_some()
     }
 }
 
@@ -175,17 +175,17 @@ impl KeyCache {
     }
 
     /// Looks up the key of `body`.
-    pub fn look_up(&self, body: &SealedBody, now: Moment) -> Lookup {
+    pub fn look_up(&self, body: &EncryptedBody, now: Moment) -> Lookup {
         self.search(body, now, 1)
     }
 
     /// Like [`Self::look_up`], for a body whose hit or miss has already been counted.
-    pub(crate) fn look_up_again(&self, body: &SealedBody, now: Moment) -> Lookup {
+    pub(crate) fn look_up_again(&self, body: &EncryptedBody, now: Moment) -> Lookup {
         self.search(body, now, 0)
     }
 
     /// Looks up the key, and adds `count` to the hit, miss or joined counter.
-    fn search(&self, body: &SealedBody, now: Moment, count: u64) -> Lookup {
+    fn search(&self, body: &EncryptedBody, now: Moment, count: u64) -> Lookup {
         if let Some(key) = self.find(body.source(), body.key_id(), now, count) {
             return Lookup::Hit(key);
         }
@@ -202,7 +202,7 @@ impl KeyCache {
                     return Lookup::Hit(key);
                 }
                 self.misses.fetch_add(count, Ordering::Relaxed);
-                Lookup::Miss(Flight::begin(&self.flights, place))
+                Lookup::Miss(KeyUnwrapGuard::begin(&self.flights, place))
             }
         }
     }
@@ -236,7 +236,7 @@ impl KeyCache {
     }
 
     /// Returns a machine's entry, creating it if necessary.
-    fn machine(&self, source: Guid, now: Moment) -> Ref<'_, Guid, Machine> {
+    fn machine(&self, source: Guid, now: Moment) -> Ref<'_, Guid, MachineEntry> {
         if let Some(machine) = self.machines.get(&source) {
             return machine;
         }
@@ -246,8 +246,8 @@ impl KeyCache {
             let Some(quietest) = quietest.map(|machine| *machine.key()) else { break };
             self.remove(quietest);
         }
-        let new = || Machine {
-            keys: Mutex::new(Keys::new(self.limits.keys_per_machine)),
+        let new = || MachineEntry {
+            keys: Mutex::new(MachineKeys::new(self.limits.keys_per_machine)),
             last_used: AtomicU64::new(nanoseconds(now)),
             hits: AtomicU64::new(0),
             past_hits: Arc::clone(&self.past_hits),
@@ -294,9 +294,9 @@ impl KeyCache {
     }
 
     /// Returns the current statistics.
-    pub fn figures(&self) -> CacheFigures {
+    pub fn figures(&self) -> KeyCacheStats {
         let present: u64 = self.machines.iter().map(|machine| machine.hits.load(Ordering::Relaxed)).sum();
-        CacheFigures {
+        KeyCacheStats {
             hits: self.past_hits.load(Ordering::Relaxed) + present,
             misses: self.misses.load(Ordering::Relaxed),
             joined: self.joined.load(Ordering::Relaxed),

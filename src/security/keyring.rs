@@ -1,7 +1,7 @@
 use rand::TryCryptoRng;
 use zeroize::Zeroizing;
 
-use super::{PrivateKey, Provider, PublicKey, SealedBody, UnwrappedKey, UnwrappedKeys};
+use super::{EncryptedBody, PrivateKey, Provider, PublicKey, UnwrappedKey, UnwrappedKeys};
 
 /// The private keys of this queue manager: for each provider the published key, and former ones that senders may still
 /// use.
@@ -16,7 +16,7 @@ pub struct Keyring {
 
 /// The non-secret description of a private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holding {
+pub struct PrivateKeyInfo {
     /// The fingerprint of the public key; see [`PublicKey::fingerprint`].
     pub fingerprint: String,
     /// Bits of the modulus.
@@ -73,14 +73,14 @@ impl Keyring {
     }
 
     /// Describes each distinct key, the published ones first.
-    pub fn holdings(&self) -> Vec<Holding> {
-        let mut holdings: Vec<(&PublicKey, Holding)> = Vec::new();
+    pub fn holdings(&self) -> Vec<PrivateKeyInfo> {
+        let mut holdings: Vec<(&PublicKey, PrivateKeyInfo)> = Vec::new();
         for provider in Provider::ALL {
             for key in self.of(provider).map(PrivateKey::public) {
                 if !holdings.iter().any(|(held, _)| *held == key) {
                     let fingerprint = key.fingerprint().unwrap_or_default();
                     let (published, former) = (Vec::new(), Vec::new());
-                    holdings.push((key, Holding { fingerprint, bits: key.bits(), published, former }));
+                    holdings.push((key, PrivateKeyInfo { fingerprint, bits: key.bits(), published, former }));
                 }
                 let is_published = self.published(provider) == Some(key);
                 for (_, holding) in holdings.iter_mut().filter(|(held, _)| *held == key) {
@@ -88,7 +88,7 @@ impl Keyring {
                 }
             }
         }
-        let mut holdings: Vec<Holding> = holdings.into_iter().map(|(_, holding)| holding).collect();
+        let mut holdings: Vec<PrivateKeyInfo> = holdings.into_iter().map(|(_, holding)| holding).collect();
         holdings.sort_by_key(|holding| holding.published.is_empty());
         holdings
     }
@@ -127,7 +127,7 @@ impl Keyring {
     ///
     /// The results are candidates: only decrypting the body shows which one is right. An empty result is also reported
     /// only then.
-    pub fn unwrap<R: TryCryptoRng + ?Sized>(&self, body: &SealedBody, random: &mut R) -> UnwrappedKeys {
+    pub fn unwrap<R: TryCryptoRng + ?Sized>(&self, body: &EncryptedBody, random: &mut R) -> UnwrappedKeys {
         let (mut keys, mut operations) = (Vec::new(), 0);
         for private in self.of(body.provider()) {
             let Some(value) = body.blob().value_for(private.public().size()) else { continue };

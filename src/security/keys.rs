@@ -205,7 +205,7 @@ impl PublicKey {
         }
     }
 
-    fn from_blob_numbers(numbers: &blob::Numbers<'_>) -> Result<Self, KeyError> {
+    fn from_blob_numbers(numbers: &blob::RsaNumbers<'_>) -> Result<Self, KeyError> {
         let mut modulus = numbers.modulus.to_vec();
         modulus.reverse();
         Self::from_numbers(&modulus, &numbers.exponent.to_be_bytes())

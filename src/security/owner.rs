@@ -6,17 +6,17 @@ use super::{Authenticity, Certificate};
 use crate::mqqb::wire::{Malformed, SecurityHeader, SenderId, UserMessage};
 
 /// The sender that a message claims, and whether its certificate is registered for that sender. The signature itself is
-/// not verified yet. Only [`Claimant::of`] creates it.
+/// not verified yet. Only [`ClaimedSender::of`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claimant {
+pub struct ClaimedSender {
     sender: SenderId,
     /// The message's certificate, if it is registered for the sender.
     registered: Option<Bytes>,
 }
 
-/// A message's sender, and whether it is authenticated. Only [`Claimant::owner`] creates it.
+/// A message's sender, and whether it is authenticated. Only [`ClaimedSender::owner`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
+pub struct SenderIdentity {
     sender: SenderId,
     proven: bool,
 }
@@ -58,7 +58,7 @@ pub enum WrongOwner {
     Malformed(Malformed),
 }
 
-impl Claimant {
+impl ClaimedSender {
     /// Determines the claimed sender of `message`, whose signature comes with `certificate`.
     ///
     /// A signed message with a sender ID is accepted only if the directory registers exactly this certificate for this
@@ -100,23 +100,23 @@ impl Claimant {
 
     /// Combines the claim with the signature check. The sender is authenticated if the registered certificate signed
     /// the message.
-    pub fn owner(self, authenticity: &Authenticity) -> Owner {
+    pub fn owner(self, authenticity: &Authenticity) -> SenderIdentity {
         let signed_with = authenticity.proof().map(|proof| proof.certificate().der());
         let proven = self.registered.is_some() && signed_with == self.registered.as_ref();
-        Owner { sender: self.sender, proven }
+        SenderIdentity { sender: self.sender, proven }
     }
 }
 
-impl Owner {
-    /// Determines the sender of `message` from its verified signature: [`Claimant::of`] and [`Claimant::owner`] in one
+impl SenderIdentity {
+    /// Determines the sender of `message` from its verified signature: [`ClaimedSender::of`] and [`ClaimedSender::owner`] in one
     /// step.
     pub fn of<'a>(
         message: &UserMessage,
         authenticity: &Authenticity,
         ask: impl FnOnce(&SenderId) -> DirectoryAnswer<'a>,
     ) -> Result<Self, WrongOwner> {
-        let certificate = authenticity.proof().map(super::Proof::certificate);
-        Ok(Claimant::of(message, certificate, ask)?.owner(authenticity))
+        let certificate = authenticity.proof().map(super::VerifiedSignature::certificate);
+        Ok(ClaimedSender::of(message, certificate, ask)?.owner(authenticity))
     }
 
     /// Returns the sender ID, which may be only a claim.

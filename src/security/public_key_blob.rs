@@ -41,23 +41,23 @@ pub(super) fn encode(key: &rsa::PublicKey, exponent: u32) -> Vec<u8> {
 
 /// The modulus and exponent of a PUBLICKEYBLOB.
 #[derive(Debug)]
-pub(super) struct Numbers<'a> {
+pub(super) struct RsaNumbers<'a> {
     /// Little-endian.
     pub(super) modulus: &'a [u8],
     pub(super) exponent: u32,
 }
 
 /// Decodes the PUBLICKEYBLOB of an encryption or signature key, which must fill `blob` exactly.
-pub(super) fn decode(blob: &[u8]) -> Option<Numbers<'_>> {
+pub(super) fn decode(blob: &[u8]) -> Option<RsaNumbers<'_>> {
     decode_behind(blob.strip_prefix(&PREFIX)?.strip_prefix(&RESERVED)?)
 }
 
 /// Like [`decode`], but also accepts a single reserved byte, as MS-MQMQ 2.2.20.6 shows for a certificate's key.
-pub(super) fn decode_in_certificate(blob: &[u8]) -> Option<Numbers<'_>> {
+pub(super) fn decode_in_certificate(blob: &[u8]) -> Option<RsaNumbers<'_>> {
     decode(blob).or_else(|| decode_behind(blob.strip_prefix(&PREFIX)?.strip_prefix(&RESERVED[..1])?))
 }
 
-fn decode_behind(rest: &[u8]) -> Option<Numbers<'_>> {
+fn decode_behind(rest: &[u8]) -> Option<RsaNumbers<'_>> {
     let (algorithm, rest) = rest.split_first_chunk()?;
     if ![KEY_EXCHANGE, SIGNATURE].contains(algorithm) {
         return None;
@@ -65,5 +65,5 @@ fn decode_behind(rest: &[u8]) -> Option<Numbers<'_>> {
     let (bits, rest) = rest.strip_prefix(&MAGIC)?.split_first_chunk()?;
     let (exponent, modulus) = rest.split_first_chunk()?;
     let octets = u32::from_le_bytes(*bits).div_ceil(8) as usize;
-    (modulus.len() == octets).then_some(Numbers { modulus, exponent: u32::from_le_bytes(*exponent) })
+    (modulus.len() == octets).then_some(RsaNumbers { modulus, exponent: u32::from_le_bytes(*exponent) })
 }

@@ -7,19 +7,19 @@ use lru::LruCache;
 use rand::TryCryptoRng;
 
 use super::key_cache::lock;
-use super::{CannotSeal, Cipher, Provider, PublicKey, SealingKey};
+use super::{BodyEncryptionKey, Cipher, EncryptError, Provider, PublicKey};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 
 /// Caches the symmetric keys generated for receivers (MS-MQQB 3.1.7.1.5), so that the receivers rarely need an RSA
 /// operation.
 pub struct SendKeyCache {
-    keys: Mutex<LruCache<(Guid, Provider, Cipher), Held>>,
+    keys: Mutex<LruCache<(Guid, Provider, Cipher), CachedKey>>,
     lifetime: Duration,
 }
 
-struct Held {
-    key: Arc<SealingKey>,
+struct CachedKey {
+    key: Arc<BodyEncryptionKey>,
     /// The public key that wrapped it. A machine that publishes a new public key gets a new symmetric key.
     receiver: PublicKey,
     since: Moment,
@@ -40,7 +40,7 @@ impl SendKeyCache {
         cipher: Cipher,
         now: Moment,
         random: &mut R,
-    ) -> Result<Arc<SealingKey>, CannotSeal> {
+    ) -> Result<Arc<BodyEncryptionKey>, EncryptError> {
         let id = (machine, provider, cipher);
         if let Some(held) = lock(&self.keys).get(&id) {
             let fresh = now.saturating_since(held.since) < self.lifetime;
@@ -49,8 +49,8 @@ impl SendKeyCache {
             }
         }
         // Generate outside the lock. Concurrent callers may create two keys, both of which are valid.
-        let key = Arc::new(SealingKey::generate(provider, cipher, receiver, random)?);
-        let held = Held { key: Arc::clone(&key), receiver: receiver.clone(), since: now };
+        let key = Arc::new(BodyEncryptionKey::generate(provider, cipher, receiver, random)?);
+        let held = CachedKey { key: Arc::clone(&key), receiver: receiver.clone(), since: now };
         lock(&self.keys).put(id, held);
         Ok(key)
     }

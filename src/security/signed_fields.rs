@@ -1,7 +1,7 @@
 //! The fields that a signature covers, as bytes (MS-MQMQ 2.5).
 
 use super::hash::Hasher;
-use super::{FormatNameLists, QueueNames, Reading, SignatureVersion};
+use super::{FormatNameLists, QueueNames, SignatureLayout, SignatureVersion};
 use crate::mqqb::wire::{AddressList, FormatName, QueueField, UserHeader, UserMessage, WideText};
 
 /// Maximum bytes hashed after the body, across all layouts. Without a limit, a message with an extension of several
@@ -16,8 +16,8 @@ pub(super) fn hash_beginning(message: &UserMessage, body: &[u8], hash: &mut Hash
 }
 
 /// Returns the remaining signed bytes for one layout, or `None` if a queue has no name in that layout.
-pub(super) fn ending(message: &UserMessage, version: SignatureVersion, reading: Reading) -> Option<Vec<u8>> {
-    let queues = Queues::of(message, reading.queue_names)?;
+pub(super) fn ending(message: &UserMessage, version: SignatureVersion, reading: SignatureLayout) -> Option<Vec<u8>> {
+    let queues = EncodedQueues::of(message, reading.queue_names)?;
     Some(queues.ending(message, version, reading))
 }
 
@@ -27,11 +27,11 @@ pub(super) fn find_reading(
     message: &UserMessage,
     version: SignatureVersion,
     mut matches: impl FnMut(&[u8]) -> bool,
-) -> Option<Reading> {
-    let mut tried: Vec<Queues> = Vec::new();
+) -> Option<SignatureLayout> {
+    let mut tried: Vec<EncodedQueues> = Vec::new();
     let mut hashed = 0;
     for names in QueueNames::ALL {
-        let Some(mut queues) = Queues::of(message, names) else { continue };
+        let Some(mut queues) = EncodedQueues::of(message, names) else { continue };
         if version == SignatureVersion::V1 {
             queues.destination.clear();
         }
@@ -54,20 +54,20 @@ pub(super) fn find_reading(
 }
 
 /// Returns the layouts with this queue name encoding that differ for this message, the default first.
-fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNames) -> Vec<Reading> {
-    let default = Reading::new(names);
+fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNames) -> Vec<SignatureLayout> {
+    let default = SignatureLayout::new(names);
     if !matches!(names, QueueNames::Property | QueueNames::Wire) {
         return vec![default];
     }
     let mut readings = vec![default];
-    let mut add = |differs: bool, change: fn(&mut Reading)| {
+    let mut add = |differs: bool, change: fn(&mut SignatureLayout)| {
         if differs {
             let changed = readings.iter().map(|reading| {
                 let mut reading = *reading;
                 change(&mut reading);
                 reading
             });
-            let changed: Vec<Reading> = changed.collect();
+            let changed: Vec<SignatureLayout> = changed.collect();
             readings.extend(changed);
         }
     };
@@ -78,21 +78,21 @@ fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNa
     add(message.properties.label.is_some(), |reading| reading.label_with_nul = false);
     if version == SignatureVersion::V3 && message.multi_queue.is_some() {
         let others = FormatNameLists::ALL.into_iter().skip(1);
-        readings.extend(others.map(|lists| Reading { lists, ..default }));
+        readings.extend(others.map(|lists| SignatureLayout { lists, ..default }));
     }
     readings
 }
 
 /// A message's queue names, encoded for hashing.
 #[derive(PartialEq, Eq)]
-struct Queues {
+struct EncodedQueues {
     destination: Vec<u8>,
     admin: Vec<u8>,
     /// Also empty if it is marked as equal to the administration queue.
     response: Vec<u8>,
 }
 
-impl Queues {
+impl EncodedQueues {
     fn of(message: &UserMessage, names: QueueNames) -> Option<Self> {
         let user = &message.user;
         Some(Self {
@@ -105,7 +105,7 @@ impl Queues {
         })
     }
 
-    fn ending(&self, message: &UserMessage, version: SignatureVersion, reading: Reading) -> Vec<u8> {
+    fn ending(&self, message: &UserMessage, version: SignatureVersion, reading: SignatureLayout) -> Vec<u8> {
         let mut out = Vec::new();
         if let Some(label) = &message.properties.label {
             text(label, reading.label_with_nul, &mut out);
@@ -132,7 +132,7 @@ impl Queues {
 }
 
 /// Appends the fields common to 2.0 and 3.0 signatures, from the source to the connector type.
-fn properties(message: &UserMessage, reading: Reading, out: &mut Vec<u8>) {
+fn properties(message: &UserMessage, reading: SignatureLayout, out: &mut Vec<u8>) {
     let user = &message.user;
     out.extend_from_slice(&user.source_queue_manager.to_wire());
     let positive = u8::from(user.has(UserHeader::POSITIVE_SOURCE_JOURNAL));

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use rand::TryCryptoRng;
 
 use super::signed_fields::{ending, hash_beginning};
-use super::{Certificate, HashAlgorithm, PrivateKey, QueueNames, Reading, SignatureVersion};
+use super::{Certificate, HashAlgorithm, PrivateKey, QueueNames, SignatureLayout, SignatureVersion};
 use crate::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 
 /// Signs messages with a private key and its certificate (MS-MQQB 3.1.7.1.4).
@@ -33,7 +33,7 @@ pub enum SignatureForm {
 
 /// Why a message can't be signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CannotSign {
+pub enum SignError {
     /// The hash algorithm is MD2 or MD4.
     #[error("signing with {0} is not supported")]
     ObsoleteHash(HashAlgorithm),
@@ -58,18 +58,18 @@ impl Signer<'_> {
         message: &mut UserMessage,
         version: SignatureVersion,
         random: &mut R,
-    ) -> Result<(), CannotSign> {
+    ) -> Result<(), SignError> {
         if self.certificate.key() != self.key.public() {
-            return Err(CannotSign::OtherKey);
+            return Err(SignError::OtherKey);
         }
         if version == SignatureVersion::V3 && message.multi_queue.is_none() {
-            return Err(CannotSign::NoLists);
+            return Err(SignError::NoLists);
         }
-        let mut hash = self.hash.start().ok_or(CannotSign::ObsoleteHash(self.hash))?;
+        let mut hash = self.hash.start().ok_or(SignError::ObsoleteHash(self.hash))?;
         hash_beginning(message, &message.properties.body, &mut hash);
-        hash.update(&ending(message, version, self.form.reading()).ok_or(CannotSign::NoName)?);
+        hash.update(&ending(message, version, self.form.reading()).ok_or(SignError::NoName)?);
         let value = self.key.sign(self.hash.digest_info(), &hash.finish(), random);
-        let mut value = value.ok_or(CannotSign::Failed(self.hash))?;
+        let mut value = value.ok_or(SignError::Failed(self.hash))?;
         value.reverse();
         let value = Bytes::from(value);
 
@@ -86,11 +86,13 @@ impl Signer<'_> {
 }
 
 impl SignatureForm {
-    const fn reading(self) -> Reading {
+    const fn reading(self) -> SignatureLayout {
         match self {
             // An application that uses one queue for both purposes has set both properties.
-            Self::Property => Reading { same_as_admin_repeated: true, ..Reading::new(QueueNames::Property) },
-            Self::Wire => Reading::new(QueueNames::Wire),
+            Self::Property => {
+                SignatureLayout { same_as_admin_repeated: true, ..SignatureLayout::new(QueueNames::Property) }
+            }
+            Self::Wire => SignatureLayout::new(QueueNames::Wire),
         }
     }
 }

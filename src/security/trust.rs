@@ -14,7 +14,7 @@ use x509_cert::certificate::{TbsCertificate, Version};
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints};
 
-use super::{Certificate, Claimant, HashAlgorithm, KeyError, PublicKey};
+use super::{Certificate, ClaimedSender, HashAlgorithm, KeyError, PublicKey};
 
 /// The trusted certificate authorities: roots, and the intermediates, which messages do not include. Without a root
 /// nothing is trusted.
@@ -52,7 +52,7 @@ pub enum Untrusted {
     #[error("{whose} has expired: it was valid until {}", Date(*.until))]
     Expired {
         /// Which certificate of the chain.
-        whose: Whose,
+        whose: ChainPosition,
         /// The end of its validity, in Unix seconds.
         until: u64,
     },
@@ -60,7 +60,7 @@ pub enum Untrusted {
     #[error("{whose} is not yet valid: its validity starts at {}", Date(*.from))]
     NotYetValid {
         /// Which certificate of the chain.
-        whose: Whose,
+        whose: ChainPosition,
         /// The start of its validity, in Unix seconds.
         from: u64,
     },
@@ -83,7 +83,7 @@ pub enum Untrusted {
 
 /// A certificate's position in a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum ChainPosition {
     /// The sender's certificate, which came with the message.
     Senders,
     /// An intermediate certificate between the sender's and the root.
@@ -187,7 +187,7 @@ impl Trust {
         }
         match tbs.get_extension::<NameConstraints>() {
             Ok(None) => {}
-            Ok(Some((_, constraints))) if are_of_computers(&constraints) => {}
+            Ok(Some((_, constraints))) if are_enforceable(&constraints) => {}
             _ => return Err(BadAuthority::NameConstraints(at)),
         }
         if let Some(bits) = rsa_bits(tbs).filter(|bits| *bits < Self::MIN_BITS) {
@@ -210,7 +210,7 @@ impl Trust {
 
     /// Checks that a certificate is trusted at `now` (Unix seconds): it chains to a trusted authority, or it is
     /// self-issued and registered for the sender in the directory. Does not verify the message's signature.
-    pub fn judge(&self, certificate: &Certificate, claimant: &Claimant, now: u64) -> Result<Trusted, Untrusted> {
+    pub fn judge(&self, certificate: &Certificate, claimant: &ClaimedSender, now: u64) -> Result<Trusted, Untrusted> {
         match self.trace(certificate, now) {
             Err(Untrusted::SelfIssued) if claimant.is_registered() => Ok(Trusted(())),
             traced => traced.map(|()| Trusted(())),
@@ -301,7 +301,7 @@ const SHA1_WITH_RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.11
 
 /// Returns whether the constraints are only of kinds that chain validation enforces. A mail constraint would miss an
 /// address in the subject, and a directory name constraint would refuse every certificate.
-fn are_of_computers(constraints: &NameConstraints) -> bool {
+fn are_enforceable(constraints: &NameConstraints) -> bool {
     let subtrees = constraints.permitted_subtrees.iter().chain(&constraints.excluded_subtrees).flatten();
     subtrees.into_iter().all(|subtree| {
         let is_computer = matches!(subtree.base, GeneralName::DnsName(_) | GeneralName::IpAddress(_));
@@ -325,7 +325,7 @@ fn untrusted(error: Error, leaf: &TbsCertificate) -> Untrusted {
     let validity = leaf.validity();
     let whose = |time: UnixTime, of_leaf: x509_cert::time::Time| {
         let is_leafs = time.as_secs() == of_leaf.to_unix_duration().as_secs();
-        if is_leafs { Whose::Senders } else { Whose::Intermediate }
+        if is_leafs { ChainPosition::Senders } else { ChainPosition::Intermediate }
     };
     match error {
         Error::UnknownIssuer => Untrusted::UnknownIssuer,
@@ -348,7 +348,7 @@ fn untrusted(error: Error, leaf: &TbsCertificate) -> Untrusted {
     }
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for ChainPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Senders => "the certificate",

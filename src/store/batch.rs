@@ -12,27 +12,27 @@ use std::ops::Range;
 use bytes::Bytes;
 use redb::{ReadableTable, Table, WriteTransaction};
 
-use super::depth::Ledger;
-use super::fault::Fault;
-use super::foreign::ForeignHistory;
-use super::history::History;
-use super::late::parked::Parked;
-use super::late::pending::Pending;
-use super::late::reservations::Reservations;
-use super::line::{LateRow, Request};
-use super::schema::{self, Head, MessageKey, Row, cut};
+use super::broker_history::BrokerHistory;
+use super::deferred::parked::ParkedRequests;
+use super::deferred::pending::PendingMessages;
+use super::deferred::reservations::IdReservations;
+use super::depth::QueueLedger;
+use super::engine_errors::DatabaseFailure;
+use super::history::DuplicateHistory;
+use super::request_queue::{DeferredRow, Request};
+use super::schema::{self, MessageKey, Row, RowHeader, cut};
 use super::sequences::Sequences;
 use super::{
-    DeliveryRecord, DeliveryUpdate, Enqueued, Foreign, Instead, NewMessage, Note, Position, QueueId, Refusal, RowKey,
-    SetAside, Shared, StoreError, Stream, Transferred,
+    BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, OverflowAction, Position, QueueId,
+    Refusal, RowKey, SetAside, Shared, StoreError, Stream, Transferred,
 };
-use crate::mqqb::sequence::Turn;
+use crate::mqqb::sequence::OrderCheck;
 
 /// Whether the store's quota and the volume's reserve apply when a message is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Room {
+enum QuotaMode {
     WithinQuotas,
-    AsMuchAsThereIs,
+    Unlimited,
 }
 
 /// Redelivery flag and set-aside reason that are written with a message.
@@ -47,40 +47,40 @@ const NEAR: u64 = 32;
 
 /// The writer's in-memory state: cached tables, limits and uncommitted changes.
 #[derive(Debug)]
-pub(super) struct Books {
-    pub(super) ledger: Ledger,
-    pub(super) history: History,
-    pub(super) foreign: ForeignHistory,
+pub(super) struct WriterState {
+    pub(super) ledger: QueueLedger,
+    pub(super) history: DuplicateHistory,
+    pub(super) foreign: BrokerHistory,
     pub(super) sequences: Sequences,
     /// Rows in the table `notes`, for the estimate of free space.
     pub(super) notes: u64,
     /// Maximum total bytes in all queues.
     pub(super) quota: u64,
     /// Free space on the volume; `None` if unknown.
-    pub(super) volume: Option<Volume>,
+    pub(super) volume: Option<FreeSpace>,
     /// Messages with a lower arrival number may already have been published.
     pub(super) repeated_below: u64,
     /// Counter for the ids of messages that the bridge creates.
-    pub(super) ordinals: Ordinals,
+    pub(super) ordinals: OrdinalCounter,
     /// Start times of the store's epochs.
-    pub(super) lives: Lives,
-    pub(super) reservations: Reservations,
-    pub(super) pending: Pending,
-    pub(super) parked: Parked,
+    pub(super) lives: Epochs,
+    pub(super) reservations: IdReservations,
+    pub(super) pending: PendingMessages,
+    pub(super) parked: ParkedRequests,
     /// Set after a failed transaction, until this state is reloaded from disk.
     pub(super) is_stale: bool,
 }
 
 /// Free space on the store's volume. `reserve` is kept for removals, which also need space.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Volume {
+pub(super) struct FreeSpace {
     pub(super) free: u64,
     pub(super) reserve: u64,
 }
 
 /// Counter for the ids of messages that the bridge creates, with a dirty flag.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ordinals {
+pub(super) struct OrdinalCounter {
     pub(super) next: u32,
     pub(super) changed: bool,
 }
@@ -88,12 +88,12 @@ pub(super) struct Ordinals {
 /// The store's epochs: maps each epoch's first arrival number to its start time in Unix seconds. `changed` is the dirty
 /// flag.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lives {
+pub(super) struct Epochs {
     pub(super) begun: BTreeMap<u64, u32>,
     pub(super) changed: bool,
 }
 
-impl Lives {
+impl Epochs {
     /// Starts an epoch at arrival number `next` and drops the epochs that have no messages left. `oldest` is the lowest
     /// arrival number still stored.
     fn begin(&mut self, next: u64, oldest: u64, now: u32) -> Vec<(u64, u32)> {
@@ -108,7 +108,7 @@ impl Lives {
     }
 }
 
-impl Volume {
+impl FreeSpace {
     /// Checks that `bytes` fit without using the reserve. They count twice, to allow for page and B-tree overhead.
     pub(super) const fn has_room(self, bytes: u64) -> Result<(), StoreError> {
         let Self { free, reserve } = self;
@@ -117,7 +117,7 @@ impl Volume {
 
     /// Adds the file's free pages to the free space: the file never shrinks, but redb reuses its pages. redb has no
     /// cheap way to count them, so this is a lower bound.
-    pub(super) fn with_free_pages(self, allocated: u64, content: &Content) -> Self {
+    pub(super) fn with_free_pages(self, allocated: u64, content: &StoredTotals) -> Self {
         /// Fixed overhead: tables, redb's metadata, and the pages that a transaction copies before it frees the old
         /// ones.
         const FIXED: u64 = 2 << 20;
@@ -136,20 +136,20 @@ impl Volume {
 
 /// Totals used to estimate how much of the file is in use.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Content {
+pub(super) struct StoredTotals {
     pub(super) bytes: u64,
     pub(super) messages: u64,
     pub(super) history_rows: u64,
 }
 
-impl Books {
+impl WriterState {
     /// Returns the totals for the free-space estimate.
-    pub(super) fn content(&self) -> Content {
+    pub(super) fn content(&self) -> StoredTotals {
         let history_rows = (self.history.rows() + self.foreign.rows() + self.sequences.rows()) as u64 + self.notes;
-        Content { bytes: self.ledger.bytes(), messages: self.ledger.messages(), history_rows }
+        StoredTotals { bytes: self.ledger.bytes(), messages: self.ledger.messages(), history_rows }
     }
 
-    /// See [`Reservations::release`].
+    /// See [`IdReservations::release`].
     pub(super) fn release_blocks(&mut self, shared: &Shared, now: Option<u64>) {
         self.reservations.release(now, &self.pending.blocks(shared));
     }
@@ -173,14 +173,14 @@ impl Books {
             Some(next) => (first, next),
             None => (1, count.saturating_add(1)),
         };
-        self.ordinals = Ordinals { next, changed: self.ordinals.changed || count > 0 };
+        self.ordinals = OrdinalCounter { next, changed: self.ordinals.changed || count > 0 };
         first
     }
 }
 
 /// Result of one request in a batch.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum RequestOutcome {
     Store(Result<Enqueued, StoreError>),
     Removed(u64),
     Transferred(Transferred),
@@ -195,7 +195,7 @@ pub(super) enum Outcome {
 
 impl Request {
     /// Passes the outcome to the request's callback.
-    pub(super) fn settle(self, outcome: Outcome) {
+    pub(super) fn settle(self, outcome: RequestOutcome) {
         match (self, outcome) {
             (
                 Self::Store { done, .. }
@@ -203,19 +203,19 @@ impl Request {
                 | Self::Refuse { done, .. }
                 | Self::Replace { done, .. }
                 | Self::Restore { done, .. },
-                Outcome::Store(result),
+                RequestOutcome::Store(result),
             ) => done(result),
-            (Self::Remove { done, .. }, Outcome::Removed(not_kept)) => done(Ok(not_kept)),
-            (Self::Transfer { done, .. }, Outcome::Transferred(transferred)) => done(Ok(transferred)),
-            (Self::OpenQueue { done, .. }, Outcome::OpenQueue(result)) => done(result),
-            (Self::DropQueues { done, .. }, Outcome::Dropped(dropped)) => done(Ok(dropped)),
-            (Self::Expire { done, .. }, Outcome::Expire(rows)) => done(Ok(rows)),
-            (Self::TakeOrdinals { done, .. }, Outcome::TakeOrdinals(first)) => done(Ok(first)),
-            (Self::Shift { done, .. }, Outcome::Shifted(result)) => done(Ok(result)),
-            (Self::BeginLife { done, .. }, Outcome::Lives(lives)) => done(Ok(lives)),
+            (Self::Remove { done, .. }, RequestOutcome::Removed(not_kept)) => done(Ok(not_kept)),
+            (Self::Transfer { done, .. }, RequestOutcome::Transferred(transferred)) => done(Ok(transferred)),
+            (Self::OpenQueue { done, .. }, RequestOutcome::OpenQueue(result)) => done(result),
+            (Self::DropQueues { done, .. }, RequestOutcome::Dropped(dropped)) => done(Ok(dropped)),
+            (Self::Expire { done, .. }, RequestOutcome::Expire(rows)) => done(Ok(rows)),
+            (Self::TakeOrdinals { done, .. }, RequestOutcome::TakeOrdinals(first)) => done(Ok(first)),
+            (Self::Shift { done, .. }, RequestOutcome::Shifted(result)) => done(Ok(result)),
+            (Self::BeginEpoch { done, .. }, RequestOutcome::Lives(lives)) => done(Ok(lives)),
             (
                 Self::Note { done, .. } | Self::UpdateDeliveries { done, .. } | Self::WriteHead { done, .. },
-                Outcome::Done,
+                RequestOutcome::Done,
             ) => done(Ok(())),
             (Self::Rows { .. } | Self::Reserve { .. }, _) => {}
             (request, outcome) => request
@@ -261,7 +261,7 @@ impl Request {
             Self::Expire { done, .. } => done(Err(error)),
             Self::TakeOrdinals { done, .. } => done(Err(error)),
             Self::Shift { done, .. } => done(Err(error)),
-            Self::BeginLife { done, .. } => done(Err(error)),
+            Self::BeginEpoch { done, .. } => done(Err(error)),
             Self::Note { done, .. } | Self::UpdateDeliveries { done, .. } | Self::WriteHead { done, .. } => {
                 done(Err(error));
             }
@@ -275,14 +275,14 @@ impl Request {
 pub(super) fn apply(
     transaction: &WriteTransaction,
     shared: &Shared,
-    books: &mut Books,
+    writer_state: &mut WriterState,
     rows: &mut Vec<u8>,
     requests: &[Request],
-) -> Result<(Vec<Outcome>, bool), Fault> {
+) -> Result<(Vec<RequestOutcome>, bool), DatabaseFailure> {
     rows.clear();
     let mut batch = Batch {
         messages: transaction.open_table(schema::MESSAGES)?,
-        books,
+        writer_state,
         rows,
         new_rows: Vec::with_capacity(requests.len()),
         new_slices: Vec::new(),
@@ -295,67 +295,69 @@ pub(super) fn apply(
     for request in requests {
         outcomes.push(match request {
             Request::Store { message, may_be_repeated, .. } => {
-                Outcome::Store(batch.store_in_stream(message, *may_be_repeated))
+                RequestOutcome::Store(batch.store_in_stream(message, *may_be_repeated))
             }
             Request::StoreDelivery { message, record, is_retry, .. } => {
-                Outcome::Store(batch.store_delivery(transaction, message, record, *is_retry)?)
+                RequestOutcome::Store(batch.store_delivery(transaction, message, record, *is_retry)?)
             }
-            Request::UpdateDeliveries { update, .. } => batch.update_deliveries(update).map(|()| Outcome::Done)?,
+            Request::UpdateDeliveries { update, .. } => {
+                batch.update_deliveries(update).map(|()| RequestOutcome::Done)?
+            }
             // The writer handled both before the transaction began.
-            Request::Offer(_) | Request::WriteHead { .. } => Outcome::Done,
+            Request::Offer(_) | Request::WriteHead { .. } => RequestOutcome::Done,
             Request::Rows { rows, is_whole, .. } => {
                 rows.iter().try_for_each(|row| batch.write_late(row, *is_whole))?;
-                Outcome::Done
+                RequestOutcome::Done
             }
             Request::Reserve { blocks } => {
-                if batch.books.reservations.is_crowded() {
-                    batch.books.release_blocks(shared, None);
+                if batch.writer_state.reservations.is_crowded() {
+                    batch.writer_state.release_blocks(shared, None);
                 }
                 for (block, now) in blocks {
-                    batch.books.reservations.reserve(*block, *now);
+                    batch.writer_state.reservations.reserve(*block, *now);
                 }
-                Outcome::Done
+                RequestOutcome::Done
             }
-            Request::Refuse { refusal, has_queue: false, .. } => Outcome::Store(batch.answer_in_stream(refusal)),
-            Request::Refuse { refusal, .. } => Outcome::Store(batch.refuse_in_stream(refusal)),
+            Request::Refuse { refusal, has_queue: false, .. } => RequestOutcome::Store(batch.answer_in_stream(refusal)),
+            Request::Refuse { refusal, .. } => RequestOutcome::Store(batch.refuse_in_stream(refusal)),
             Request::Replace { instead, stream, .. } => {
-                Outcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
+                RequestOutcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
             }
-            Request::Restore { message, reason, .. } => Outcome::Store(batch.restore(message, reason.as_ref())),
+            Request::Restore { message, reason, .. } => RequestOutcome::Store(batch.restore(message, reason.as_ref())),
             Request::Remove { queue, positions, companions, keep, .. } => {
                 let not_kept = match keep {
                     None => batch.remove(*queue, positions).map(|()| 0)?,
                     Some(keep) => batch.remove_keeping(*queue, positions, *keep)?,
                 };
-                batch.accompany(companions, Room::AsMuchAsThereIs);
-                Outcome::Removed(not_kept)
+                batch.store_companions(companions, QuotaMode::Unlimited);
+                RequestOutcome::Removed(not_kept)
             }
-            Request::Transfer { transfer, .. } => Outcome::Transferred(batch.transfer(transfer)?),
-            Request::Shift { from, position, to, .. } => Outcome::Shifted(batch.shift(*from, *position, *to)?),
-            Request::BeginLife { now, .. } => Outcome::Lives(batch.begin_life(*now)?),
+            Request::Transfer { transfer, .. } => RequestOutcome::Transferred(batch.transfer(transfer)?),
+            Request::Shift { from, position, to, .. } => RequestOutcome::Shifted(batch.shift(*from, *position, *to)?),
+            Request::BeginEpoch { now, .. } => RequestOutcome::Lives(batch.begin_life(*now)?),
             Request::TakeOrdinals { from, count, .. } => {
-                Outcome::TakeOrdinals(batch.books.take_ordinals(*from, *count))
+                RequestOutcome::TakeOrdinals(batch.writer_state.take_ordinals(*from, *count))
             }
-            Request::OpenQueue { name, .. } => Outcome::OpenQueue(batch.open_queue(name)),
+            Request::OpenQueue { name, .. } => RequestOutcome::OpenQueue(batch.open_queue(name)),
             Request::DropQueues { queues, unused, .. } => {
-                let ledger = &mut batch.books.ledger;
+                let ledger = &mut batch.writer_state.ledger;
                 let dropped = ledger.can_drop(queues) && unused();
                 if dropped {
                     ledger.drop_queues(queues);
                 }
-                Outcome::Dropped(dropped)
+                RequestOutcome::Dropped(dropped)
             }
             Request::Note { notes, .. } => {
                 batch.notes.extend(notes);
-                Outcome::Done
+                RequestOutcome::Done
             }
             Request::Expire { now, .. } => {
-                batch.books.release_blocks(shared, Some(*now));
-                Outcome::Expire(batch.books.history.expire(*now))
+                batch.writer_state.release_blocks(shared, Some(*now));
+                RequestOutcome::Expire(batch.writer_state.history.expire(*now))
             }
         });
     }
-    let changed = batch.books.changed() || !batch.notes.is_empty() || !batch.delivery_updates.is_empty();
+    let changed = batch.writer_state.changed() || !batch.notes.is_empty() || !batch.delivery_updates.is_empty();
     if changed {
         batch.write(transaction)?;
     }
@@ -376,7 +378,7 @@ fn in_stream(
 
 struct Batch<'t, 'r> {
     messages: Table<'t, &'static MessageKey, &'static [u8]>,
-    books: &'r mut Books,
+    writer_state: &'r mut WriterState,
     rows: &'r mut Vec<u8>,
     /// Rows to insert: key and byte range in `rows`.
     new_rows: Vec<(MessageKey, Range<usize>)>,
@@ -393,7 +395,7 @@ struct Batch<'t, 'r> {
 impl<'r> Batch<'_, 'r> {
     /// Stores the acknowledgments that go with a message or its removal. A failure is only logged: a lost
     /// acknowledgment is no reason to refuse the message.
-    fn accompany(&mut self, companions: &'r [NewMessage], room: Room) {
+    fn store_companions(&mut self, companions: &'r [NewMessage], room: QuotaMode) {
         for companion in companions {
             if let Err(error) = self.store(companion, room) {
                 tracing::warn!(event = "companion_not_stored", reason = %error, "an acknowledgment could not be stored and is lost");
@@ -404,13 +406,13 @@ impl<'r> Batch<'_, 'r> {
     /// Stores a message, unless an earlier message of its stream failed.
     fn store_in_stream(&mut self, message: &'r NewMessage, may_be_repeated: bool) -> Result<Enqueued, StoreError> {
         let past = Past { may_be_repeated, reason: None };
-        in_stream(message.stream.as_ref(), || match self.store_row(message, Room::WithinQuotas, past) {
+        in_stream(message.stream.as_ref(), || match self.store_row(message, QuotaMode::WithinQuotas, past) {
             Err(error @ StoreError::QueueFull { used, quota }) => {
                 let Some(instead) = &message.if_full else { return Err(error) };
                 if let Some(sequence) = &message.sequence {
-                    self.books.sequences.advance(sequence, message.received_at);
+                    self.writer_state.sequences.advance(sequence, message.received_at);
                 }
-                Ok(Enqueued::Refused { used, quota, kept: self.replace(instead, Room::AsMuchAsThereIs) })
+                Ok(Enqueued::Refused { used, quota, kept: self.replace(instead, QuotaMode::Unlimited) })
             }
             result => result,
         })
@@ -419,8 +421,8 @@ impl<'r> Batch<'_, 'r> {
     /// Records a refused transactional message, which still advances its sequence.
     fn refuse_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
         in_stream(refusal.stream.as_ref(), || {
-            let (turn, last) = self.books.sequences.turn(&refusal.sequence, refusal.stream.as_ref());
-            if turn != Turn::Now {
+            let (turn, last) = self.writer_state.sequences.turn(&refusal.sequence, refusal.stream.as_ref());
+            if turn != OrderCheck::Now {
                 return Ok(Enqueued::OutOfTurn(turn, last));
             }
             // A refusal frees no space for its acknowledgments. If they do not fit, fail, so that the sender keeps the
@@ -429,11 +431,11 @@ impl<'r> Batch<'_, 'r> {
                 self.has_room(companion)?;
             }
             // A refused message with a forged source must not end the real sender's current sequence.
-            if self.books.sequences.is_from_elsewhere(&refusal.sequence) {
-                return Ok(Enqueued::OutOfTurn(Turn::NotYet, last));
+            if self.writer_state.sequences.is_from_elsewhere(&refusal.sequence) {
+                return Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last));
             }
-            self.books.sequences.advance(&refusal.sequence, refusal.received_at);
-            self.accompany(&refusal.companions, Room::AsMuchAsThereIs);
+            self.writer_state.sequences.advance(&refusal.sequence, refusal.received_at);
+            self.store_companions(&refusal.companions, QuotaMode::Unlimited);
             Ok(Enqueued::Refused { used: 0, quota: 0, kept: false })
         })
     }
@@ -443,7 +445,7 @@ impl<'r> Batch<'_, 'r> {
     fn answer_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
         in_stream(refusal.stream.as_ref(), || {
             refusal.companions.last().map_or(Ok(()), |last| self.has_room(last))?;
-            self.accompany(&refusal.companions, Room::AsMuchAsThereIs);
+            self.store_companions(&refusal.companions, QuotaMode::Unlimited);
             Ok(Enqueued::Refused { used: 0, quota: 0, kept: false })
         })
     }
@@ -451,10 +453,10 @@ impl<'r> Batch<'_, 'r> {
     /// Stores the acknowledgments and dead letter for a message that was refused on arrival. Any peer can cause
     /// unlimited refusals, so whatever exceeds a quota is dropped. If the volume is full, fails so that the sender
     /// keeps the message.
-    fn replace_within_quotas(&mut self, instead: &'r Instead) -> Result<Enqueued, StoreError> {
+    fn replace_within_quotas(&mut self, instead: &'r OverflowAction) -> Result<Enqueued, StoreError> {
         let letter = instead.dead_letter.as_deref().map(|(letter, _)| letter);
         // The sender missed the first acknowledgment and has resent the message.
-        let recall = |(id, now)| self.books.history.recall(id, now);
+        let recall = |(id, now)| self.writer_state.history.recall(id, now);
         if letter.and_then(|letter| Some((letter.duplicate_key?, letter.received_at))).is_some_and(recall) {
             return Ok(Enqueued::Duplicate);
         }
@@ -463,13 +465,13 @@ impl<'r> Batch<'_, 'r> {
                 return Err(error);
             }
         }
-        Ok(Enqueued::Refused { used: 0, quota: 0, kept: self.replace(instead, Room::WithinQuotas) })
+        Ok(Enqueued::Refused { used: 0, quota: 0, kept: self.replace(instead, QuotaMode::WithinQuotas) })
     }
 
     /// Checks that a message fits within its queue's quota, the store's quota and the volume.
     fn has_room(&self, message: &NewMessage) -> Result<(), StoreError> {
-        let in_store = self.books.bytes_in_quota();
-        let Books { ledger, quota, volume, .. } = &*self.books;
+        let in_store = self.writer_state.bytes_in_quota();
+        let WriterState { ledger, quota, volume, .. } = &*self.writer_state;
         let bytes = message.frame.len() as u64;
         let used = ledger.bytes_with_another(message.queue, message.counts_too);
         if used.saturating_add(bytes) > message.queue_quota {
@@ -481,19 +483,19 @@ impl<'r> Batch<'_, 'r> {
         volume.map_or(Ok(()), |volume| volume.has_room(bytes))
     }
 
-    fn store(&mut self, message: &'r NewMessage, room: Room) -> Result<Enqueued, StoreError> {
+    fn store(&mut self, message: &'r NewMessage, room: QuotaMode) -> Result<Enqueued, StoreError> {
         self.store_row(message, room, Past::default())
     }
 
-    fn store_row(&mut self, message: &'r NewMessage, room: Room, past: Past<'_>) -> Result<Enqueued, StoreError> {
-        let in_store = self.books.bytes_in_quota();
-        let Books { ledger, history, foreign, sequences, quota, volume, .. } = &mut *self.books;
+    fn store_row(&mut self, message: &'r NewMessage, room: QuotaMode, past: Past<'_>) -> Result<Enqueued, StoreError> {
+        let in_store = self.writer_state.bytes_in_quota();
+        let WriterState { ledger, history, foreign, sequences, quota, volume, .. } = &mut *self.writer_state;
         if ledger.account(message.queue).is_none() {
             return Err(StoreError::NoSuchQueue(message.queue));
         }
         if let Some(sequence) = &message.sequence
             && let (turn, last) = sequences.turn(sequence, message.stream.as_ref())
-            && turn != Turn::Now
+            && turn != OrderCheck::Now
         {
             return Ok(Enqueued::OutOfTurn(turn, last));
         }
@@ -502,7 +504,7 @@ impl<'r> Batch<'_, 'r> {
         {
             return Ok(Enqueued::Duplicate);
         }
-        if let Some(Foreign { key, may_be_repeated: true }) = &message.foreign
+        if let Some(BrokerMessageKey { key, may_be_repeated: true }) = &message.foreign
             && foreign.knows(key)
         {
             return Ok(Enqueued::Duplicate);
@@ -510,7 +512,7 @@ impl<'r> Batch<'_, 'r> {
         let length = u32::try_from(message.frame.len())
             .map_err(|_| StoreError::Disk(format!("a frame of {} bytes is too long", message.frame.len())))?;
         let bytes = u64::from(length);
-        let limited = room == Room::WithinQuotas;
+        let limited = room == QuotaMode::WithinQuotas;
         if let Some(volume) = volume {
             // An acknowledgment is smaller than the message whose removal it accompanies, so it may use the reserve.
             if limited {
@@ -530,7 +532,7 @@ impl<'r> Batch<'_, 'r> {
         if let Some(id) = message.duplicate_key {
             history.remember(id, message.received_at);
         }
-        if let Some(Foreign { key, .. }) = message.foreign {
+        if let Some(BrokerMessageKey { key, .. }) = message.foreign {
             foreign.remember(key);
         }
         if let Some(sequence) = &message.sequence {
@@ -538,29 +540,30 @@ impl<'r> Batch<'_, 'r> {
         }
         let position = Position::new(message.priority, arrival);
         self.put_message(message, position, arrival, past);
-        self.accompany(&message.companions, Room::AsMuchAsThereIs);
+        self.store_companions(&message.companions, QuotaMode::Unlimited);
         Ok(Enqueued::Stored(position))
     }
 
     /// Writes the row of an in-memory message; its checks ran on arrival. Advances its sequence only if the whole head
     /// is written (`is_whole`), because earlier messages might otherwise still be only in memory.
-    fn write_late(&mut self, row: &'r LateRow, is_whole: bool) -> Result<(), Fault> {
-        let LateRow { position, message, may_be_repeated } = row;
-        let body = self.books.ledger.add(message.queue, message.frame.len() as u64);
-        let body =
-            body.ok_or_else(|| Fault::new("internal error: the queue of an in-memory message no longer exists"))?;
+    fn write_late(&mut self, row: &'r DeferredRow, is_whole: bool) -> Result<(), DatabaseFailure> {
+        let DeferredRow { position, message, may_be_repeated } = row;
+        let body = self.writer_state.ledger.add(message.queue, message.frame.len() as u64);
+        let body = body.ok_or_else(|| {
+            DatabaseFailure::new("internal error: the queue of an in-memory message no longer exists")
+        })?;
         if let Some(key) = message.duplicate_key {
-            self.books.history.learn(key, message.received_at);
+            self.writer_state.history.learn(key, message.received_at);
         }
         if let Some(sequence) = message.sequence.as_ref().filter(|_| is_whole) {
-            self.books.sequences.advance(sequence, message.received_at);
+            self.writer_state.sequences.advance(sequence, message.received_at);
         }
         self.put_message(message, *position, body, Past { may_be_repeated: *may_be_repeated, reason: None });
         // Insert at once: rows with higher keys may exist, and the bulk insert at the end can only append.
         if let Some((key, place)) = self.new_rows.pop() {
             self.messages.insert(&key, self.rows.get(place).unwrap_or_default())?;
         }
-        self.accompany(&message.companions, Room::AsMuchAsThereIs);
+        self.store_companions(&message.companions, QuotaMode::Unlimited);
         Ok(())
     }
 
@@ -568,7 +571,7 @@ impl<'r> Batch<'_, 'r> {
     /// ones.
     fn put_message(&mut self, message: &'r NewMessage, position: Position, body: u64, past: Past<'_>) {
         let slices = cut::slices(message.frame.len());
-        let head = Head {
+        let head = RowHeader {
             may_be_repeated: past.may_be_repeated,
             marks: message.marks,
             slices: slices.len() as u16,
@@ -584,13 +587,13 @@ impl<'r> Batch<'_, 'r> {
         }
     }
 
-    fn put(&mut self, key: MessageKey, head: Head, reason: Option<&SetAside>, inline: &[u8]) {
+    fn put(&mut self, key: MessageKey, head: RowHeader, reason: Option<&SetAside>, inline: &[u8]) {
         let start = self.rows.len();
         schema::encode_row(self.rows, &key, head, reason, inline);
         self.new_rows.push((key, start..self.rows.len()));
     }
 
-    fn remove(&mut self, queue: QueueId, positions: &[Position]) -> Result<(), Fault> {
+    fn remove(&mut self, queue: QueueId, positions: &[Position]) -> Result<(), DatabaseFailure> {
         let mut positions = positions.to_vec();
         positions.sort_unstable();
         positions.dedup();
@@ -617,7 +620,7 @@ impl<'r> Batch<'_, 'r> {
             })?;
         }
         for head in removed {
-            self.books.ledger.subtract(queue, head.map_or(0, |head| u64::from(head.length)));
+            self.writer_state.ledger.subtract(queue, head.map_or(0, |head| u64::from(head.length)));
             if let Some(head) = head.filter(|head| head.slices > 0) {
                 self.dropped_slices.push((head.body, head.slices));
             }
@@ -625,27 +628,27 @@ impl<'r> Batch<'_, 'r> {
         Ok(())
     }
 
-    fn begin_life(&mut self, now: u32) -> Result<Vec<(u64, u32)>, Fault> {
+    fn begin_life(&mut self, now: u32) -> Result<Vec<(u64, u32)>, DatabaseFailure> {
         let end = |queue, arrival| schema::message_key(queue, Position::of_lowest_priority(arrival));
         let mut oldest = u64::MAX;
-        for queue in self.books.ledger.numbers() {
+        for queue in self.writer_state.ledger.numbers() {
             if let Some(entry) = self.messages.range::<&MessageKey>(&end(queue, 0)..=&end(queue, u64::MAX))?.next() {
                 let (key, _) = entry?;
                 oldest = oldest.min(schema::position_of(key.value()).arrival);
             }
         }
-        Ok(self.books.lives.begin(self.books.ledger.next_arrival(), oldest, now))
+        Ok(self.writer_state.lives.begin(self.writer_state.ledger.next_arrival(), oldest, now))
     }
 
     fn open_queue(&mut self, name: &str) -> Result<QueueId, StoreError> {
-        self.books
+        self.writer_state
             .ledger
             .queue(name)
             .ok_or_else(|| StoreError::Disk("cannot create the queue: the store has too many queues".to_owned()))
     }
 
     /// Writes the collected rows and the changed writer state to the tables.
-    fn write(mut self, transaction: &WriteTransaction) -> Result<(), Fault> {
+    fn write(mut self, transaction: &WriteTransaction) -> Result<(), DatabaseFailure> {
         self.new_rows.sort_unstable_by_key(|(key, _)| *key);
         // Within one queue and priority, the new rows are contiguous and sort after all existing rows.
         let same_queue_and_priority =
@@ -674,29 +677,29 @@ impl<'r> Batch<'_, 'r> {
             }
             cursor.close()?;
         }
-        if self.books.ordinals.changed {
-            let next = u64::from(self.books.ordinals.next);
+        if self.writer_state.ordinals.changed {
+            let next = u64::from(self.writer_state.ordinals.next);
             transaction.open_table(schema::META)?.insert(schema::META_NEXT_ORDINAL, next)?;
         }
-        if self.books.lives.changed {
+        if self.writer_state.lives.changed {
             let mut table = transaction.open_table(schema::LIVES)?;
             table.retain(|_, _| false)?;
-            for (first, begun) in &self.books.lives.begun {
+            for (first, begun) in &self.writer_state.lives.begun {
                 table.insert(first, begun)?;
             }
         }
-        if self.books.foreign.is_changed() {
+        if self.writer_state.foreign.is_changed() {
             let mut table = transaction.open_table(schema::FOREIGN)?;
-            if let Some(below) = self.books.foreign.dropped_below() {
+            if let Some(below) = self.writer_state.foreign.dropped_below() {
                 table.retain_in(..below, |_, _| false)?;
             }
-            for (number, key) in self.books.foreign.added() {
+            for (number, key) in self.writer_state.foreign.added() {
                 table.insert(number, key)?;
             }
         }
-        if self.books.sequences.is_changed() {
+        if self.writer_state.sequences.is_changed() {
             let mut table = transaction.open_table(schema::SEQUENCES)?;
-            for (key, row) in self.books.sequences.changed() {
+            for (key, row) in self.writer_state.sequences.changed() {
                 match row {
                     Some(row) => table.insert(&key, &row)?,
                     None => table.remove(&key)?,
@@ -704,7 +707,7 @@ impl<'r> Batch<'_, 'r> {
             }
         }
         self.write_deliveries(transaction)?;
-        let reservations = self.books.reservations.changed();
+        let reservations = self.writer_state.reservations.changed();
         if !self.notes.is_empty() || !reservations.is_empty() {
             let mut table = transaction.open_table(schema::NOTES)?;
             for Note { key, value } in self.notes.iter().copied().chain(reservations) {
@@ -715,13 +718,13 @@ impl<'r> Batch<'_, 'r> {
             }
         }
         let mut queues = transaction.open_table(schema::QUEUES)?;
-        for (queue, row) in self.books.ledger.changed() {
+        for (queue, row) in self.writer_state.ledger.changed() {
             queues.insert(queue, row.encode().as_slice())?;
         }
-        for queue in self.books.ledger.dropped() {
+        for queue in self.writer_state.ledger.dropped() {
             queues.remove(queue.0)?;
         }
-        let mut changed_runs = self.books.history.changed().peekable();
+        let mut changed_runs = self.writer_state.history.changed().peekable();
         if changed_runs.peek().is_some() {
             let mut history = transaction.open_table(schema::HISTORY)?;
             for (key, row) in changed_runs {
@@ -742,9 +745,9 @@ mod tests {
     #[test]
     fn free_pages_of_the_file_count_as_free_space() {
         const MIB: u64 = 1 << 20;
-        let volume = Volume { free: 3 * MIB, reserve: 2 * MIB };
+        let volume = FreeSpace { free: 3 * MIB, reserve: 2 * MIB };
         let free = |bytes, messages| {
-            let content = Content { bytes, messages, history_rows: 1000 };
+            let content = StoredTotals { bytes, messages, history_rows: 1000 };
             volume.with_free_pages(44 * MIB, &content).free / MIB
         };
         assert_eq!(free(40 * MIB, 400), 3, "a full file has no room");

@@ -11,11 +11,11 @@ use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, StorageBackend};
 
 use super::StoreError;
-use super::batch::Volume;
-use super::condition::VolumeSpace;
-use super::fault::{Fault, describe, guarded};
+use super::batch::FreeSpace;
+use super::engine_errors::{DatabaseFailure, catch_engine_panic, describe};
+use super::health::VolumeSpace;
 use super::recovery::pin::Pins;
-use super::spare::{Lent, Spare, WithSpare};
+use super::spare::{SpareSpace, SpareSpaceBackend, SpareSpaceGuard};
 
 /// Size of redb's cache. Up to half of it may hold a transaction's dirty pages.
 const CACHE_BYTES: usize = 64 << 20;
@@ -37,9 +37,9 @@ pub trait Medium: fmt::Debug + Send + Sync + 'static {
 }
 
 #[derive(Debug)]
-struct Mounted(Arc<dyn Medium>);
+struct MediumBackend(Arc<dyn Medium>);
 
-impl StorageBackend for Mounted {
+impl StorageBackend for MediumBackend {
     fn len(&self) -> io::Result<u64> {
         self.0.length()
     }
@@ -70,21 +70,21 @@ pub(super) struct Engine {
 
 impl Engine {
     /// Returns the database. Fails only while it is being closed.
-    pub(super) fn get(&self) -> Result<&Database, Fault> {
-        self.database.as_ref().ok_or_else(|| Fault::new("the database is not open"))
+    pub(super) fn get(&self) -> Result<&Database, DatabaseFailure> {
+        self.database.as_ref().ok_or_else(|| DatabaseFailure::new("the database is not open"))
     }
 
-    pub(super) fn close(mut self) -> Result<(), Fault> {
-        let database = self.database.take().ok_or_else(|| Fault::new("the database is not open"))?;
+    pub(super) fn close(mut self) -> Result<(), DatabaseFailure> {
+        let database = self.database.take().ok_or_else(|| DatabaseFailure::new("the database is not open"))?;
         self.pins.release();
-        guarded(|| Ok(database.close()?))
+        catch_engine_panic(|| Ok(database.close()?))
     }
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
         let database = self.database.take();
-        let _ = guarded(|| {
+        let _ = catch_engine_panic(|| {
             self.pins.release();
             drop(database);
             Ok(())
@@ -94,16 +94,16 @@ impl Drop for Engine {
 
 /// Location of the database, from which it can be reopened.
 #[derive(Clone, Debug)]
-pub(super) enum Place {
+pub(super) enum StoreLocation {
     File {
         path: PathBuf,
         /// Disk space reserved for removals, in a file next to the database.
-        spare: Arc<Spare>,
+        spare: Arc<SpareSpace>,
     },
     Medium(Arc<dyn Medium>),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for StoreLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, .. } => path.display().fmt(f),
@@ -114,19 +114,19 @@ impl fmt::Display for Place {
 
 /// Device and inode number, which identify a file regardless of its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FileNumber {
+pub(super) struct FileId {
     device: u64,
     inode: u64,
 }
 
-impl Place {
+impl StoreLocation {
     /// Returns the location for the file `path`. The spare file goes next to it, as `store.spare`.
     pub(super) fn at(path: &Path) -> Self {
-        Self::File { path: path.to_owned(), spare: Arc::new(Spare::in_file(path.with_extension("spare"))) }
+        Self::File { path: path.to_owned(), spare: Arc::new(SpareSpace::in_file(path.with_extension("spare"))) }
     }
 
     /// Allows writes to use the space reserved for removals until the returned guard is dropped.
-    pub(super) fn lend_spare(&self) -> Option<Lent<'_>> {
+    pub(super) fn allow_spare_space(&self) -> Option<SpareSpaceGuard<'_>> {
         match self {
             Self::File { spare, .. } => Some(spare.lend()),
             Self::Medium(_) => None,
@@ -148,24 +148,24 @@ impl Place {
     }
 
     /// Returns the identity of the file currently at the path.
-    pub(super) fn file(&self) -> Option<FileNumber> {
+    pub(super) fn file(&self) -> Option<FileId> {
         let Self::File { path, .. } = self else { return None };
-        fs::metadata(path).ok().map(|file| FileNumber { device: file.dev(), inode: file.ino() })
+        fs::metadata(path).ok().map(|file| FileId { device: file.dev(), inode: file.ino() })
     }
 
     /// Returns whether the opened file is definitely no longer at its path.
-    pub(super) fn has_lost(&self, opened: FileNumber) -> bool {
+    pub(super) fn has_lost(&self, opened: FileId) -> bool {
         let Self::File { path, .. } = self else { return false };
         match fs::metadata(path) {
-            Ok(file) => opened != FileNumber { device: file.dev(), inode: file.ino() },
+            Ok(file) => opened != FileId { device: file.dev(), inode: file.ino() },
             // Other errors do not prove that the file is gone.
             Err(error) => matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
         }
     }
 
     /// Returns the volume's free space and removal reserve, or `None` if unknown.
-    pub(super) fn volume(&self) -> Option<Volume> {
-        self.space().map(|VolumeSpace { free, reserve, .. }| Volume { free, reserve })
+    pub(super) fn volume(&self) -> Option<FreeSpace> {
+        self.space().map(|VolumeSpace { free, reserve, .. }| FreeSpace { free, reserve })
     }
 
     /// Returns the volume's size and free space, counting the spare file as free. The removal reserve is 5% of the
@@ -187,11 +187,11 @@ impl Place {
         fs::metadata(path).map_or(0, |file| file.blocks().saturating_mul(BLOCK))
     }
 
-    /// Opens the database, creating it if absent, and returns whether it is new. For a new one, call [`Place::settle`]
+    /// Opens the database, creating it if absent, and returns whether it is new. For a new one, call [`StoreLocation::settle`]
     /// once its tables exist.
     pub(super) fn open(&self) -> Result<(Engine, bool), StoreError> {
         let path = match self {
-            Self::Medium(medium) => return Ok((self.build(Mounted(medium.clone()))?, false)),
+            Self::Medium(medium) => return Ok((self.build(MediumBackend(medium.clone()))?, false)),
             Self::File { path, .. } => path,
         };
         let failed = |error: io::Error| self.failed(&error);
@@ -253,20 +253,20 @@ impl Place {
                 }
                 self.open_file(file)
             }
-            Self::Medium(medium) => self.build(Mounted(medium.clone())),
+            Self::Medium(medium) => self.build(MediumBackend(medium.clone())),
         }
     }
 
     fn open_file(&self, file: File) -> Result<Engine, StoreError> {
         let file = FileBackend::new(file).map_err(|error| self.refused(error))?;
         match self {
-            Self::File { spare, .. } => self.build(WithSpare::new(file, Arc::clone(spare))),
+            Self::File { spare, .. } => self.build(SpareSpaceBackend::new(file, Arc::clone(spare))),
             Self::Medium(_) => self.build(file),
         }
     }
 
     fn build(&self, backend: impl StorageBackend) -> Result<Engine, StoreError> {
-        let opened = guarded(|| Ok(Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend)));
+        let opened = catch_engine_panic(|| Ok(Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend)));
         let opened = opened.map_err(|fault| self.failed(&fault.why))?;
         opened
             .map(|database| Engine { database: Some(database), pins: Pins::default() })
@@ -276,9 +276,9 @@ impl Place {
     fn refused(&self, error: DatabaseError) -> StoreError {
         match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
-            DatabaseError::UpgradeRequired(version) => {
-                self.failed(&Fault::damage(&format!("its header specifies the unsupported file format {version}")).why)
-            }
+            DatabaseError::UpgradeRequired(version) => self.failed(
+                &DatabaseFailure::damage(&format!("its header specifies the unsupported file format {version}")).why,
+            ),
             error => self.failed(&describe(error)),
         }
     }

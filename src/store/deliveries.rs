@@ -8,8 +8,8 @@ use std::sync::PoisonError;
 use bytes::{Buf, BufMut};
 use redb::{ReadableDatabase, ReadableTable, Table};
 
-use super::fault::{Fault, guarded};
-use super::line::Request;
+use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::request_queue::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
 
@@ -106,7 +106,7 @@ impl Store {
             });
         });
         let request = Request::StoreDelivery { message, record: Box::new(record), is_retry, done };
-        if let Err(request) = self.writer.shared.line.push_when_there_is_room(request) {
+        if let Err(request) = self.writer.shared.line.push_blocking(request) {
             request.fail(StoreError::Closed);
         }
     }
@@ -131,7 +131,7 @@ impl Store {
         let shared = &self.writer.shared;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let records = guarded(|| {
+        let records = catch_engine_panic(|| {
             let transaction = engine.get()?.begin_read()?;
             let messages = transaction.open_table(schema::MESSAGES)?;
             let (mut records, mut damaged) = (Vec::new(), 0_u64);
@@ -172,13 +172,13 @@ pub(super) fn row_of(key: &[u8], value: &[u8]) -> Option<schema::MessageKey> {
     Some(schema::message_key(queue, position))
 }
 
-pub(super) fn find(notes: &Notes<'_>, number: u64) -> Result<Option<(DeliveryRecord, RowKey)>, Fault> {
+pub(super) fn find(notes: &Notes<'_>, number: u64) -> Result<Option<(DeliveryRecord, RowKey)>, DatabaseFailure> {
     let key = key(number);
     Ok(notes.get(&key[..])?.and_then(|value| DeliveryRecord::decode(&key, value.value())))
 }
 
 /// Inserts consecutive numbers through a cursor, which builds each page once.
-pub(super) fn insert_all(notes: &mut Notes<'_>, records: &[(&DeliveryRecord, RowKey)]) -> Result<(), Fault> {
+pub(super) fn insert_all(notes: &mut Notes<'_>, records: &[(&DeliveryRecord, RowKey)]) -> Result<(), DatabaseFailure> {
     for run in records.chunk_by(|(a, _), (b, _)| a.number.checked_add(1) == Some(b.number)) {
         let (Some((first, _)), Some((last, _))) = (run.first(), run.last()) else { continue };
         let (first, last) = (key(first.number), key(last.number));
@@ -196,13 +196,13 @@ pub(super) fn insert_all(notes: &mut Notes<'_>, records: &[(&DeliveryRecord, Row
     Ok(())
 }
 
-fn insert(notes: &mut Notes<'_>, record: &DeliveryRecord, row: RowKey) -> Result<(), Fault> {
+fn insert(notes: &mut Notes<'_>, record: &DeliveryRecord, row: RowKey) -> Result<(), DatabaseFailure> {
     notes.insert(&key(record.number)[..], record.encode(row).as_slice())?;
     Ok(())
 }
 
 /// Applies the part of an update that concerns records.
-pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<(), Fault> {
+pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<(), DatabaseFailure> {
     for (number, flags) in &update.set_flags {
         if let Some((record, row)) = find(notes, *number)? {
             insert(notes, &DeliveryRecord { flags: record.flags | flags, ..record }, row)?;

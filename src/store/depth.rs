@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use tokio::sync::watch;
 
-use super::late::head::Head;
+use super::deferred::head::MemoryHead;
 use super::schema::QueueRow;
 use super::{Depth, QueueId};
 
 /// The writer's message and byte counts for all queues. Ahead of the disk during a batch, and reloaded if the commit
 /// fails.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
-    accounts: BTreeMap<u32, Account>,
+pub(super) struct QueueLedger {
+    accounts: BTreeMap<u32, QueueCounts>,
     by_name: HashMap<String, QueueId>,
     /// Sub-queues whose parent queue does not exist, by the parent's name.
     orphans: HashMap<String, Vec<QueueId>>,
@@ -35,7 +35,7 @@ pub(super) struct Ledger {
 
 /// The writer's counts for one queue.
 #[derive(Debug)]
-pub(super) struct Account {
+pub(super) struct QueueCounts {
     row: QueueRow,
     /// Sub-queues, which count towards this queue's quota.
     sub_queues: Vec<QueueId>,
@@ -43,7 +43,7 @@ pub(super) struct Account {
     arrived: bool,
 }
 
-impl Ledger {
+impl QueueLedger {
     pub(super) fn from_rows(rows: impl IntoIterator<Item = (u32, QueueRow)>) -> Self {
         let mut ledger = Self { next_arrival: 1, ..Self::default() };
         for (queue, row) in rows {
@@ -57,7 +57,7 @@ impl Ledger {
 
     fn open(&mut self, queue: QueueId, row: QueueRow) {
         let name = fold(&row.name);
-        if let Some(whole) = whole_of(&name) {
+        if let Some(whole) = parent_queue_of(&name) {
             match self.by_name.get(whole).and_then(|whole| self.accounts.get_mut(&whole.0)) {
                 Some(account) => account.sub_queues.push(queue),
                 None => self.orphans.entry(whole.to_owned()).or_default().push(queue),
@@ -66,7 +66,7 @@ impl Ledger {
         let sub_queues = self.orphans.remove(&name).unwrap_or_default();
         self.highest = self.highest.max(queue.0);
         self.by_name.insert(name, queue);
-        self.accounts.insert(queue.0, Account { row, sub_queues, arrived: false });
+        self.accounts.insert(queue.0, QueueCounts { row, sub_queues, arrived: false });
     }
 
     /// Returns the queue with this name, creating it if absent. Returns `None` if all 2³² ids are used.
@@ -112,7 +112,7 @@ impl Ledger {
         &self.dropped
     }
 
-    pub(super) fn account(&self, queue: QueueId) -> Option<&Account> {
+    pub(super) fn account(&self, queue: QueueId) -> Option<&QueueCounts> {
         self.accounts.get(&queue.0)
     }
 
@@ -155,7 +155,7 @@ impl Ledger {
     }
 
     /// Carries the counters over from before a reload, so that numbers assigned in a failed commit are not reused.
-    pub(super) fn go_on_from(&mut self, before: &Self) {
+    pub(super) fn carry_counters_from(&mut self, before: &Self) {
         self.next_arrival = self.next_arrival.max(before.next_arrival);
         self.highest = self.highest.max(before.highest);
     }
@@ -193,7 +193,7 @@ impl Ledger {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Undoes a [`Ledger::subtract`] of `bytes`.
+    /// Undoes a [`QueueLedger::subtract`] of `bytes`.
     pub(super) fn put_back(&mut self, queue: QueueId, bytes: u64) {
         let Some(account) = self.accounts.get_mut(&queue.0) else { return };
         account.row.messages += 1;
@@ -229,7 +229,7 @@ impl Ledger {
 }
 
 /// Returns the parent queue's name if `name` is a sub-queue.
-fn whole_of(name: &str) -> Option<&str> {
+fn parent_queue_of(name: &str) -> Option<&str> {
     let (whole, suffix) = name.split_once(';')?;
     let is_part = suffix != "journal" && whole != "system$" && !whole.starts_with("outgoing:");
     is_part.then_some(whole)
@@ -242,10 +242,10 @@ fn fold(name: &str) -> String {
 
 /// The queues as threads other than the writer see them: committed counts and in-memory heads.
 #[derive(Debug, Default)]
-pub(super) struct Queues(RwLock<Directory>);
+pub(super) struct Queues(RwLock<QueueIndex>);
 
 #[derive(Debug, Default)]
-struct Directory {
+struct QueueIndex {
     by_name: HashMap<String, QueueId>,
     by_id: BTreeMap<u32, Arc<Queue>>,
 }
@@ -261,7 +261,7 @@ pub(super) struct Queue {
     limit: AtomicU64,
     /// Notifies readers when messages arrive or the store closes.
     arrivals: watch::Sender<u64>,
-    head: Mutex<Head>,
+    head: Mutex<MemoryHead>,
 }
 
 impl Queue {
@@ -292,7 +292,7 @@ impl Queue {
 
     /// Locks the in-memory head. A message leaves it only after its row is readable, so a caller that holds the lock
     /// while it starts a disk read misses no message.
-    pub(super) fn head(&self) -> MutexGuard<'_, Head> {
+    pub(super) fn head(&self) -> MutexGuard<'_, MemoryHead> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -343,7 +343,7 @@ impl Queues {
 
     fn withdraw(&self, id: QueueId) {
         let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let Directory { by_name, by_id } = &mut *directory;
+        let QueueIndex { by_name, by_id } = &mut *directory;
         if let Some(queue) = by_id.remove(&id.0) {
             by_name.remove(&fold(&queue.name));
         }
@@ -364,7 +364,7 @@ impl Queues {
         }
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Directory) -> T) -> T {
+    fn read<T>(&self, look: impl FnOnce(&QueueIndex) -> T) -> T {
         look(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn names_are_one_queue_whatever_their_case() {
-        let mut ledger = Ledger::from_rows([]);
+        let mut ledger = QueueLedger::from_rows([]);
         let orders = ledger.queue("private$\\Aufträge").unwrap();
         assert_eq!(ledger.queue("PRIVATE$\\AUFTRÄGE"), Some(orders));
         assert_ne!(ledger.queue("private$\\other"), Some(orders));
@@ -385,19 +385,19 @@ mod tests {
 
     #[test]
     fn sub_queues_count_with_their_queue_whichever_came_first_and_journals_do_not() {
-        let mut ledger = Ledger::from_rows([]);
+        let mut ledger = QueueLedger::from_rows([]);
         let names = ["private$\\a;x", "private$\\A", "private$\\a;Y", "private$\\a;journal", "private$\\b;x"];
         let queues = names.map(|name| ledger.queue(name).unwrap());
         for (queue, bytes) in queues.into_iter().zip([1, 10, 100, 1000, 10_000]) {
             ledger.add(queue, bytes);
         }
         assert_eq!(queues.map(|queue| ledger.bytes_with_sub_queues(queue)), [1, 111, 100, 1000, 10_000]);
-        assert_eq!(["system$;deadletter", "outgoing:direct=os:h\\q;x"].map(whole_of), [None, None]);
+        assert_eq!(["system$;deadletter", "outgoing:direct=os:h\\q;x"].map(parent_queue_of), [None, None]);
     }
 
     #[test]
     fn an_empty_queue_has_no_bytes_whatever_the_books_say() {
-        let mut ledger = Ledger::from_rows([]);
+        let mut ledger = QueueLedger::from_rows([]);
         let queue = ledger.queue("q").unwrap();
         ledger.add(queue, 100);
         ledger.add(queue, 100);
@@ -412,7 +412,7 @@ mod tests {
     #[test]
     fn arrivals_go_on_after_the_highest_of_all_queues() {
         let row = |next_arrival: u64| QueueRow { name: next_arrival.to_string(), messages: 0, bytes: 0, next_arrival };
-        let ledger = Ledger::from_rows([(1, row(17)), (2, row(40)), (3, row(0))]);
+        let ledger = QueueLedger::from_rows([(1, row(17)), (2, row(40)), (3, row(0))]);
         assert_eq!(ledger.next_arrival(), 40);
     }
 }

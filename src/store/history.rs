@@ -20,8 +20,8 @@ const RUN_LIFETIME: u64 = 60;
 
 /// In-memory copy of the `history` table: the ids of recently received messages.
 #[derive(Debug)]
-pub(super) struct History {
-    runs: HashMap<Guid, BTreeMap<u32, Run>>,
+pub(super) struct DuplicateHistory {
+    runs: HashMap<Guid, BTreeMap<u32, OrdinalRun>>,
     /// Runs ordered by last-seen time, then by creation order.
     by_age: BTreeMap<(u64, u64), (Guid, u32)>,
     /// Runs changed since the last commit.
@@ -31,13 +31,13 @@ pub(super) struct History {
     /// Seconds for which a message id is remembered.
     lifetime: u64,
     limit: usize,
-    /// The time of the last [`History::expire`].
+    /// The time of the last [`DuplicateHistory::expire`].
     swept: u64,
 }
 
 /// A range of consecutive ordinals from one source, keyed by its first ordinal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
+struct OrdinalRun {
     last: u32,
     first_seen: u64,
     last_seen: u64,
@@ -45,7 +45,7 @@ struct Run {
     serial: u64,
 }
 
-impl History {
+impl DuplicateHistory {
     pub(super) fn new(lifetime: u64, limit: usize) -> Self {
         Self {
             runs: HashMap::new(),
@@ -62,7 +62,7 @@ impl History {
     pub(super) fn load(&mut self, key: &HistoryKey, row: &HistoryRow) {
         let (source, first) = decode_key(key);
         let (last, first_seen, last_seen) = decode_row(row);
-        self.begin(source, first, Run { last, first_seen, last_seen, serial: 0 });
+        self.begin(source, first, OrdinalRun { last, first_seen, last_seen, serial: 0 });
         self.changed.remove(&(source, first));
     }
 
@@ -82,7 +82,7 @@ impl History {
             // Split the run, so that only this message's lifetime is extended.
             self.forget(id.source, first);
             if first < id.ordinal {
-                self.begin(id.source, first, Run { last: id.ordinal - 1, ..run });
+                self.begin(id.source, first, OrdinalRun { last: id.ordinal - 1, ..run });
             }
             if id.ordinal < run.last {
                 self.begin(id.source, id.ordinal + 1, run);
@@ -116,7 +116,11 @@ impl History {
             if let Some(first) = before.filter(|(_, run)| run.last >= id.ordinal).map(|(first, _)| *first) {
                 self.forget(id.source, first);
             }
-            self.begin(id.source, id.ordinal, Run { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 });
+            self.begin(
+                id.source,
+                id.ordinal,
+                OrdinalRun { last: id.ordinal, first_seen: now, last_seen: now, serial: 0 },
+            );
         }
         self.keep_to_limit();
     }
@@ -161,7 +165,7 @@ impl History {
     pub(super) fn changed(&self) -> impl Iterator<Item = (HistoryKey, Option<HistoryRow>)> {
         self.changed.iter().map(|(source, first)| {
             let run = self.runs.get(source).and_then(|runs| runs.get(first));
-            (encode_key(*source, *first), run.map(Run::encode))
+            (encode_key(*source, *first), run.map(OrdinalRun::encode))
         })
     }
 
@@ -181,8 +185,8 @@ impl History {
         self.changed.insert((source, first));
     }
 
-    fn begin(&mut self, source: Guid, first: u32, run: Run) {
-        let run = Run { serial: self.next_serial, ..run };
+    fn begin(&mut self, source: Guid, first: u32, run: OrdinalRun) {
+        let run = OrdinalRun { serial: self.next_serial, ..run };
         self.next_serial += 1;
         self.by_age.insert((run.last_seen, run.serial), (source, first));
         self.runs.entry(source).or_default().insert(first, run);
@@ -208,7 +212,7 @@ impl History {
     }
 }
 
-impl Run {
+impl OrdinalRun {
     /// Returns whether the run still accepts messages at `now`.
     fn is_young(&self, now: u64) -> bool {
         now.saturating_sub(self.first_seen) <= RUN_LIFETIME
@@ -258,7 +262,7 @@ mod tests {
     }
 
     /// Checks and records a message as the store does. Returns whether it is a duplicate.
-    fn see(history: &mut History, id: MessageId, now: u64) -> bool {
+    fn see(history: &mut DuplicateHistory, id: MessageId, now: u64) -> bool {
         let seen = history.recall(id, now);
         if !seen {
             history.remember(id, now);
@@ -266,13 +270,13 @@ mod tests {
         seen
     }
 
-    fn rows(history: &History) -> usize {
+    fn rows(history: &DuplicateHistory) -> usize {
         history.by_age.len()
     }
 
     #[test]
     fn source_and_ordinal_together_tell_a_duplicate() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         assert!(!see(&mut history, id(1, 5), 0));
         assert!(see(&mut history, id(1, 5), 0));
         assert!(!see(&mut history, id(2, 5), 0));
@@ -283,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_steady_sender_costs_a_row_a_minute() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         for second in 0..600 {
             for n in 0..10 {
                 assert!(!see(&mut history, id(1, second * 10 + n), u64::from(second)));
@@ -297,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_message_is_forgotten_a_lifetime_after_it_was_last_seen() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         see(&mut history, id(1, 1), 1000);
         assert!(see(&mut history, id(1, 1), 2000));
         assert_eq!(history.expire(2000 + LIFETIME), 0);
@@ -309,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_repeated_message_does_not_keep_its_neighbours() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         for ordinal in 1..=9 {
             see(&mut history, id(1, ordinal), 0);
         }
@@ -326,7 +330,7 @@ mod tests {
 
     #[test]
     fn a_message_that_has_expired_is_no_duplicate_though_its_row_is_there() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         for ordinal in 1..=3 {
             see(&mut history, id(1, ordinal), 0);
         }
@@ -339,7 +343,7 @@ mod tests {
 
     #[test]
     fn the_oldest_rows_go_when_there_are_too_many() {
-        let mut history = History::new(LIFETIME, 3);
+        let mut history = DuplicateHistory::new(LIFETIME, 3);
         for n in 0..5 {
             see(&mut history, id(1, n * 10), 7);
         }
@@ -350,14 +354,14 @@ mod tests {
 
     #[test]
     fn a_limit_of_no_rows_remembers_nothing() {
-        let mut history = History::new(LIFETIME, 0);
+        let mut history = DuplicateHistory::new(LIFETIME, 0);
         assert!(!see(&mut history, id(1, 1), 0));
         assert!(!see(&mut history, id(1, 1), 0));
     }
 
     #[test]
     fn the_last_ordinal_of_all_ends_a_run() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         assert!(!see(&mut history, id(1, u32::MAX), 0));
         assert!(!see(&mut history, id(1, 0), 0));
         assert!(see(&mut history, id(1, u32::MAX), 0));
@@ -365,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_goes_back_forgets_nothing() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         see(&mut history, id(1, 1), 10_000);
         assert!(see(&mut history, id(1, 1), 10));
         assert!(!see(&mut history, id(1, 2), 10));
@@ -375,9 +379,9 @@ mod tests {
 
     #[test]
     fn what_is_loaded_is_what_was_saved() {
-        let mut history = History::new(LIFETIME, 100);
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
         let mut table = BTreeMap::new();
-        let save = |history: &mut History, table: &mut BTreeMap<HistoryKey, HistoryRow>| {
+        let save = |history: &mut DuplicateHistory, table: &mut BTreeMap<HistoryKey, HistoryRow>| {
             for (key, row) in history.changed() {
                 match row {
                     Some(row) => table.insert(key, row),
@@ -391,11 +395,11 @@ mod tests {
             history.expire(u64::from(n) * 30);
             save(&mut history, &mut table);
         }
-        let mut loaded = History::new(LIFETIME, 100);
+        let mut loaded = DuplicateHistory::new(LIFETIME, 100);
         for (key, row) in &table {
             loaded.load(key, row);
         }
-        let plain = |history: &History| -> BTreeMap<(Guid, u32), (u32, u64, u64)> {
+        let plain = |history: &DuplicateHistory| -> BTreeMap<(Guid, u32), (u32, u64, u64)> {
             let runs = history.runs.iter().flat_map(|(source, runs)| {
                 runs.iter().map(|(first, run)| ((*source, *first), (run.last, run.first_seen, run.last_seen)))
             });

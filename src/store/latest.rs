@@ -4,14 +4,14 @@ use std::sync::PoisonError;
 
 use redb::ReadableDatabase;
 
-use super::fault::guarded;
-use super::reader::{Damage, read_message};
+use super::engine_errors::catch_engine_panic;
+use super::reader::{ReadFailure, read_message};
 use super::schema::{self, MessageKey};
 use super::{Position, QueueId, Shared, StoreError, StoredMessage};
 
 /// The most recently enqueued messages of a queue, regardless of priority.
 #[derive(Clone, Debug, Default)]
-pub struct Latest {
+pub struct LatestMessages {
     /// The messages, newest first.
     pub messages: Vec<StoredMessage>,
     /// Number of unreadable messages that were skipped.
@@ -19,10 +19,10 @@ pub struct Latest {
 }
 
 /// See [`super::Store::latest`].
-pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) -> Result<Latest, StoreError> {
+pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) -> Result<LatestMessages, StoreError> {
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let read = guarded(|| {
+    let read = catch_engine_panic(|| {
         let transaction = engine.get()?.begin_read()?;
         let table = transaction.open_table(schema::MESSAGES)?;
         let mut positions: Vec<Position> = Vec::new();
@@ -34,7 +34,7 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
         }
         positions.sort_unstable_by_key(|position| std::cmp::Reverse(position.arrival));
         positions.truncate(limit);
-        let (mut latest, mut left) = (Latest::default(), bytes);
+        let (mut latest, mut left) = (LatestMessages::default(), bytes);
         for position in positions {
             if left == 0 {
                 break;
@@ -46,8 +46,8 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
                     left = left.saturating_sub(message.frame.len());
                     latest.messages.push(message);
                 }
-                Err(Damage::Row(_)) => latest.unreadable += 1,
-                Err(Damage::Engine(fault)) => return Err(fault),
+                Err(ReadFailure::Row(_)) => latest.unreadable += 1,
+                Err(ReadFailure::Engine(fault)) => return Err(fault),
             }
         }
         Ok(latest)

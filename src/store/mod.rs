@@ -22,22 +22,22 @@
 //! duplicate.
 
 mod batch;
-mod condition;
+mod broker_history;
 mod database;
+mod deferred;
 mod deliveries;
 mod depth;
-mod fault;
-mod foreign;
+mod engine_errors;
+mod health;
 mod history;
-mod late;
 mod latest;
-mod line;
+mod liveness;
 mod notes;
-mod pulse;
 mod queue_names;
 mod reader;
 pub(crate) mod recovery;
 mod registry;
+mod request_queue;
 mod schema;
 mod sequences;
 mod spare;
@@ -56,35 +56,40 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use self::batch::Books;
-use self::condition::Record;
-use self::database::{Engine, FileNumber, Place};
+use self::batch::WriterState;
+use self::database::{Engine, FileId, StoreLocation};
+use self::deferred::head::MemoryHeads;
 use self::depth::Queues;
-use self::fault::{AFTER_DAMAGE, Fault, guarded};
-use self::late::head::Heads;
-use self::line::{Closing, Done, Line, Request};
-use self::pulse::Beat;
+use self::engine_errors::{AFTER_DAMAGE, DatabaseFailure, catch_engine_panic};
+use self::health::WriteCounters;
+use self::liveness::WriterHeartbeat;
 use self::queue_names::QueueNames;
-use self::reader::Damage;
+use self::reader::ReadFailure;
+use self::request_queue::{CloseRequest, Done, Request, RequestQueue};
 use self::watermark::Provenance;
-use crate::mqqb::sequence::{IncomingSequence, Turn};
+use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::MessageId;
 
-pub use self::condition::{StoreCondition, VolumeSpace};
+pub use self::broker_history::BrokerMessageDigest;
 pub use self::database::Medium;
+pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
 pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, RowKey};
-pub use self::foreign::ForeignKey;
-pub use self::late::{HeadState, Offer, Waiter, Writing};
-pub use self::latest::Latest;
+pub use self::health::{StoreCondition, VolumeSpace};
+pub use self::latest::LatestMessages;
+pub use self::liveness::WriterLiveness;
 pub(crate) use self::notes::notes_in;
-pub use self::notes::{Note, Noted, Subject};
-pub use self::pulse::Pulse;
+pub use self::notes::{Note, NoteCategory, NoteEntry};
 pub use self::reader::Reader;
 pub use self::registry::queues_in;
 pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
 pub use self::stream::Stream;
-pub use self::transfer::{IfFull, Instead, Keep, Reason, SetAside, Transfer, TransferItem, Transferred};
+pub use self::transfer::{
+    IfFull, OverflowAction, Reason, RetentionQueue, SetAside, Transfer, TransferItem, Transferred,
+};
 pub(crate) use self::watermark::Watermark;
+
+#[doc(hidden)]
+pub use crate::compat::names::store::*;
 
 /// Handle to the durable queues. Cheap to clone.
 ///
@@ -170,7 +175,7 @@ pub struct NewMessage {
     /// advances the sequence.
     pub sequence: Option<InSequence>,
     /// Duplicate-detection key for a message from a broker.
-    pub foreign: Option<Foreign>,
+    pub foreign: Option<BrokerMessageKey>,
     /// Four caller-defined flag bits, stored with the message.
     pub marks: u8,
     /// The queue's quota in bytes. The message is not stored if it would exceed it.
@@ -184,7 +189,7 @@ pub struct NewMessage {
     pub companions: Vec<NewMessage>,
     /// If set, a full queue refuses the message permanently and this is stored instead. If `None`, the message and the
     /// rest of its stream fail and can be retried.
-    pub if_full: Option<Instead>,
+    pub if_full: Option<OverflowAction>,
 }
 
 impl NewMessage {
@@ -223,9 +228,9 @@ pub struct Refusal {
 
 /// Duplicate-detection data for a message from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Foreign {
+pub struct BrokerMessageKey {
     /// Digest that identifies the message; recorded when it is stored.
-    pub key: ForeignKey,
+    pub key: BrokerMessageDigest,
     /// The broker's redelivered flag. A known key counts as a duplicate only if this is set, because applications reuse
     /// message ids.
     pub may_be_repeated: bool,
@@ -249,7 +254,7 @@ pub enum Enqueued {
         kept: bool,
     },
     /// The message is not next in its sequence, so nothing was stored. Includes the sequence's current state.
-    OutOfTurn(Turn, IncomingSequence),
+    OutOfTurn(OrderCheck, IncomingSequence),
 }
 
 /// A message read from the store.
@@ -356,46 +361,46 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be created, read or locked, or has a newer format.
     pub fn open(path: &Path, options: StoreOptions) -> Result<Self, StoreError> {
-        Self::open_place(Place::at(path), options)
+        Self::open_place(StoreLocation::at(path), options)
     }
 
     /// Opens a store on a custom backend, such as memory or a disk with fault injection. Takes no lock.
     pub fn open_on(medium: Arc<dyn Medium>, options: StoreOptions) -> Result<Self, StoreError> {
-        Self::open_place(Place::Medium(medium), options)
+        Self::open_place(StoreLocation::Medium(medium), options)
     }
 
-    fn open_place(place: Place, options: StoreOptions) -> Result<Self, StoreError> {
-        let (engine, is_new) = guarded(|| Ok(place.open())).map_err(|fault| place.failed(&fault.why))??;
-        let (books, provenance) = writer::prepare(&engine, &place, &options)?;
+    fn open_place(place: StoreLocation, options: StoreOptions) -> Result<Self, StoreError> {
+        let (engine, is_new) = catch_engine_panic(|| Ok(place.open())).map_err(|fault| place.failed(&fault.why))??;
+        let (writer_state, provenance) = writer::prepare(&engine, &place, &options)?;
         if is_new {
             place.settle()?;
         }
         place.note_owner();
         let mut names = QueueNames::default();
-        names.update(&place, &books.ledger);
+        names.update(&place, &writer_state.ledger);
         writer::fill_spare(&place);
         let shared = Arc::new(Shared {
             opened: place.file(),
             is_missing: AtomicBool::new(false),
             place,
-            line: Line::default(),
-            books: Mutex::new(None),
-            heads: Heads::default(),
+            line: RequestQueue::default(),
+            writer_state: Mutex::new(None),
+            heads: MemoryHeads::default(),
             engine: RwLock::new(Some(engine)),
             queues: Queues::default(),
-            repeated_below: books.repeated_below,
+            repeated_below: writer_state.repeated_below,
             provenance,
             suspect: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             closed: AtomicBool::new(false),
-            record: Record::new(options.quota),
-            beat: Beat::default(),
+            record: WriteCounters::new(options.quota),
+            beat: WriterHeartbeat::default(),
         });
-        books.ledger.publish_all(&shared.queues);
+        writer_state.ledger.publish_all(&shared.queues);
         let writer = Arc::clone(&shared);
         let thread = thread::Builder::new()
             .name("store".to_owned())
-            .spawn(move || writer::serve(&writer, options, Box::new(books), names));
+            .spawn(move || writer::serve(&writer, options, Box::new(writer_state), names));
         let thread = thread.map_err(|error| shared.place.failed(&error))?;
         Ok(Self { writer: Arc::new(WriterThread { shared, handle: Mutex::new(Some(thread)) }) })
     }
@@ -407,7 +412,7 @@ impl Store {
     /// If the store is closed, `done` is called immediately.
     pub fn submit(&self, message: NewMessage, done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static) {
         let request = Request::Store { message, may_be_repeated: false, done: Box::new(done) };
-        if let Err(request) = self.writer.shared.line.push_when_there_is_room(request) {
+        if let Err(request) = self.writer.shared.line.push_blocking(request) {
             request.fail(StoreError::Closed);
         }
     }
@@ -455,7 +460,7 @@ impl Store {
     /// stream failed.
     pub fn replace(
         &self,
-        instead: Instead,
+        instead: OverflowAction,
         stream: Option<Stream>,
         done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static,
     ) {
@@ -529,11 +534,11 @@ impl Store {
 
     /// Returns a reader for the queue's current messages; it never returns later arrivals.
     pub fn snapshot(&self, queue: QueueId) -> Result<Reader, StoreError> {
-        Reader::of_what_is_there(self.writer.shared.clone(), queue)
+        Reader::for_snapshot(self.writer.shared.clone(), queue)
     }
 
     /// Returns a queue's most recent messages: at most `limit`, and about `bytes` in total (at least one message).
-    pub fn latest(&self, queue: QueueId, limit: usize, bytes: usize) -> Result<Latest, StoreError> {
+    pub fn latest(&self, queue: QueueId, limit: usize, bytes: usize) -> Result<LatestMessages, StoreError> {
         latest::read(&self.writer.shared, queue, limit, bytes)
     }
 
@@ -578,7 +583,7 @@ impl Store {
     /// Only the first call takes effect.
     pub fn close(&self, clean: bool) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        if let Err(Some(closing)) = self.writer.shared.line.close(Some(Closing { clean, done })) {
+        if let Err(Some(closing)) = self.writer.shared.line.close(Some(CloseRequest { clean, done })) {
             (closing.done)(Err(StoreError::Closed));
         }
         outcome
@@ -594,15 +599,15 @@ fn answer<T: Send + 'static>() -> (Done<T>, impl Future<Output = Result<T, Store
 
 /// State shared by the store handles, the readers and the writer thread.
 struct Shared {
-    place: Place,
+    place: StoreLocation,
     /// Identity of the opened file; `None` if the store is not backed by a file.
-    opened: Option<FileNumber>,
+    opened: Option<FileId>,
     /// Set while the file is missing, so that this is logged only once.
     is_missing: AtomicBool,
-    line: Line,
+    line: RequestQueue,
     /// The writer state, available here while the writer is idle and the state is not stale.
-    books: Mutex<Option<Box<Books>>>,
-    heads: Heads,
+    writer_state: Mutex<Option<Box<WriterState>>>,
+    heads: MemoryHeads,
     /// The database; `None` while it is being reopened and after closing. Only the writer changes this.
     engine: RwLock<Option<Engine>>,
     queues: Queues,
@@ -614,8 +619,8 @@ struct Shared {
     /// Whether damage was detected since the store was opened.
     is_damaged: AtomicBool,
     closed: AtomicBool,
-    record: Record,
-    beat: Beat,
+    record: WriteCounters,
+    beat: WriterHeartbeat,
 }
 
 impl Shared {
@@ -651,27 +656,27 @@ impl Shared {
         if self.closed.load(Ordering::Acquire) {
             StoreError::Closed
         } else if self.is_damaged.load(Ordering::Relaxed) {
-            self.failed(&Fault::damage("the database is being reopened after an error"))
+            self.failed(&DatabaseFailure::damage("the database is being reopened after an error"))
         } else {
             self.place.failed(&"the database is being reopened after an error")
         }
     }
 
-    fn failed(&self, fault: &Fault) -> StoreError {
+    fn failed(&self, fault: &DatabaseFailure) -> StoreError {
         self.note_damage(fault);
         self.place.failed(&fault.why)
     }
 
-    fn unreadable(&self, position: Position, damage: Damage) -> StoreError {
+    fn unreadable(&self, position: Position, damage: ReadFailure) -> StoreError {
         let fault = match damage {
-            Damage::Row(why) => Fault::new(format!("{why}. {AFTER_DAMAGE}")),
-            Damage::Engine(fault) => fault,
+            ReadFailure::Row(why) => DatabaseFailure::new(format!("{why}. {AFTER_DAMAGE}")),
+            ReadFailure::Engine(fault) => fault,
         };
         self.note_damage(&fault);
         StoreError::Unreadable { position, reason: format!("{}: {}", self.place, fault.why) }
     }
 
-    fn note_damage(&self, fault: &Fault) {
+    fn note_damage(&self, fault: &DatabaseFailure) {
         if fault.is_damage() && !self.is_damaged.swap(true, Ordering::Relaxed) {
             tracing::error!(event = "store_damaged", file = %self.place, reason = %fault.why, "the store is damaged");
         }
@@ -697,7 +702,7 @@ impl Drop for WriterThread {
         let _ = self.shared.line.close(None);
         let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner).take();
         // A callback on the writer thread may drop the last handle, and a thread cannot join itself.
-        if let Some(handle) = handle.filter(|_| !self.shared.line.on_the_writers_thread()) {
+        if let Some(handle) = handle.filter(|_| !self.shared.line.is_writer_thread()) {
             let _ = handle.join();
         }
     }

@@ -7,20 +7,20 @@ use std::sync::PoisonError;
 
 use redb::ReadableDatabase;
 
-use super::fault::{Fault, guarded};
-use super::line::Request;
+use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::request_queue::Request;
 use super::{Store, StoreError, answer, schema};
 
 /// Category of a note. Each category has its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subject {
+pub enum NoteCategory {
     /// The last known address of a queue manager.
     Machine,
     /// The cached directory entry of a local queue.
     Queue,
 }
 
-impl Subject {
+impl NoteCategory {
     const fn prefix(self) -> u8 {
         match self {
             Self::Machine => b'm',
@@ -38,13 +38,13 @@ pub struct Note {
 
 impl Note {
     /// Creates a note for `key` in the category `subject`. A `value` of `None` deletes the note.
-    pub fn new(subject: Subject, key: &[u8], value: Option<Vec<u8>>) -> Self {
+    pub fn new(subject: NoteCategory, key: &[u8], value: Option<Vec<u8>>) -> Self {
         Self { key: [&[subject.prefix()], key].concat(), value }
     }
 }
 
 /// Key and value of a stored note.
-pub type Noted = (Vec<u8>, Vec<u8>);
+pub type NoteEntry = (Vec<u8>, Vec<u8>);
 
 impl Store {
     /// Writes notes atomically, and resolves once they are on disk. They are written even if the future is dropped.
@@ -55,11 +55,11 @@ impl Store {
     }
 
     /// Returns all committed notes of a category.
-    pub fn notes(&self, subject: Subject) -> Result<Vec<Noted>, StoreError> {
+    pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
         let shared = &self.writer.shared;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let rows = guarded(|| read(&engine.get()?.begin_read()?, subject));
+        let rows = catch_engine_panic(|| read(&engine.get()?.begin_read()?, subject));
         rows.map_err(|fault| {
             shared.suspect();
             shared.failed(&fault)
@@ -68,8 +68,8 @@ impl Store {
 }
 
 /// Reads the notes of a category from a store file that is not in use. Does not modify the file.
-pub(crate) fn notes_in(path: &Path, subject: Subject) -> Result<Vec<Noted>, StoreError> {
-    let rows = guarded(|| {
+pub(crate) fn notes_in(path: &Path, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
+    let rows = catch_engine_panic(|| {
         let database = redb::Builder::new().open_read_only(path)?;
         let reading = database.begin_read()?;
         // Older formats have no such table.
@@ -81,7 +81,7 @@ pub(crate) fn notes_in(path: &Path, subject: Subject) -> Result<Vec<Noted>, Stor
     rows.map_err(|fault| StoreError::Disk(format!("{}: {}", path.display(), fault.why)))
 }
 
-fn read(reading: &redb::ReadTransaction, subject: Subject) -> Result<Vec<Noted>, Fault> {
+fn read(reading: &redb::ReadTransaction, subject: NoteCategory) -> Result<Vec<NoteEntry>, DatabaseFailure> {
     let table = reading.open_table(schema::NOTES)?;
     let mut rows = Vec::new();
     let (first, end) = ([subject.prefix()], [subject.prefix() + 1]);

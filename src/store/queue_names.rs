@@ -9,8 +9,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::database::Place;
-use super::depth::Ledger;
+use super::database::StoreLocation;
+use super::depth::QueueLedger;
 
 /// Lines of dropped queues that may pile up before the file is rewritten.
 const MAX_OBSOLETE: usize = 10_000;
@@ -25,8 +25,8 @@ pub(super) struct QueueNames {
 
 impl QueueNames {
     /// Appends the queues that are new since the last call. The first call rewrites the file.
-    pub(super) fn update(&mut self, place: &Place, ledger: &Ledger) {
-        let Place::File { path, .. } = place else { return };
+    pub(super) fn update(&mut self, place: &StoreLocation, ledger: &QueueLedger) {
+        let StoreLocation::File { path, .. } = place else { return };
         let highest = ledger.numbers().next_back().map_or(0, |queue| queue.0);
         if self.highest >= Some(highest) {
             return;

@@ -8,9 +8,9 @@ use bytes::{Bytes, BytesMut};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use tokio::sync::watch;
 
+use super::deferred::head::MemoryHead;
 use super::depth::Queue;
-use super::fault::{Fault, guarded};
-use super::late::head::Head;
+use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::schema::{self, MessageKey, Row};
 use super::{Position, QueueId, SequenceKey, SequenceState, Shared, StoreError, StoredMessage, sequences};
 
@@ -23,7 +23,7 @@ pub struct Reader {
     queue: Arc<Queue>,
     arrivals: watch::Receiver<u64>,
     /// Cursor per inverse priority: messages with a lower arrival number have been returned.
-    given_below: [u64; schema::LOWEST as usize + 1],
+    read_below: [u64; schema::LOWEST as usize + 1],
     /// Highest arrival number to return.
     last: u64,
     /// Whether the last read reached the end of the queue.
@@ -37,14 +37,14 @@ impl Reader {
             arrivals: queue.arrivals(),
             shared,
             queue,
-            given_below: Default::default(),
+            read_below: Default::default(),
             last: u64::MAX,
             drained: false,
         }
     }
 
     /// See [`super::Store::snapshot`].
-    pub(super) fn of_what_is_there(shared: Arc<Shared>, queue: QueueId) -> Result<Self, StoreError> {
+    pub(super) fn for_snapshot(shared: Arc<Shared>, queue: QueueId) -> Result<Self, StoreError> {
         let last = newest(&shared, queue)?;
         Ok(Self { last, ..Self::new(shared, queue) })
     }
@@ -91,14 +91,14 @@ impl Reader {
         self.drained && matches!(self.arrivals.has_changed(), Ok(false)) && !self.shared.closed.load(Ordering::Acquire)
     }
 
-    fn begin(&mut self, limit: usize, bytes: usize) -> Reading {
+    fn begin(&mut self, limit: usize, bytes: usize) -> ReadState {
         self.drained = false;
         // Clear the notification before taking the snapshot, so that later commits still trigger it.
         self.arrivals.borrow_and_update();
-        Reading {
+        ReadState {
             head: VecDeque::new(),
             repeated_below: self.shared.repeated_below,
-            given_below: self.given_below,
+            read_below: self.read_below,
             last: self.last,
             messages: Vec::new(),
             limit: limit.max(1),
@@ -106,14 +106,18 @@ impl Reader {
         }
     }
 
-    fn finish(&mut self, reading: Reading, end: Result<End, Fault>) -> Result<Vec<StoredMessage>, StoreError> {
-        let Reading { given_below, messages, .. } = reading;
-        self.given_below = given_below;
+    fn finish(
+        &mut self,
+        reading: ReadState,
+        end: Result<ReadEnd, DatabaseFailure>,
+    ) -> Result<Vec<StoredMessage>, StoreError> {
+        let ReadState { read_below, messages, .. } = reading;
+        self.read_below = read_below;
         match end {
-            Ok(End::Queue) => self.drained = true,
-            Ok(End::Limit) => {}
-            Ok(End::Damaged(position, damage)) => {
-                if let Damage::Engine(_) = damage {
+            Ok(ReadEnd::Queue) => self.drained = true,
+            Ok(ReadEnd::Limit) => {}
+            Ok(ReadEnd::Damaged(position, damage)) => {
+                if let ReadFailure::Engine(_) = damage {
                     self.shared.suspect();
                 }
                 // Return the preceding messages first; the next read reports the damaged one.
@@ -142,55 +146,55 @@ impl Reader {
 
     /// Restarts at the beginning of the queue, so that messages not yet removed are returned again.
     pub fn rewind(&mut self) {
-        self.given_below = Default::default();
+        self.read_below = Default::default();
         self.drained = false;
     }
 
     /// Skips the damaged message at `position`, as reported by [`Reader::next`]. It stays in the store and is reported
     /// again after [`Reader::rewind`].
     pub fn skip(&mut self, position: Position) {
-        if let Some(below) = self.given_below.get_mut(usize::from(position.inverse_priority)) {
+        if let Some(below) = self.read_below.get_mut(usize::from(position.inverse_priority)) {
             *below = (*below).max(position.arrival.saturating_add(1));
         }
     }
 }
 
 /// Why reading ended.
-enum End {
+enum ReadEnd {
     Queue,
     Limit,
-    Damaged(Position, Damage),
+    Damaged(Position, ReadFailure),
 }
 
 /// Why a message can't be read.
-pub(super) enum Damage {
+pub(super) enum ReadFailure {
     /// The message's row or one of its slices is invalid.
     Row(&'static str),
     /// The database failed while reading a slice.
-    Engine(Fault),
+    Engine(DatabaseFailure),
 }
 
-impl<E: Into<redb::Error>> From<E> for Damage {
+impl<E: Into<redb::Error>> From<E> for ReadFailure {
     fn from(error: E) -> Self {
-        Self::Engine(Fault::from(error))
+        Self::Engine(DatabaseFailure::from(error))
     }
 }
 
 /// State of a single read from a queue.
-struct Reading {
+struct ReadState {
     /// Copy of the in-memory messages, so that the head is not locked while the disk is read.
     head: VecDeque<StoredMessage>,
     repeated_below: u64,
-    given_below: [u64; schema::LOWEST as usize + 1],
+    read_below: [u64; schema::LOWEST as usize + 1],
     last: u64,
     messages: Vec<StoredMessage>,
     limit: usize,
     bytes: usize,
 }
 
-impl Reading {
-    /// Fails if the store is not open. After a [`Fault`], the messages read so far are valid.
-    fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<End, Fault>, StoreError> {
+impl ReadState {
+    /// Fails if the store is not open. After a [`DatabaseFailure`], the messages read so far are valid.
+    fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<ReadEnd, DatabaseFailure>, StoreError> {
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
         let mut head = queue.head();
@@ -199,13 +203,13 @@ impl Reading {
             return Ok(Ok(self.read_head(None)));
         }
         // Under the lock, so that a message that moves to the disk is in the copy or in the transaction.
-        let transaction = guarded(|| Ok(engine.get()?.begin_read()?));
+        let transaction = catch_engine_panic(|| Ok(engine.get()?.begin_read()?));
         drop(head);
-        Ok(transaction.and_then(|transaction| guarded(move || self.read_rows(&transaction, queue.id))))
+        Ok(transaction.and_then(|transaction| catch_engine_panic(move || self.read_rows(&transaction, queue.id))))
     }
 
     /// Reads from memory only. Returns `None` if the queue has messages on disk or the store is not open.
-    fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<End> {
+    fn read_without_disk(&mut self, shared: &Shared, queue: &Queue) -> Option<ReadEnd> {
         let engine = shared.engine.try_read().ok()?;
         let mut head = queue.head();
         (engine.is_some() && queue.rows() == 0).then(|| {
@@ -215,7 +219,7 @@ impl Reading {
     }
 
     /// Copies one message more than the limit, to distinguish a full batch from the end of the queue.
-    fn copy_head(&mut self, head: &mut Head) {
+    fn copy_head(&mut self, head: &mut MemoryHead) {
         head.mark_read();
         let last = self.last;
         let unread = (0..=schema::LOWEST).flat_map(|inverse_priority| {
@@ -226,14 +230,14 @@ impl Reading {
         self.messages.reserve(self.head.len());
     }
 
-    fn read_rows(&mut self, transaction: &ReadTransaction, queue: QueueId) -> Result<End, Fault> {
+    fn read_rows(&mut self, transaction: &ReadTransaction, queue: QueueId) -> Result<ReadEnd, DatabaseFailure> {
         let table = transaction.open_table(schema::MESSAGES)?;
         let mut from = self.next_of(0);
         let last = schema::message_key(queue, Position { inverse_priority: u8::MAX, arrival: u64::MAX });
         'seek: loop {
             for entry in table.range::<&MessageKey>(&schema::message_key(queue, from)..=&last)? {
                 if self.is_full() {
-                    return Ok(End::Limit);
+                    return Ok(ReadEnd::Limit);
                 }
                 let (key, value) = entry?;
                 let position = schema::position_of(key.value());
@@ -242,7 +246,7 @@ impl Reading {
                     // Seek past the messages of this priority that were returned but not yet removed. In an intact file
                     // this happens once per priority.
                     if next <= from {
-                        return Err(Fault::damage("messages are out of order"));
+                        return Err(DatabaseFailure::damage("messages are out of order"));
                     }
                     from = next;
                     continue 'seek;
@@ -254,11 +258,11 @@ impl Reading {
                 }
                 self.read_head(Some(position));
                 if self.is_full() {
-                    return Ok(End::Limit);
+                    return Ok(ReadEnd::Limit);
                 }
                 match read_message(transaction, self.repeated_below, key.value(), value.value()) {
                     Ok(message) => self.give(message),
-                    Err(damage) => return Ok(End::Damaged(position, damage)),
+                    Err(damage) => return Ok(ReadEnd::Damaged(position, damage)),
                 }
             }
             return Ok(self.read_head(None));
@@ -266,21 +270,21 @@ impl Reading {
     }
 
     /// Adds the in-memory messages that precede position `row` to the result, or all of them if `row` is `None`.
-    fn read_head(&mut self, row: Option<Position>) -> End {
+    fn read_head(&mut self, row: Option<Position>) -> ReadEnd {
         while let Some(message) = self.head.pop_front_if(|message| row.is_none_or(|row| message.position < row)) {
             if self.is_full() {
-                return End::Limit;
+                return ReadEnd::Limit;
             }
             // Skip a message that was just written and has already been read from disk.
             if message.position >= self.next_of(message.position.inverse_priority) {
                 self.give(message);
             }
         }
-        End::Queue
+        ReadEnd::Queue
     }
 
     fn give(&mut self, message: StoredMessage) {
-        if let Some(below) = self.given_below.get_mut(usize::from(message.position.inverse_priority)) {
+        if let Some(below) = self.read_below.get_mut(usize::from(message.position.inverse_priority)) {
             *below = message.position.arrival.saturating_add(1);
         }
         self.bytes = self.bytes.saturating_sub(message.frame.len());
@@ -293,7 +297,7 @@ impl Reading {
 
     /// Returns the first unread position of a priority.
     fn next_of(&self, inverse_priority: u8) -> Position {
-        let arrival = self.given_below.get(usize::from(inverse_priority)).copied().unwrap_or(0);
+        let arrival = self.read_below.get(usize::from(inverse_priority)).copied().unwrap_or(0);
         Position { inverse_priority, arrival }
     }
 }
@@ -303,7 +307,7 @@ fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
     let in_head = shared.queues.by_id_or_empty(queue).head().span().map_or(0, |(_, newest)| newest);
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let newest = guarded(|| {
+    let newest = catch_engine_panic(|| {
         let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
         let mut newest = in_head;
         for inverse_priority in 0..=schema::LOWEST {
@@ -326,8 +330,8 @@ pub(super) fn read_message(
     repeated_below: u64,
     key: &MessageKey,
     value: &[u8],
-) -> Result<StoredMessage, Damage> {
-    let row = Row::decode(key, value).map_err(Damage::Row)?;
+) -> Result<StoredMessage, ReadFailure> {
+    let row = Row::decode(key, value).map_err(ReadFailure::Row)?;
     let position = schema::position_of(key);
     let frame = if row.head.slices == 0 {
         Bytes::copy_from_slice(row.inline)
@@ -336,17 +340,17 @@ pub(super) fn read_message(
         let mut frame = BytesMut::with_capacity(row.head.length as usize);
         for number in 0..row.head.slices {
             let slice = slices.get(&schema::slice_key(row.head.body, number))?;
-            let slice = slice.ok_or(Damage::Row("a slice of the frame is missing"))?;
+            let slice = slice.ok_or(ReadFailure::Row("a slice of the frame is missing"))?;
             frame.extend_from_slice(slice.value());
         }
         frame.extend_from_slice(row.inline);
         frame.freeze()
     };
     if frame.len() != row.head.length as usize {
-        return Err(Damage::Row("the frame length does not match the row header"));
+        return Err(ReadFailure::Row("the frame length does not match the row header"));
     }
     if crc32fast::hash(&frame) != row.head.checksum {
-        return Err(Damage::Row("the checksum of the frame is wrong"));
+        return Err(ReadFailure::Row("the checksum of the frame is wrong"));
     }
     Ok(StoredMessage {
         position,
@@ -354,7 +358,7 @@ pub(super) fn read_message(
         received_at: row.head.received_at,
         may_be_repeated: row.head.may_be_repeated || position.arrival < repeated_below,
         marks: row.head.marks,
-        reason: row.reason().map_err(Damage::Row)?,
+        reason: row.reason().map_err(ReadFailure::Row)?,
     })
 }
 
@@ -370,7 +374,7 @@ pub(super) fn message(
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
     let key = schema::message_key(queue, position);
-    let read = guarded(|| {
+    let read = catch_engine_panic(|| {
         let transaction = engine.get()?.begin_read()?;
         let table = transaction.open_table(schema::MESSAGES)?;
         let Some(value) = table.get(&key)? else { return Ok(None) };
@@ -394,7 +398,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
     let end = |inverse_priority, arrival| schema::message_key(queue, Position { inverse_priority, arrival });
-    let head = guarded(|| {
+    let head = catch_engine_panic(|| {
         let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
         let Some(entry) = table.range::<&MessageKey>(&end(0, 0)..=&end(u8::MAX, u64::MAX))?.next() else {
             return Ok(None);
@@ -408,7 +412,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
         Ok(Some((row, Ok(received_at)))) => {
             Ok(Some(without_row.filter(|(at, _)| *at < row).map_or(received_at, |(_, first)| first)))
         }
-        Ok(Some((position, Err(why)))) => Err(shared.unreadable(position, Damage::Row(why))),
+        Ok(Some((position, Err(why)))) => Err(shared.unreadable(position, ReadFailure::Row(why))),
         Err(fault) => {
             shared.suspect();
             Err(shared.failed(&fault))
@@ -420,7 +424,7 @@ pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, Sto
 pub(super) fn sequences(shared: &Shared) -> Result<Vec<(SequenceKey, SequenceState)>, StoreError> {
     let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
     let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let rows = guarded(|| {
+    let rows = catch_engine_panic(|| {
         let table = engine.get()?.begin_read()?.open_table(schema::SEQUENCES)?;
         let mut rows = Vec::new();
         for entry in table.iter()? {

@@ -5,8 +5,8 @@ use std::sync::mpsc;
 
 use redb::{ReadableDatabase as _, ReadableTable as _};
 
-use super::fault::{Fault, guarded};
-use super::line::{Done, Request};
+use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::request_queue::{Done, Request};
 use super::schema::{QUEUES, QueueRow};
 use super::{QueueId, Store, StoreError, answer};
 
@@ -15,13 +15,13 @@ use super::{QueueId, Store, StoreError, answer};
 /// # Errors
 /// Fails if the file is in use, unreadable, or was not closed cleanly.
 pub fn queues_in(path: &Path) -> Result<Vec<(String, QueueId)>, StoreError> {
-    let read = guarded(|| {
+    let read = catch_engine_panic(|| {
         let database = redb::Builder::new().open_read_only(path)?;
         let reading = database.begin_read()?;
         let mut queues = Vec::new();
         for row in reading.open_table(QUEUES)?.iter()? {
             let (number, row) = row?;
-            let row = QueueRow::decode(row.value()).map_err(Fault::new)?;
+            let row = QueueRow::decode(row.value()).map_err(DatabaseFailure::new)?;
             queues.push((row.name, QueueId(number.value())));
         }
         Ok(queues)
@@ -52,7 +52,7 @@ impl Store {
 
     /// Like `queue`, but always asks the writer, so it is also correct for a queue that is being dropped.
     pub fn open_queue(&self, name: &str) -> Result<QueueId, StoreError> {
-        if self.writer.shared.line.on_the_writers_thread() {
+        if self.writer.shared.line.is_writer_thread() {
             return Err(StoreError::Disk(format!(
                 "internal error: cannot create the queue {name} from a callback on the writer thread"
             )));

@@ -66,7 +66,7 @@
 
 use redb::TableDefinition;
 
-use super::foreign::ForeignKey;
+use super::broker_history::BrokerMessageDigest;
 use super::{Position, QueueId, SetAside};
 
 /// The format this program writes, and the latest it reads.
@@ -90,7 +90,7 @@ pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("me
 pub(super) const QUEUES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("queues");
 pub(super) const MESSAGES: TableDefinition<'_, &MessageKey, &[u8]> = TableDefinition::new("messages");
 pub(super) const SLICES: TableDefinition<'_, &SliceKey, &[u8]> = TableDefinition::new("slices");
-pub(super) const FOREIGN: TableDefinition<'_, u64, &ForeignKey> = TableDefinition::new("foreign");
+pub(super) const FOREIGN: TableDefinition<'_, u64, &BrokerMessageDigest> = TableDefinition::new("foreign");
 pub(super) const HISTORY: TableDefinition<'_, &HistoryKey, &HistoryRow> = TableDefinition::new("history");
 pub(super) const LIVES: TableDefinition<'_, u64, u32> = TableDefinition::new("lives");
 pub(super) const SEQUENCES: TableDefinition<'_, &SequenceRowKey, &SequenceRow> = TableDefinition::new("sequences");
@@ -144,7 +144,7 @@ pub(super) fn slice_key(body: u64, number: u16) -> SliceKey {
 
 /// Fixed-size header of a message row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct RowHeader {
     pub(super) may_be_repeated: bool,
     pub(super) marks: u8,
     pub(super) slices: u16,
@@ -157,7 +157,7 @@ pub(super) struct Head {
 /// A decoded message row that borrows from the stored value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row<'a> {
-    pub(super) head: Head,
+    pub(super) head: RowHeader,
     /// The encoded [`SetAside`].
     reason: Option<&'a [u8]>,
     /// The part of the frame that is stored in the row rather than in slices.
@@ -173,7 +173,7 @@ impl<'a> Row<'a> {
             return Err("unknown row version");
         }
         let flags = rest.u8()?;
-        let head = Head {
+        let head = RowHeader {
             may_be_repeated: flags & FLAG_MAY_BE_REPEATED != 0,
             marks: flags >> MARKS_SHIFT,
             slices: rest.u16()?,
@@ -205,7 +205,13 @@ impl<'a> Row<'a> {
 }
 
 /// Appends a message's row to `out`.
-pub(super) fn encode_row(out: &mut Vec<u8>, key: &MessageKey, head: Head, reason: Option<&SetAside>, inline: &[u8]) {
+pub(super) fn encode_row(
+    out: &mut Vec<u8>,
+    key: &MessageKey,
+    head: RowHeader,
+    reason: Option<&SetAside>,
+    inline: &[u8],
+) {
     let start = out.len();
     let mut flags = (head.marks & 0xF) << MARKS_SHIFT;
     if reason.is_some() {
@@ -423,9 +429,9 @@ mod tests {
 
     use super::*;
 
-    fn sample() -> (MessageKey, Head, SetAside) {
+    fn sample() -> (MessageKey, RowHeader, SetAside) {
         let key = message_key(QueueId(7), Position { inverse_priority: 4, arrival: 0x0102_0304_0506_0708 });
-        let head = Head {
+        let head = RowHeader {
             may_be_repeated: true,
             marks: 0xA,
             slices: 0,

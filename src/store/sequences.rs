@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::mqqb::sequence::{IncomingSequence, Place, Turn};
+use crate::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use crate::mqqb::wire::{Guid, TxSequenceId};
 
 use super::Stream;
@@ -28,7 +28,7 @@ pub struct InSequence {
     /// The sequence that the message belongs to.
     pub key: SequenceKey,
     /// The message's position in the sequence.
-    pub place: Place,
+    pub place: SequencePosition,
     /// Address for the message's acknowledgments.
     pub from: ReturnAddress,
 }
@@ -84,7 +84,7 @@ impl Sequences {
     }
 
     /// Returns whether the message is next in order, and the state of its sequence before it.
-    pub(super) fn turn(&self, message: &InSequence, stream: Option<&Stream>) -> (Turn, IncomingSequence) {
+    pub(super) fn turn(&self, message: &InSequence, stream: Option<&Stream>) -> (OrderCheck, IncomingSequence) {
         let last = self.states.get(&message.key).map(|state| state.last).unwrap_or_default();
         let turn = last.turn(message.place);
         (stream.map_or(turn, |stream| stream.turn(message, turn, last)), last)
@@ -183,7 +183,7 @@ mod tests {
     fn message(source: u8, number: u32) -> InSequence {
         InSequence {
             key: SequenceKey { source: Guid::from_wire([source; 16]), destination: [9; 16] },
-            place: Place { id: TxSequenceId { timestamp: 5, ordinal: 6 }, number, previous: number - 1 },
+            place: SequencePosition { id: TxSequenceId { timestamp: 5, ordinal: 6 }, number, previous: number - 1 },
             from: ReturnAddress { ip: IpAddr::from([10, 1, 2, source]), direct: source.is_multiple_of(2) },
         }
     }
@@ -195,9 +195,9 @@ mod tests {
         for number in 1..=3 {
             for source in 1..=4 {
                 let message = message(source, number);
-                assert_eq!(sequences.turn(&message, None).0, Turn::Now);
+                assert_eq!(sequences.turn(&message, None).0, OrderCheck::Now);
                 sequences.advance(&message, u64::from(number) * 100);
-                assert_eq!(sequences.turn(&message, None).0, Turn::Past);
+                assert_eq!(sequences.turn(&message, None).0, OrderCheck::Past);
             }
             table.extend(sequences.changed().filter_map(|(key, row)| Some((key, row?))));
             sequences.saved();
@@ -225,7 +225,7 @@ mod tests {
         }
         assert_eq!(sequences.rows(), MOST);
         assert_eq!(sequences.turn(&of(0), None).1, IncomingSequence::default());
-        assert_eq!(sequences.turn(&of(1), None).0, Turn::Past);
+        assert_eq!(sequences.turn(&of(1), None).0, OrderCheck::Past);
         assert_eq!(sequences.changed().filter(|(_, row)| row.is_none()).count(), 1);
     }
 }

@@ -16,7 +16,7 @@ use redb::{BackendError, StorageBackend};
 
 /// The file that holds disk space in reserve (`store.spare`).
 #[derive(Debug)]
-pub(super) struct Spare {
+pub(super) struct SpareSpace {
     path: PathBuf,
     /// Bytes currently preallocated.
     held: AtomicU64,
@@ -29,9 +29,9 @@ pub(super) struct Spare {
 }
 
 /// Minimum bytes released at once. On a file system with blocks larger than a page, releasing one page frees nothing.
-const LEAST_GIVEN: u64 = 64 << 10;
+const MIN_RELEASED: u64 = 64 << 10;
 
-impl Spare {
+impl SpareSpace {
     /// Returns the reserve backed by the file `path`, counting the space that it already holds.
     pub(super) fn in_file(path: PathBuf) -> Self {
         /// Unit of `st_blocks`, in bytes.
@@ -82,9 +82,9 @@ impl Spare {
     }
 
     /// Allows writes to use the space until the returned guard is dropped.
-    pub(super) fn lend(&self) -> Lent<'_> {
+    pub(super) fn lend(&self) -> SpareSpaceGuard<'_> {
         self.borrowers.fetch_add(1, Ordering::Relaxed);
-        Lent(self)
+        SpareSpaceGuard(self)
     }
 
     /// Releases at least `bytes` to the volume, if a guard is active. Returns false if nothing was released.
@@ -97,7 +97,7 @@ impl Spare {
         if held == 0 {
             return false;
         }
-        let left = held.saturating_sub(bytes.max(LEAST_GIVEN));
+        let left = held.saturating_sub(bytes.max(MIN_RELEASED));
         let given = OpenOptions::new().write(true).open(&self.path).and_then(|file| file.set_len(left));
         // If the file cannot be truncated, treat the reserve as empty.
         self.held.store(if given.is_ok() { left } else { 0 }, Ordering::Relaxed);
@@ -125,9 +125,9 @@ fn write_zeros(file: &mut File, mut length: u64) -> io::Result<()> {
     file.sync_data()
 }
 
-pub(super) struct Lent<'a>(&'a Spare);
+pub(super) struct SpareSpaceGuard<'a>(&'a SpareSpace);
 
-impl Drop for Lent<'_> {
+impl Drop for SpareSpaceGuard<'_> {
     fn drop(&mut self) {
         self.0.borrowers.fetch_sub(1, Ordering::Relaxed);
     }
@@ -135,18 +135,18 @@ impl Drop for Lent<'_> {
 
 /// redb backend that retries a write on a full volume after releasing spare space.
 #[derive(Debug)]
-pub(super) struct WithSpare<Backend> {
+pub(super) struct SpareSpaceBackend<Backend> {
     file: Backend,
-    spare: Arc<Spare>,
+    spare: Arc<SpareSpace>,
 }
 
-impl<Backend> WithSpare<Backend> {
-    pub(super) const fn new(file: Backend, spare: Arc<Spare>) -> Self {
+impl<Backend> SpareSpaceBackend<Backend> {
+    pub(super) const fn new(file: Backend, spare: Arc<SpareSpace>) -> Self {
         Self { file, spare }
     }
 }
 
-impl<Backend: StorageBackend> StorageBackend for WithSpare<Backend> {
+impl<Backend: StorageBackend> StorageBackend for SpareSpaceBackend<Backend> {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
@@ -254,16 +254,16 @@ mod tests {
     const SPARE: u64 = 256 << 10;
 
     /// Returns a backend whose volume has 4096 bytes free.
-    fn nearly_full() -> (tempfile::TempDir, WithSpare<Volume>) {
+    fn nearly_full() -> (tempfile::TempDir, SpareSpaceBackend<Volume>) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.spare");
-        let spare = Arc::new(Spare::in_file(path.clone()));
+        let spare = Arc::new(SpareSpace::in_file(path.clone()));
         assert_eq!(spare.held(), 0);
         spare.fill(SPARE).unwrap();
         let volume =
             Volume { memory: InMemoryBackend::new(), spare: path, size: SPARE + 4096, written: AtomicU64::new(0) };
         volume.set_len(1 << 20).unwrap();
-        (folder, WithSpare::new(volume, spare))
+        (folder, SpareSpaceBackend::new(volume, spare))
     }
 
     fn is_refused(written: &io::Result<()>) -> bool {
@@ -301,19 +301,19 @@ mod tests {
     fn it_is_found_again_and_filled_up_again() {
         let (folder, file) = nearly_full();
         let path = folder.path().join("store.spare");
-        assert_eq!(Spare::in_file(path.clone()).held(), SPARE);
+        assert_eq!(SpareSpace::in_file(path.clone()).held(), SPARE);
         let lent = file.spare.lend();
         assert!(!file.spare.is_short());
         assert!(file.spare.give(1) && file.spare.is_short());
         drop(lent);
-        assert_eq!(Spare::in_file(path.clone()).held(), SPARE - LEAST_GIVEN);
-        let again = Spare::in_file(path.clone());
+        assert_eq!(SpareSpace::in_file(path.clone()).held(), SPARE - MIN_RELEASED);
+        let again = SpareSpace::in_file(path.clone());
         again.fill(SPARE).unwrap();
         again.fill(1).unwrap();
-        assert_eq!((again.held(), Spare::in_file(path.clone()).held()), (SPARE, SPARE));
+        assert_eq!((again.held(), SpareSpace::in_file(path.clone()).held()), (SPARE, SPARE));
         // A sparse file holds no space.
         File::create(&path).unwrap().set_len(SPARE).unwrap();
-        assert_eq!(Spare::in_file(path).held(), 0);
+        assert_eq!(SpareSpace::in_file(path).held(), 0);
     }
 
     /// The spare file was deleted externally.

@@ -7,23 +7,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use lru::LruCache;
 
 use super::{InSequence, SequenceKey};
-use crate::mqqb::sequence::{IncomingSequence, Turn};
+use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 
 /// The messages of one session. Once one fails to be stored, all later ones fail too, so that the sender retransmits
 /// them in order.
 #[derive(Clone, Debug, Default)]
-pub struct Stream(Arc<Shared>);
+pub struct Stream(Arc<StreamState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct StreamState {
     broken: AtomicBool,
     ended: AtomicBool,
-    course: Mutex<Option<Course>>,
+    course: Mutex<Option<SequenceProgress>>,
 }
 
 /// Progress of the transactional sequences seen in this stream, including refused messages.
 #[derive(Debug)]
-struct Course {
+struct SequenceProgress {
     last: LruCache<SequenceKey, IncomingSequence>,
     /// Sequences that started in this stream after a gap. Kept until `began_late` reports them.
     late: Vec<(SequenceKey, IncomingSequence, IncomingSequence)>,
@@ -86,27 +86,28 @@ impl Stream {
     ///
     /// A sender has nothing older than its first message in a session, so that message is accepted whatever predecessor
     /// it names. A message refused in this stream counts as seen even if it did not advance the stored sequence.
-    pub(super) fn turn(&self, message: &InSequence, turn: Turn, last: IncomingSequence) -> Turn {
+    pub(super) fn turn(&self, message: &InSequence, turn: OrderCheck, last: IncomingSequence) -> OrderCheck {
         let InSequence { key, place, .. } = message;
         let mut course = self.course();
-        let course = course.get_or_insert_with(|| Course { last: LruCache::new(SEQUENCES), late: Vec::new() });
+        let course =
+            course.get_or_insert_with(|| SequenceProgress { last: LruCache::new(SEQUENCES), late: Vec::new() });
         let before = course.last.get(key).copied().filter(|before| before.id == place.id);
         let turn = match (turn, before) {
-            (Turn::NotYet, None) if place.number > 0 => {
+            (OrderCheck::NotYet, None) if place.number > 0 => {
                 course.late.truncate(MOST_LATE - 1);
                 course.late.push((*key, IncomingSequence::after(*place), last));
-                Turn::Now
+                OrderCheck::Now
             }
-            (Turn::NotYet, Some(before)) => before.turn(*place),
+            (OrderCheck::NotYet, Some(before)) => before.turn(*place),
             (turn, _) => turn,
         };
-        if matches!(turn, Turn::Now | Turn::Past) {
+        if matches!(turn, OrderCheck::Now | OrderCheck::Past) {
             course.last.put(*key, IncomingSequence::after(*place));
         }
         turn
     }
 
-    fn course(&self) -> MutexGuard<'_, Option<Course>> {
+    fn course(&self) -> MutexGuard<'_, Option<SequenceProgress>> {
         self.0.course.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

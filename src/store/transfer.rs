@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use super::line::Request;
+use super::request_queue::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, StoredMessage, answer, reader};
 
 /// Why a message is in a dead-letter queue or a sub-queue.
@@ -20,7 +20,7 @@ pub struct SetAside {
 
 /// Acknowledgments and dead letter to store in place of a refused message.
 #[derive(Clone, Debug, Default)]
-pub struct Instead {
+pub struct OverflowAction {
     /// Acknowledgments for the sender.
     pub answers: Vec<NewMessage>,
     /// The message as a dead letter, with the reason. Dropped if the dead-letter queue is full.
@@ -77,7 +77,7 @@ pub enum IfFull {
 
 /// A queue that retains removed messages, such as a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keep {
+pub struct RetentionQueue {
     /// The queue that receives the messages.
     pub queue: QueueId,
     /// Its quota in bytes. Messages that do not fit are discarded.
@@ -133,7 +133,7 @@ impl Store {
     /// increase.
     pub fn begin_life(&self, now: u32) -> impl Future<Output = Result<Vec<(u64, u32)>, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::BeginLife { now, done });
+        self.writer.shared.push(Request::BeginEpoch { now, done });
         outcome
     }
 
@@ -218,7 +218,7 @@ impl Store {
         queue: QueueId,
         positions: Vec<Position>,
         companions: Vec<NewMessage>,
-        keep: Option<Keep>,
+        keep: Option<RetentionQueue>,
     ) -> impl Future<Output = Result<u64, StoreError>> + Send + use<> {
         let (done, outcome) = answer();
         let shared = &self.writer.shared;

@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use super::Store;
-use super::database::Place;
+use super::database::StoreLocation;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Watermark {
@@ -27,7 +27,7 @@ pub(crate) struct Watermark {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Contents {
+struct WatermarkFile {
     watermark: Watermark,
     restored_below: u64,
     /// Identity of the file that this was written to; see [`birth`].
@@ -46,8 +46,8 @@ pub(super) struct Provenance {
 
 impl Provenance {
     /// Compares the watermark file with the store's latest epoch timestamp (`life`) and `next_arrival`.
-    pub(super) fn of(place: &Place, life: u32, next_arrival: u64) -> Self {
-        let Place::File { path, .. } = place else { return Self::default() };
+    pub(super) fn of(place: &StoreLocation, life: u32, next_arrival: u64) -> Self {
+        let StoreLocation::File { path, .. } = place else { return Self::default() };
         // Without a watermark, a store from an older version is indistinguishable from a restored copy.
         let Some((contents, is_original)) = read(&path_beside(path)) else {
             return Self { restored_below: next_arrival, ..Self::default() };
@@ -76,9 +76,9 @@ impl Store {
 
     /// Replaces the watermark file. Blocks on disk I/O.
     pub(crate) fn write_watermark(&self, watermark: Watermark) -> io::Result<()> {
-        let Place::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
+        let StoreLocation::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
         let restored_below = self.restored_below();
-        write(&path_beside(path), |file| Contents { watermark, restored_below, birth: Some(birth(file)) })
+        write(&path_beside(path), |file| WatermarkFile { watermark, restored_below, birth: Some(birth(file)) })
     }
 }
 
@@ -90,21 +90,21 @@ pub(crate) fn path_beside(store: &Path) -> PathBuf {
 /// Makes the next start treat the store in the file `store` as restored.
 pub(super) fn mark_as_restored(store: &Path) -> io::Result<()> {
     let path = path_beside(store);
-    read(&path).map_or(Ok(()), |(contents, _)| write(&path, |_| Contents { birth: None, ..contents }))
+    read(&path).map_or(Ok(()), |(contents, _)| write(&path, |_| WatermarkFile { birth: None, ..contents }))
 }
 
 /// Reads the watermark, and returns whether the file is the original rather than a copy. A damaged file counts as
 /// absent.
-fn read(path: &Path) -> Option<(Contents, bool)> {
+fn read(path: &Path) -> Option<(WatermarkFile, bool)> {
     let metadata = fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 4096)?;
     let text = fs::read_to_string(path).ok()?;
     let (json, checksum) = text.trim_end().split_once('\n')?;
     let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()));
-    let contents: Contents = serde_json::from_str(json).ok().filter(|_| is_intact)?;
+    let contents: WatermarkFile = serde_json::from_str(json).ok().filter(|_| is_intact)?;
     Some((contents, contents.birth == Some(birth(&metadata))))
 }
 
-fn write(path: &Path, contents: impl FnOnce(&Metadata) -> Contents) -> io::Result<()> {
+fn write(path: &Path, contents: impl FnOnce(&Metadata) -> WatermarkFile) -> io::Result<()> {
     let unfinished = path.with_extension("watermark.new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     let metadata = file.metadata()?;

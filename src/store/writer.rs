@@ -16,17 +16,17 @@ use std::time::Duration;
 
 use redb::{Durability, ReadTransaction, ReadableDatabase, ReadableTable, TableError, TableHandle, WriteTransaction};
 
-use super::batch::{self, Books, Lives, Ordinals, Outcome};
-use super::database::{Engine, Place};
-use super::depth::Ledger;
-use super::fault::{Fault, guarded};
-use super::foreign::ForeignHistory;
-use super::history::History;
-use super::late::parked::Parked;
-use super::late::pending::Pending;
-use super::late::reservations::{self, Reservations};
-use super::line::{Closing, Request, Work};
+use super::batch::{self, Epochs, OrdinalCounter, RequestOutcome, WriterState};
+use super::broker_history::BrokerHistory;
+use super::database::{Engine, StoreLocation};
+use super::deferred::parked::ParkedRequests;
+use super::deferred::pending::PendingMessages;
+use super::deferred::reservations::{self, IdReservations};
+use super::depth::QueueLedger;
+use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::history::DuplicateHistory;
 use super::queue_names::QueueNames;
+use super::request_queue::{CloseRequest, Request, WriterWork};
 use super::schema::{self, QueueRow};
 use super::sequences::Sequences;
 use super::watermark::Provenance;
@@ -41,7 +41,7 @@ const LONGEST_BACK_OFF: u32 = 128;
 const SCRATCH_BYTES: usize = 1 << 20;
 
 /// Preallocates the disk space for removals, and logs a failure.
-pub(super) fn fill_spare(place: &Place) {
+pub(super) fn fill_spare(place: &StoreLocation) {
     if let Err(error) = place.fill_spare() {
         tracing::warn!(
             event = "store_spare_not_filled", reason = %error,
@@ -54,17 +54,21 @@ pub(super) fn fill_spare(place: &Place) {
 /// Creates missing tables, loads the writer state, and records on disk that the store is open.
 pub(super) fn prepare(
     engine: &Engine,
-    place: &Place,
+    place: &StoreLocation,
     options: &StoreOptions,
-) -> Result<(Books, Provenance), StoreError> {
-    guarded(|| prepare_or_refuse(engine, place, options)).map_err(|fault| place.failed(&fault.why))
+) -> Result<(WriterState, Provenance), StoreError> {
+    catch_engine_panic(|| prepare_or_refuse(engine, place, options)).map_err(|fault| place.failed(&fault.why))
 }
 
-fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> Result<(Books, Provenance), Fault> {
+fn prepare_or_refuse(
+    engine: &Engine,
+    place: &StoreLocation,
+    options: &StoreOptions,
+) -> Result<(WriterState, Provenance), DatabaseFailure> {
     let transaction = begin(engine)?;
     let is_ours = transaction.list_tables()?.any(|table| table.name() == schema::META.name());
     if !is_ours && transaction.list_tables()?.next().is_some() {
-        return Err(Fault::new("the file is a database of another program"));
+        return Err(DatabaseFailure::new("the file is a database of another program"));
     }
     let ledger;
     let repeated_below;
@@ -75,7 +79,7 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
         let mut meta = transaction.open_table(schema::META)?;
         let number = |value: Option<redb::AccessGuard<'_, u64>>| value.map(|value| value.value());
         let version = number(meta.get(schema::META_VERSION)?);
-        version.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
+        version.map_or(Ok(()), schema::check_format).map_err(DatabaseFailure::new)?;
         ledger = read_ledger(&transaction.open_table(schema::QUEUES)?)?;
         if let Some(from) = version.filter(|version| *version < schema::VERSION) {
             tracing::warn!(
@@ -83,7 +87,7 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
                 "converting the store to the format of this version; older versions can't open it afterwards"
             );
         }
-        lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
+        lives = read_epochs(&transaction.open_table(schema::LIVES)?)?;
         let life = lives.begun.last_key_value().map_or(0, |(_, stamp)| *stamp);
         provenance = Provenance::of(place, life, ledger.next_arrival());
         let is_new = version.is_none();
@@ -107,7 +111,7 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
     let notes = redb::ReadableTableMetadata::len(&transaction.open_table(schema::NOTES)?)?;
     transaction.commit()?;
     let quota = options.quota;
-    let books = Books {
+    let writer_state = WriterState {
         ledger,
         history,
         foreign,
@@ -119,14 +123,14 @@ fn prepare_or_refuse(engine: &Engine, place: &Place, options: &StoreOptions) -> 
         ordinals,
         lives,
         reservations,
-        pending: Pending::default(),
-        parked: Parked::default(),
+        pending: PendingMessages::default(),
+        parked: ParkedRequests::default(),
         is_stale: false,
     };
-    Ok((books, provenance))
+    Ok((writer_state, provenance))
 }
 
-pub(super) fn begin(engine: &Engine) -> Result<WriteTransaction, Fault> {
+pub(super) fn begin(engine: &Engine) -> Result<WriteTransaction, DatabaseFailure> {
     let mut transaction = engine.get()?.begin_write()?;
     transaction.set_durability(Durability::Immediate)?;
     // Quick repair makes opening after a crash take milliseconds at any size, and makes commits two-phase: if the first
@@ -135,13 +139,13 @@ pub(super) fn begin(engine: &Engine) -> Result<WriteTransaction, Fault> {
     Ok(transaction)
 }
 
-fn read_ordinals(meta: &impl ReadableTable<&'static str, u64>) -> Result<Ordinals, Fault> {
+fn read_ordinals(meta: &impl ReadableTable<&'static str, u64>) -> Result<OrdinalCounter, DatabaseFailure> {
     let next = meta.get(schema::META_NEXT_ORDINAL)?.map_or(1, |next| next.value());
-    Ok(Ordinals { next: u32::try_from(next).unwrap_or(1), changed: false })
+    Ok(OrdinalCounter { next: u32::try_from(next).unwrap_or(1), changed: false })
 }
 
-fn read_lives(table: &impl ReadableTable<u64, u32>) -> Result<Lives, Fault> {
-    let mut lives = Lives::default();
+fn read_epochs(table: &impl ReadableTable<u64, u32>) -> Result<Epochs, DatabaseFailure> {
+    let mut lives = Epochs::default();
     for entry in table.iter()? {
         let (first, begun) = entry?;
         lives.begun.insert(first.value(), begun.value());
@@ -149,22 +153,23 @@ fn read_lives(table: &impl ReadableTable<u64, u32>) -> Result<Lives, Fault> {
     Ok(lives)
 }
 
-fn read_ledger(queues: &impl ReadableTable<u32, &'static [u8]>) -> Result<Ledger, Fault> {
+fn read_ledger(queues: &impl ReadableTable<u32, &'static [u8]>) -> Result<QueueLedger, DatabaseFailure> {
     let mut rows = Vec::new();
     for entry in queues.iter()? {
         let (queue, row) = entry?;
-        let row = QueueRow::decode(row.value())
-            .map_err(|why| Fault::damage(&format!("the row of queue {} can't be read: {why}", queue.value())))?;
+        let row = QueueRow::decode(row.value()).map_err(|why| {
+            DatabaseFailure::damage(&format!("the row of queue {} can't be read: {why}", queue.value()))
+        })?;
         rows.push((queue.value(), row));
     }
-    Ok(Ledger::from_rows(rows))
+    Ok(QueueLedger::from_rows(rows))
 }
 
 fn read_history(
     table: &impl ReadableTable<&'static schema::HistoryKey, &'static schema::HistoryRow>,
     options: &StoreOptions,
-) -> Result<History, Fault> {
-    let mut history = History::new(options.history_lifetime.as_secs(), options.history_rows);
+) -> Result<DuplicateHistory, DatabaseFailure> {
+    let mut history = DuplicateHistory::new(options.history_lifetime.as_secs(), options.history_rows);
     for entry in table.iter()? {
         let (key, row) = entry?;
         history.load(key.value(), row.value());
@@ -172,8 +177,10 @@ fn read_history(
     Ok(history)
 }
 
-fn read_foreign(table: &impl ReadableTable<u64, &'static super::foreign::ForeignKey>) -> Result<ForeignHistory, Fault> {
-    let mut history = ForeignHistory::default();
+fn read_foreign(
+    table: &impl ReadableTable<u64, &'static super::broker_history::BrokerMessageDigest>,
+) -> Result<BrokerHistory, DatabaseFailure> {
+    let mut history = BrokerHistory::default();
     for entry in table.iter()? {
         let (number, key) = entry?;
         history.load(number.value(), *key.value());
@@ -183,7 +190,7 @@ fn read_foreign(table: &impl ReadableTable<u64, &'static super::foreign::Foreign
 
 fn read_sequences(
     table: &impl ReadableTable<&'static schema::SequenceRowKey, &'static schema::SequenceRow>,
-) -> Result<Sequences, Fault> {
+) -> Result<Sequences, DatabaseFailure> {
     let mut sequences = Sequences::default();
     for entry in table.iter()? {
         let (key, row) = entry?;
@@ -192,33 +199,37 @@ fn read_sequences(
     Ok(sequences)
 }
 
-fn read_reservations(notes: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Reservations, Fault> {
-    let mut reservations = Reservations::default();
+fn read_reservations(
+    notes: &impl ReadableTable<&'static [u8], &'static [u8]>,
+) -> Result<IdReservations, DatabaseFailure> {
+    let mut reservations = IdReservations::default();
     for entry in notes.range::<&[u8]>(reservations::KEYS)? {
         let (key, value) = entry?;
-        reservations.load(key.value(), value.value()).ok_or_else(|| Fault::damage("a reservation can't be read"))?;
+        reservations
+            .load(key.value(), value.value())
+            .ok_or_else(|| DatabaseFailure::damage("a reservation can't be read"))?;
     }
     Ok(reservations)
 }
 
 /// Main loop of the writer thread. Runs until the store is closed and all submitted requests are done.
-pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>, names: QueueNames) {
+pub(super) fn serve(shared: &Shared, options: StoreOptions, writer_state: Box<WriterState>, names: QueueNames) {
     shared.line.serve_on_this_thread();
-    let shelf = || shared.books.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut writer = Writer { shared, options, books, names, scratch: Vec::new() };
+    let shelf = || shared.writer_state.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut writer = Writer { shared, options, writer_state, names, scratch: Vec::new() };
     let mut failures = 0;
     loop {
         shared.beat.turn();
-        if !writer.books.is_stale {
-            *shelf() = Some(writer.books);
+        if !writer.writer_state.is_stale {
+            *shelf() = Some(writer.writer_state);
             shared.line.wait();
             // Take the state back; other threads only use it in place, under the lock.
-            let Some(books) = shelf().take() else { return };
-            writer.books = books;
+            let Some(writer_state) = shelf().take() else { return };
+            writer.writer_state = writer_state;
         }
         match shared.line.take() {
-            Work::Batch(batch) => writer.turn(batch, &mut failures),
-            Work::Close(closing) => return writer.close(closing),
+            WriterWork::Batch(batch) => writer.turn(batch, &mut failures),
+            WriterWork::Close(closing) => return writer.close(closing),
         }
     }
 }
@@ -226,14 +237,14 @@ pub(super) fn serve(shared: &Shared, options: StoreOptions, books: Box<Books>, n
 struct Writer<'a> {
     shared: &'a Shared,
     options: StoreOptions,
-    books: Box<Books>,
+    writer_state: Box<WriterState>,
     names: QueueNames,
     scratch: Vec<u8>,
 }
 
 impl Writer<'_> {
     fn turn(&mut self, batch: Vec<Request>, failures: &mut u32) {
-        if (self.shared.suspect.swap(false, Ordering::AcqRel) || self.books.is_stale)
+        if (self.shared.suspect.swap(false, Ordering::AcqRel) || self.writer_state.is_stale)
             && let Err(error) = self.reopen()
         {
             self.shared.record.failed();
@@ -246,7 +257,7 @@ impl Writer<'_> {
             return;
         }
         let batch = self.refuse_without_file(batch);
-        let batch = self.sort_out(batch);
+        let batch = self.dispatch(batch);
         let batch = self.write_heads_for(batch);
         if batch.is_empty() {
             return;
@@ -255,7 +266,7 @@ impl Writer<'_> {
             Ok(outcomes) => {
                 *failures = 0;
                 for (request, outcome) in batch.into_iter().zip(outcomes) {
-                    undisturbed(|| request.settle(outcome));
+                    catch_panic(|| request.settle(outcome));
                 }
             }
             Err(error) => {
@@ -296,14 +307,14 @@ impl Writer<'_> {
         }
         let mut requests = requests.into_iter();
         let shared = self.shared;
-        let _lent = shared.place.lend_spare();
+        let _lent = shared.place.allow_spare_space();
         if self.reopen().is_ok() {
             while let Some(request) = requests.next() {
                 let Ok(outcomes) = self.write(std::slice::from_ref(&request)) else {
                     return Some(std::iter::once(request).chain(requests).collect());
                 };
                 if let Some(outcome) = outcomes.into_iter().next() {
-                    undisturbed(|| request.settle(outcome));
+                    catch_panic(|| request.settle(outcome));
                 }
             }
         }
@@ -311,23 +322,23 @@ impl Writer<'_> {
     }
 
     /// Applies a batch and commits it.
-    fn write(&mut self, batch: &[Request]) -> Result<Vec<Outcome>, StoreError> {
+    fn write(&mut self, batch: &[Request]) -> Result<Vec<RequestOutcome>, StoreError> {
         let shared = self.shared;
         let _at_disk = shared.beat.at_disk();
-        let transaction = if let Ok(transaction) = guarded(|| self.begin()) {
+        let transaction = if let Ok(transaction) = catch_engine_panic(|| self.begin()) {
             transaction
         } else {
             // A reader may have hit an I/O error. Nothing of this batch has been attempted yet, so reopen and retry.
             self.reopen()?;
-            guarded(|| self.begin()).map_err(|fault| self.failed(&fault))?
+            catch_engine_panic(|| self.begin()).map_err(|fault| self.failed(&fault))?
         };
-        if batch.iter().any(needs_room) {
-            self.look_at_volume();
+        if batch.iter().any(may_grow_file) {
+            self.refresh_free_space();
         }
-        self.books.is_stale = true;
-        let (books, scratch) = (&mut *self.books, &mut self.scratch);
-        let result = guarded(|| {
-            let (outcomes, changed) = batch::apply(&transaction, shared, books, scratch, batch)?;
+        self.writer_state.is_stale = true;
+        let (writer_state, scratch) = (&mut *self.writer_state, &mut self.scratch);
+        let result = catch_engine_panic(|| {
+            let (outcomes, changed) = batch::apply(&transaction, shared, writer_state, scratch, batch)?;
             if changed {
                 transaction.commit()?;
             } else {
@@ -338,17 +349,17 @@ impl Writer<'_> {
         scratch.clear();
         scratch.shrink_to(SCRATCH_BYTES);
         let (outcomes, changed) = result.map_err(|fault| self.failed(&fault))?;
-        self.books.is_stale = false;
+        self.writer_state.is_stale = false;
         if changed {
             self.shared.record.committed();
-            self.books.history.saved();
-            self.books.foreign.saved();
-            self.books.sequences.saved();
-            self.books.reservations.saved();
-            self.books.ordinals.changed = false;
-            self.books.lives.changed = false;
-            self.books.ledger.publish(&self.shared.queues);
-            self.names.update(&shared.place, &self.books.ledger);
+            self.writer_state.history.saved();
+            self.writer_state.foreign.saved();
+            self.writer_state.sequences.saved();
+            self.writer_state.reservations.saved();
+            self.writer_state.ordinals.changed = false;
+            self.writer_state.lives.changed = false;
+            self.writer_state.ledger.publish(&self.shared.queues);
+            self.names.update(&shared.place, &self.writer_state.ledger);
         }
         self.settle_heads(batch);
         if changed {
@@ -357,21 +368,21 @@ impl Writer<'_> {
         Ok(outcomes)
     }
 
-    fn look_at_volume(&mut self) {
+    fn refresh_free_space(&mut self) {
         let place = &self.shared.place;
-        self.books.volume =
-            place.volume().map(|volume| volume.with_free_pages(place.allocated(), &self.books.content()));
+        self.writer_state.volume =
+            place.volume().map(|volume| volume.with_free_pages(place.allocated(), &self.writer_state.content()));
     }
 
-    fn begin(&self) -> Result<WriteTransaction, Fault> {
+    fn begin(&self) -> Result<WriteTransaction, DatabaseFailure> {
         let engine = self.shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-        begin(engine.as_ref().ok_or_else(|| Fault::new("the database is not open"))?)
+        begin(engine.as_ref().ok_or_else(|| DatabaseFailure::new("the database is not open"))?)
     }
 
     /// Reopens the database after a failed batch. After consecutive failures it first backs off exponentially, failing
     /// new requests meanwhile.
     fn recover(&mut self, failures: &mut u32, mut error: StoreError) {
-        refuse(self.books.parked.take_all(), &error);
+        refuse(self.writer_state.parked.take_all(), &error);
         loop {
             tracing::error!(
                 event = "store_failed",
@@ -409,49 +420,49 @@ impl Writer<'_> {
     fn reopen(&mut self) -> Result<(), StoreError> {
         let shared = self.shared;
         let _at_disk = shared.beat.at_disk();
-        let _lent = shared.place.lend_spare();
+        let _lent = shared.place.allow_spare_space();
         self.shared.look_for_file()?;
-        self.books.is_stale = true;
+        self.writer_state.is_stale = true;
         drop(self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take());
         let engine = self.shared.place.reopen()?;
-        let books = &mut self.books;
-        let result = guarded(|| {
+        let writer_state = &mut self.writer_state;
+        let result = catch_engine_panic(|| {
             let transaction = engine.get()?.begin_read()?;
             check_version(&transaction)?;
             let mut ledger = read_ledger(&transaction.open_table(schema::QUEUES)?)?;
-            ledger.go_on_from(&books.ledger);
-            books.history = read_history(&transaction.open_table(schema::HISTORY)?, &self.options)?;
-            books.foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
-            books.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
+            ledger.carry_counters_from(&writer_state.ledger);
+            writer_state.history = read_history(&transaction.open_table(schema::HISTORY)?, &self.options)?;
+            writer_state.foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
+            writer_state.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
             // A failed commit's ordinals were never returned to a caller; committed ones must not be reused.
-            let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(books.ordinals.next);
-            books.lives = read_lives(&transaction.open_table(schema::LIVES)?)?;
+            let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(writer_state.ordinals.next);
+            writer_state.lives = read_epochs(&transaction.open_table(schema::LIVES)?)?;
             // Uncommitted history and sequence state is lost, as in a crash, so reload the reservations as in doubt.
-            books.reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
-            books.ordinals = Ordinals { next, changed: false };
-            books.ledger = ledger;
+            writer_state.reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
+            writer_state.ordinals = OrdinalCounter { next, changed: false };
+            writer_state.ledger = ledger;
             transaction.close()?;
             Ok(engine)
         });
         let engine = result.map_err(|fault| self.failed(&fault))?;
         // Publish the depths before readers get the database, so that both agree.
-        self.books.ledger.publish_all(&self.shared.queues);
+        self.writer_state.ledger.publish_all(&self.shared.queues);
         *self.shared.engine.write().unwrap_or_else(PoisonError::into_inner) = Some(engine);
         self.find_written().map_err(|fault| self.failed(&fault))?;
-        self.books.is_stale = false;
+        self.writer_state.is_stale = false;
         self.shared.queues.wake_all();
         tracing::info!(event = "store_reopened", place = %self.shared.place, "the store was reopened and is writable again");
         Ok(())
     }
 
-    fn close(&mut self, closing: Option<Closing>) {
+    fn close(&mut self, closing: Option<CloseRequest>) {
         let shared = self.shared;
         let _at_disk = shared.beat.at_disk();
         let clean = closing.as_ref().is_some_and(|closing| closing.clean);
-        let saved = if closing.is_some() && !self.books.is_stale { self.save() } else { Ok(()) };
-        refuse(self.books.parked.take_all(), &StoreError::Closed);
-        self.books.pending.give_up(shared).tell();
-        let marked = guarded(|| {
+        let saved = if closing.is_some() && !self.writer_state.is_stale { self.save() } else { Ok(()) };
+        refuse(self.writer_state.parked.take_all(), &StoreError::Closed);
+        self.writer_state.pending.give_up(shared).tell();
+        let marked = catch_engine_panic(|| {
             if clean {
                 let transaction = self.begin()?;
                 transaction.open_table(schema::META)?.insert(schema::META_CLEAN, 1)?;
@@ -460,12 +471,12 @@ impl Writer<'_> {
             Ok(())
         });
         let engine = self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take();
-        let closed = engine.ok_or_else(|| Fault::new("the database is not open")).and_then(Engine::close);
+        let closed = engine.ok_or_else(|| DatabaseFailure::new("the database is not open")).and_then(Engine::close);
         self.shared.closed.store(true, Ordering::Release);
         self.shared.queues.wake_all();
         if let Some(closing) = closing {
             let result = saved.and(marked.and(closed).map_err(|fault| self.failed(&fault)));
-            undisturbed(|| (closing.done)(result));
+            catch_panic(|| (closing.done)(result));
         }
     }
 
@@ -477,33 +488,33 @@ impl Writer<'_> {
             Ok(()) | Err(StoreError::VolumeFull { .. } | StoreError::Missing(_)) => {}
             Err(error) => return Err(error),
         }
-        self.books.release_blocks(shared, None);
-        if !self.books.changed() {
+        self.writer_state.release_blocks(shared, None);
+        if !self.writer_state.changed() {
             return Ok(());
         }
-        let _lent = shared.place.lend_spare();
+        let _lent = shared.place.allow_spare_space();
         self.write(&[]).map(drop)
     }
 
-    fn failed(&self, fault: &Fault) -> StoreError {
+    fn failed(&self, fault: &DatabaseFailure) -> StoreError {
         self.shared.failed(fault)
     }
 }
 
 /// Checks that the reopened file is still a store in the current format.
-fn check_version(transaction: &ReadTransaction) -> Result<(), Fault> {
+fn check_version(transaction: &ReadTransaction) -> Result<(), DatabaseFailure> {
     let meta = match transaction.open_table(schema::META) {
-        Err(TableError::TableDoesNotExist(_)) => return Err(Fault::new("the store file was replaced")),
+        Err(TableError::TableDoesNotExist(_)) => return Err(DatabaseFailure::new("the store file was replaced")),
         meta => meta?,
     };
     match meta.get(schema::META_VERSION)?.map(|version| version.value()) {
         Some(schema::VERSION) => Ok(()),
-        _ => Err(Fault::new("the store file was replaced")),
+        _ => Err(DatabaseFailure::new("the store file was replaced")),
     }
 }
 
 /// Returns whether a request may add data to the file.
-fn needs_room(request: &Request) -> bool {
+fn may_grow_file(request: &Request) -> bool {
     is_message(request) || matches!(request, Request::Remove { .. } | Request::Transfer { .. })
 }
 
@@ -523,12 +534,12 @@ const fn is_message(request: &Request) -> bool {
 
 fn refuse(batch: Vec<Request>, error: &StoreError) {
     for request in batch {
-        undisturbed(|| request.fail(error.clone()));
+        catch_panic(|| request.fail(error.clone()));
     }
 }
 
 /// Runs a callback and catches its panic, so that the other callbacks and the writer keep running.
-pub(super) fn undisturbed(call: impl FnOnce()) {
+pub(super) fn catch_panic(call: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(call)).is_err() {
         tracing::error!(
             event = "store_callback_panicked",

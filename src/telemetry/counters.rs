@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use super::tap::Taps;
-use super::{Latency, Skew, WordCounters};
+use super::{LabelCounters, Latency, Skew};
 use crate::mqqb::wire::MessageClass;
 
 /// The name, help text and labels of a counter in `/metrics`.
@@ -193,15 +193,15 @@ impl OutwardCounters {
 #[derive(Debug)]
 pub struct Counters {
     /// The count of each kind of refusal, and the advice for its latest message.
-    rejected: Mutex<BTreeMap<Refusal, (u64, Option<Advice>)>>,
+    rejected: Mutex<BTreeMap<Refusal, (u64, Option<RefusalAdvice>)>>,
     /// The numbers of successful and of failed reloads.
     reloads: [AtomicU64; 2],
     /// Signature checks, by result.
-    pub signatures: WordCounters,
+    pub signatures: LabelCounters,
     /// Attempts to decrypt a body, by result.
-    pub bodies: WordCounters,
+    pub bodies: LabelCounters,
     /// Transactional messages that arrived out of sequence, by reason.
-    pub out_of_sequence: WordCounters,
+    pub out_of_sequence: LabelCounters,
     /// Counters of messages sent to other machines.
     pub outward: OutwardCounters,
     /// The clock skew between senders and this machine.
@@ -215,9 +215,9 @@ impl Default for Counters {
         Self {
             rejected: Mutex::default(),
             reloads: Default::default(),
-            signatures: WordCounters::new([GENUINE, "bad-signature", "untrusted", "wrong-owner"]).and_later([UNREAD]),
-            bodies: WordCounters::new([OPENED, UNOPENED]),
-            out_of_sequence: WordCounters::new([GAP, STALE]),
+            signatures: LabelCounters::new([GENUINE, "bad-signature", "untrusted", "wrong-owner"]).and_later([UNREAD]),
+            bodies: LabelCounters::new([OPENED, UNOPENED]),
+            out_of_sequence: LabelCounters::new([GAP, STALE]),
             outward: OutwardCounters::default(),
             skew: Skew::default(),
             taps: Taps::default(),
@@ -252,7 +252,7 @@ pub struct Refusal {
 
 /// The cause of a refusal and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Advice {
+pub(crate) struct RefusalAdvice {
     pub(crate) cause: String,
     pub(crate) remedy: String,
 }
@@ -263,7 +263,13 @@ impl Counters {
         self.rejected_with(route, reason, class, None);
     }
 
-    pub(crate) fn rejected_with(&self, route: &str, reason: &'static str, class: MessageClass, advice: Option<Advice>) {
+    pub(crate) fn rejected_with(
+        &self,
+        route: &str,
+        reason: &'static str,
+        class: MessageClass,
+        advice: Option<RefusalAdvice>,
+    ) {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default();
         *entry = (entry.0 + 1, advice);
@@ -275,7 +281,7 @@ impl Counters {
     }
 
     /// Returns the count of each kind of refusal, with the advice for its latest message.
-    pub(crate) fn advised_refusals(&self) -> BTreeMap<Refusal, (u64, Option<Advice>)> {
+    pub(crate) fn advised_refusals(&self) -> BTreeMap<Refusal, (u64, Option<RefusalAdvice>)> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::fs::fstat;
 use tracing::Level;
 
-use super::line::{Line, Value};
+use super::line::{LogLine, Value};
 
 /// The path of the journal's socket.
 pub const SOCKET: &str = "/run/systemd/journal/socket";
@@ -23,7 +23,7 @@ const PREFIX: &str = "MQBRIDGE_";
 /// The maximum length of a journal field name.
 const MAX_NAME: usize = 64;
 /// The send timeout, after which the line is written to stderr instead.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether stderr is connected to the journal. `JOURNAL_STREAM` has the device and inode that systemd connected; they
 /// are compared because stderr may have been redirected since.
@@ -44,7 +44,7 @@ impl Journal {
     /// Creates the client without connecting; a missing journal shows as an error on each send.
     pub(super) fn at(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self { socket, path: path.to_owned() })
     }
 
@@ -60,7 +60,7 @@ pub(super) fn is_there(path: &Path) -> bool {
 }
 
 /// Encodes a log line for the journal, which adds the time stamp itself.
-pub(super) fn datagram(line: &Line) -> Vec<u8> {
+pub(super) fn datagram(line: &LogLine) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     put(&mut out, "MESSAGE", &line.sentence());
     put(&mut out, "PRIORITY", priority(line.level));

@@ -13,7 +13,7 @@ use crate::mqqb::Moment;
 /// messages, and those from before the last start, are timed in whole seconds.
 #[derive(Debug, Default)]
 pub struct Latency {
-    arrivals: Mutex<VecDeque<Arrivals>>,
+    arrivals: Mutex<VecDeque<ArrivalRange>>,
     /// One count per bucket of [`Latency::BOUNDS`], and a last one for longer times.
     counts: [AtomicU64; Latency::BOUNDS.len() + 1],
     /// The sum of all latencies, in microseconds.
@@ -22,7 +22,7 @@ pub struct Latency {
 
 /// A range of arrival numbers of messages that were stored at about the same time.
 #[derive(Clone, Copy, Debug)]
-struct Arrivals {
+struct ArrivalRange {
     first: u64,
     last: u64,
     at: Moment,
@@ -40,7 +40,7 @@ pub struct LatencyReading {
 /// Messages stored within this interval share one arrival time.
 const GRAIN: Duration = Duration::from_millis(2);
 /// The most arrival ranges tracked: four seconds of a continuously busy route.
-const MOST_ARRIVALS: usize = 2048;
+const MAX_ARRIVAL_RANGES: usize = 2048;
 
 impl Latency {
     /// The upper bounds of the buckets, in seconds.
@@ -53,10 +53,10 @@ impl Latency {
         match arrivals.back_mut() {
             Some(last) if now.saturating_since(last.at) < GRAIN => last.last = last.last.max(arrival),
             _ => {
-                if arrivals.len() >= MOST_ARRIVALS {
+                if arrivals.len() >= MAX_ARRIVAL_RANGES {
                     arrivals.pop_front();
                 }
-                arrivals.push_back(Arrivals { first: arrival, last: arrival, at: now });
+                arrivals.push_back(ArrivalRange { first: arrival, last: arrival, at: now });
             }
         }
     }
@@ -101,7 +101,7 @@ impl Latency {
         self.sum.fetch_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    fn locked(&self) -> MutexGuard<'_, VecDeque<Arrivals>> {
+    fn locked(&self) -> MutexGuard<'_, VecDeque<ArrivalRange>> {
         // Poisoning is harmless, because each change is a single step.
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -147,7 +147,7 @@ mod tests {
         for number in 0..10_000 {
             latency.stored(number, at(5 * number));
         }
-        assert_eq!(latency.locked().len(), MOST_ARRIVALS);
+        assert_eq!(latency.locked().len(), MAX_ARRIVAL_RANGES);
         latency.confirmed([(9999, Duration::ZERO)], at(5 * 9999 + 5));
         assert_eq!(latency.read().cumulative.first(), Some(&1));
         latency.confirmed([(0, Duration::from_hours(48))], at(50_000));

@@ -15,15 +15,15 @@ const MAX_WINDOWS: usize = 4096;
 
 /// Rate-limits log lines by event and route.
 #[derive(Debug)]
-pub(super) struct Limiter {
+pub(super) struct LogRateLimiter {
     /// The most lines logged per window.
     limit: u32,
-    windows: HashMap<Subject, Window>,
+    windows: HashMap<RateLimitKey, Window>,
 }
 
 /// The key by which log lines are rate-limited.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Subject {
+pub(super) struct RateLimitKey {
     pub(super) event: String,
     pub(super) route: Option<String>,
     /// INFO lines are counted separately, so that they cannot suppress a warning with the same event name.
@@ -49,18 +49,18 @@ impl Window {
 /// The number of lines that were suppressed in one window.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Suppressed {
-    pub(super) subject: Subject,
+    pub(super) subject: RateLimitKey,
     pub(super) level: Level,
     pub(super) count: u64,
 }
 
-impl Limiter {
+impl LogRateLimiter {
     pub(super) fn new(limit: u32) -> Self {
         Self { limit, windows: HashMap::new() }
     }
 
-    /// Returns whether to log a line. Call [`Limiter::take_over`] first, to end expired windows.
-    pub(super) fn admit(&mut self, now: Timestamp, level: Level, subject: Subject) -> bool {
+    /// Returns whether to log a line. Call [`LogRateLimiter::take_over`] first, to end expired windows.
+    pub(super) fn admit(&mut self, now: Timestamp, level: Level, subject: RateLimitKey) -> bool {
         if self.windows.len() >= MAX_WINDOWS && !self.windows.contains_key(&subject) {
             return true;
         }

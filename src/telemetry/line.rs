@@ -18,7 +18,7 @@ const LIBRARY_TEXTS: [&str; 5] = ["error", "err", "reason", "cause", "channel"];
 
 /// One line of the log.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct LogLine {
     pub(super) level: Level,
     /// The stable event name, or the `tracing` target for a library's event.
     pub(super) event: String,
@@ -35,10 +35,10 @@ pub(super) enum Value {
     Bool(bool),
 }
 
-impl Line {
+impl LogLine {
     pub(super) fn of(event: &tracing::Event<'_>, is_ours: bool) -> Self {
         let metadata = event.metadata();
-        let mut collector = Collector {
+        let mut collector = FieldCollector {
             line: Self {
                 level: *metadata.level(),
                 event: metadata.target().to_owned(),
@@ -194,12 +194,12 @@ fn escaped(character: char) -> impl fmt::Display {
 }
 
 /// A `tracing` visitor that collects an event's fields into a log line.
-struct Collector {
-    line: Line,
+struct FieldCollector {
+    line: LogLine,
     is_ours: bool,
 }
 
-impl Collector {
+impl FieldCollector {
     fn put(&mut self, field: &Field, value: Value) {
         let name = field.name().strip_prefix("r#").unwrap_or(field.name());
         let text = match (name, value) {
@@ -224,7 +224,7 @@ impl Collector {
     }
 }
 
-impl Visit for Collector {
+impl Visit for FieldCollector {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.put(field, Value::Text(cut(value)));
     }
@@ -249,16 +249,16 @@ impl Visit for Collector {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let mut text = Bounded(String::new());
+        let mut text = TruncatingWriter(String::new());
         let _ = write!(text, "{value:?}");
         self.put(field, Value::Text(text.0));
     }
 }
 
 /// A string writer that truncates at [`MAX_VALUE`] bytes and then fails, to stop the formatting early.
-struct Bounded(String);
+struct TruncatingWriter(String);
 
-impl fmt::Write for Bounded {
+impl fmt::Write for TruncatingWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.push_str(text);
         if self.0.len() <= MAX_VALUE {

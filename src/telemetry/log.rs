@@ -44,9 +44,9 @@ use crate::config::{LogConfig, LogFormat, LogLevel};
 
 pub use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
-use super::limit::{Limiter, Subject, Suppressed};
-use super::line::{Line, Value};
-use super::sink::Background;
+use super::limit::{LogRateLimiter, RateLimitKey, Suppressed};
+use super::line::{LogLine, Value};
+use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
 
 /// Why the log can't be started.
@@ -73,7 +73,7 @@ pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) 
     };
     // If the socket cannot be created, fall back to stderr.
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
-    let sink = Background::start(io::stderr(), journal).map_err(LogError::Thread)?;
+    let sink = BackgroundSink::start(io::stderr(), journal).map_err(LogError::Thread)?;
     let (layer, handle) = layer(&LogConfig { format, ..*config }, quiet, sink, Timestamp::now);
     let subscriber = tracing_subscriber::registry().with(layer);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::AlreadyStarted)?;
@@ -96,7 +96,7 @@ pub fn layer(
         format: config.format,
         level: AtomicU8::new(rank(config.level)),
         quiet,
-        limiter: Mutex::new(Limiter::new(config.repeat_limit)),
+        limiter: Mutex::new(LogRateLimiter::new(config.repeat_limit)),
         lost: AtomicU64::new(0),
         sink: Box::new(sink),
         clock: Box::new(clock),
@@ -150,10 +150,10 @@ impl LogHandle {
     /// Logs all pending counts and waits up to two seconds for all lines to be written. Call it before the process
     /// ends.
     pub fn flush(&self) {
-        const PATIENCE: Duration = Duration::from_secs(2);
+        const TIMEOUT: Duration = Duration::from_secs(2);
         let all = self.0.limiter().take_all();
         self.0.show_suppressed(all, (self.0.clock)());
-        self.0.sink.flush(PATIENCE);
+        self.0.sink.flush(TIMEOUT);
     }
 }
 
@@ -185,7 +185,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         // Formatted before any lock is taken: printing a value may log something itself.
-        let line = Line::of(event, is_ours(event.metadata()));
+        let line = LogLine::of(event, is_ours(event.metadata()));
         self.0.put(&line);
     }
 }
@@ -194,7 +194,7 @@ struct Log {
     format: LogFormat,
     level: AtomicU8,
     quiet: &'static [&'static str],
-    limiter: Mutex<Limiter>,
+    limiter: Mutex<LogRateLimiter>,
     /// The number of lines dropped because the sink was full.
     lost: AtomicU64,
     sink: Box<dyn Sink>,
@@ -210,24 +210,24 @@ impl Log {
     fn shows(&self, metadata: &Metadata<'_>) -> bool {
         let level = self.level();
         // In `tracing`, a more verbose level compares as greater.
-        *metadata.level() <= level_of(level) && (is_ours(metadata) || self.is_worth_a_line(metadata, level))
+        *metadata.level() <= level_of(level) && (is_ours(metadata) || self.shows_library_event(metadata, level))
     }
 
     /// Whether a library's event is logged.
-    fn is_worth_a_line(&self, metadata: &Metadata<'_>, level: LogLevel) -> bool {
+    fn shows_library_event(&self, metadata: &Metadata<'_>, level: LogLevel) -> bool {
         let is_quiet = |quiet: &&str| metadata.target().split("::").next() == Some(*quiet);
         !self.quiet.iter().any(is_quiet) && (*metadata.level() <= Level::WARN || level >= LogLevel::Debug)
     }
 
-    fn put(&self, line: &Line) {
+    fn put(&self, line: &LogLine) {
         let now = (self.clock)();
         let mut limiter = self.limiter();
         let due = limiter.take_over(now);
         let is_info = line.level == Level::INFO;
-        let is_limited = line.level <= Level::WARN || (is_info && AT_WILL.contains(&line.event.as_str()));
+        let is_limited = line.level <= Level::WARN || (is_info && PEER_TRIGGERED_EVENTS.contains(&line.event.as_str()));
         let is_shown = !is_limited || {
             let route = line.text("route").map(str::to_owned);
-            let subject = Subject { event: line.event.clone(), route, is_info };
+            let subject = RateLimitKey { event: line.event.clone(), route, is_info };
             limiter.admit(now, line.level, subject)
         };
         drop(limiter);
@@ -243,18 +243,18 @@ impl Log {
             let count = ("suppressed".to_owned(), Value::Number(count.to_string()));
             let fields = route.into_iter().chain([count]).collect();
             let message = "similar lines were suppressed".to_owned();
-            self.show(&Line { level, event: subject.event, fields, message }, now);
+            self.show(&LogLine { level, event: subject.event, fields, message }, now);
         }
     }
 
-    fn show(&self, line: &Line, now: Timestamp) {
+    fn show(&self, line: &LogLine, now: Timestamp) {
         if !self.sink.put(self.record(line, now)) {
             self.lost.fetch_add(1, Ordering::Relaxed);
             return;
         }
         let lost = self.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            let line = Line {
+            let line = LogLine {
                 level: Level::WARN,
                 event: "log_lines_lost".to_owned(),
                 fields: vec![("lost".to_owned(), Value::Number(lost.to_string()))],
@@ -266,18 +266,18 @@ impl Log {
         }
     }
 
-    fn record(&self, line: &Line, now: Timestamp) -> Record {
+    fn record(&self, line: &LogLine, now: Timestamp) -> Record {
         let datagram = (self.format == LogFormat::Journald).then(|| journal::datagram(line));
         Record { line: line.render(self.format, now), datagram }
     }
 
-    fn limiter(&self) -> std::sync::MutexGuard<'_, Limiter> {
+    fn limiter(&self) -> std::sync::MutexGuard<'_, LogRateLimiter> {
         self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The INFO events that a peer can trigger without limit, and that are therefore rate-limited.
-const AT_WILL: [&str; 2] = ["session_opened", "session_closed"];
+const PEER_TRIGGERED_EVENTS: [&str; 2] = ["session_opened", "session_closed"];
 
 /// Whether an event is the bridge's own: those of libraries have no `event` field.
 fn is_ours(metadata: &Metadata<'_>) -> bool {

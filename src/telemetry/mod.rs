@@ -15,14 +15,17 @@ mod skew;
 pub(crate) mod tap;
 pub(crate) mod text;
 
-pub use crate::net::WordCounters;
-pub(crate) use counters::Advice;
+pub use crate::net::LabelCounters;
+pub(crate) use counters::RefusalAdvice;
 pub use counters::{
     Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,
 };
 pub use latency::{Latency, LatencyReading};
 pub use skew::{SessionSkew, Skew, SkewReading};
+
+#[doc(hidden)]
+pub use crate::compat::names::telemetry::*;
 
 /// Converts a duration to whole milliseconds, the unit used in events and `status`.
 pub fn millis(time: std::time::Duration) -> u64 {

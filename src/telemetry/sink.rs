@@ -29,12 +29,12 @@ pub trait Sink: Send + Sync {
     /// Queues a line without blocking. Returns `false` if the sink is full.
     fn put(&self, record: Record) -> bool;
 
-    /// Waits up to `patience` for all queued lines to be written.
-    fn flush(&self, patience: Duration);
+    /// Waits up to `timeout` for all queued lines to be written.
+    fn flush(&self, timeout: Duration);
 }
 
 /// A sink that writes on its own thread, so that a blocked pipe stalls only the log.
-pub(super) struct Background {
+pub(super) struct BackgroundSink {
     queue: Arc<Queue>,
 }
 
@@ -56,7 +56,7 @@ struct State {
     is_closed: bool,
 }
 
-impl Background {
+impl BackgroundSink {
     pub(super) fn start(out: impl Write + Send + 'static, journal: Option<Journal>) -> io::Result<Self> {
         let queue = Arc::new(Queue::default());
         let of_thread = Arc::clone(&queue);
@@ -65,7 +65,7 @@ impl Background {
     }
 }
 
-impl Sink for Background {
+impl Sink for BackgroundSink {
     fn put(&self, record: Record) -> bool {
         let mut state = self.queue.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.bytes + record.size() > MAX_WAITING {
@@ -78,21 +78,21 @@ impl Sink for Background {
         true
     }
 
-    fn flush(&self, patience: Duration) {
+    fn flush(&self, timeout: Duration) {
         let state = self.queue.state.lock().unwrap_or_else(PoisonError::into_inner);
         let is_busy = |state: &mut State| !state.records.is_empty() || state.is_writing;
-        drop(self.queue.changed.wait_timeout_while(state, patience, is_busy));
+        drop(self.queue.changed.wait_timeout_while(state, timeout, is_busy));
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundSink {
     fn drop(&mut self) {
         self.queue.state.lock().unwrap_or_else(PoisonError::into_inner).is_closed = true;
         self.queue.changed.notify_all();
     }
 }
 
-impl fmt::Debug for Background {
+impl fmt::Debug for BackgroundSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Background")
     }
@@ -129,7 +129,7 @@ impl Queue {
 /// Writes a line on a best-effort basis. Errors are ignored, because there is nowhere to report them.
 fn write_line(out: &mut impl Write, mut rest: &[u8]) {
     // Retry briefly: another process that shares stderr may have made it non-blocking.
-    const PATIENCE: Duration = Duration::from_millis(10);
+    const TIMEOUT: Duration = Duration::from_millis(10);
     let mut attempts_left = 100;
     while !rest.is_empty() {
         match out.write(rest) {
@@ -138,7 +138,7 @@ fn write_line(out: &mut impl Write, mut rest: &[u8]) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && attempts_left > 0 => {
                 attempts_left -= 1;
-                thread::sleep(PATIENCE);
+                thread::sleep(TIMEOUT);
             }
             Err(_) => return,
         }

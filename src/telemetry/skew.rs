@@ -8,10 +8,10 @@ use std::sync::{Mutex, PoisonError};
 /// been queued; but the youngest message of a session in each minute gives an upper bound on how far the sender's clock
 /// is behind.
 #[derive(Debug, Default)]
-pub struct Skew(Mutex<[Minute; MINUTES]>);
+pub struct Skew(Mutex<[SkewBucket; MINUTES]>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Minute {
+struct SkewBucket {
     number: u64,
     ahead: u64,
     behind: u64,
@@ -64,20 +64,20 @@ impl Skew {
     /// Returns the largest skew of the last ten minutes. `now` is in Unix seconds.
     pub fn largest(&self, now: u64) -> SkewReading {
         let minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let counts = |minute: &&Minute| now / MINUTE - minute.number.min(now / MINUTE) < MINUTES as u64;
+        let counts = |minute: &&SkewBucket| now / MINUTE - minute.number.min(now / MINUTE) < MINUTES as u64;
         minutes.iter().filter(counts).fold(SkewReading::default(), |largest, minute| SkewReading {
             ahead: largest.ahead.max(minute.ahead),
             behind: largest.behind.max(minute.behind),
         })
     }
 
-    fn put(&self, now: u64, change: impl FnOnce(&mut Minute)) {
+    fn put(&self, now: u64, change: impl FnOnce(&mut SkewBucket)) {
         let number = now / MINUTE;
         let mut minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let place = usize::try_from(number % MINUTES as u64).unwrap_or_default();
         let Some(minute) = minutes.get_mut(place) else { return };
         if minute.number < number {
-            *minute = Minute { number, ..Minute::default() };
+            *minute = SkewBucket { number, ..SkewBucket::default() };
         }
         // Ignore an update for a minute whose bucket has since been reused.
         if minute.number == number {

@@ -21,7 +21,7 @@ const MAX_TEXT: usize = 1024;
 /// A tap's description of one message and its outcome. Headers are omitted, because they hold encrypted keys and
 /// application data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Passage {
+pub(crate) struct TapEvent {
     /// `published`, `taken`, `refused` or `set-aside`.
     pub(crate) outcome: String,
     pub(crate) message_id: Option<String>,
@@ -43,11 +43,11 @@ pub(crate) struct Passage {
     pub(crate) reason: Option<String>,
 }
 
-impl Passage {
+impl TapEvent {
     /// Truncates long strings, and returns the approximate memory used.
     fn shorten(&mut self) -> usize {
         let Self { message_id, foreign_id, queue, exchange, routing_key, label, reason, .. } = self;
-        let mut size = size_of::<Tapped>();
+        let mut size = size_of::<BufferedTapEvent>();
         for text in [message_id, foreign_id, queue, exchange, routing_key, label, reason].into_iter().flatten() {
             if text.len() > MAX_TEXT {
                 *text = text.split_at(text.floor_char_boundary(MAX_TEXT)).0.to_owned() + "…";
@@ -63,12 +63,12 @@ pub(crate) type BodyRef<'a> = (&'a [u8], u32);
 
 /// A message that is buffered for a tap's reader.
 #[derive(Debug)]
-pub(crate) struct Tapped {
+pub(crate) struct BufferedTapEvent {
     /// When the message was seen, as time since the Unix epoch.
     pub(crate) time: Duration,
     /// Empty if the message was for no route.
     pub(crate) route: String,
-    pub(crate) passage: Passage,
+    pub(crate) passage: TapEvent,
     /// The beginning of the body, and the body type. Only for a tap with bodies.
     pub(crate) body: Option<(Vec<u8>, u32)>,
     /// The number of following messages that were dropped because the buffer was full.
@@ -89,13 +89,13 @@ struct Tap {
     route: Option<String>,
     bodies: bool,
     clock: Clock,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<TapBuffer>,
     filled: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    messages: VecDeque<Tapped>,
+struct TapBuffer {
+    messages: VecDeque<BufferedTapEvent>,
     bytes: usize,
 }
 
@@ -106,14 +106,14 @@ pub(crate) struct TooManyTaps;
 impl Taps {
     /// Offers a message of `route` to the taps. `describe` is called only for a tap that wants it and has space.
     #[inline]
-    pub(crate) fn offer<'a>(&self, route: &str, describe: impl Fn() -> (Passage, Option<BodyRef<'a>>)) {
+    pub(crate) fn offer<'a>(&self, route: &str, describe: impl Fn() -> (TapEvent, Option<BodyRef<'a>>)) {
         if self.is_tapped.load(Ordering::Relaxed) {
             self.distribute(route, &describe);
         }
     }
 
     #[cold]
-    fn distribute<'a>(&self, route: &str, describe: &dyn Fn() -> (Passage, Option<BodyRef<'a>>)) {
+    fn distribute<'a>(&self, route: &str, describe: &dyn Fn() -> (TapEvent, Option<BodyRef<'a>>)) {
         let attached = self.attached.read().unwrap_or_else(PoisonError::into_inner);
         for tap in attached.iter().filter(|tap| tap.route.as_ref().is_none_or(|wanted| wanted == route)) {
             if tap.count_if_full() {
@@ -127,7 +127,7 @@ impl Taps {
             let (time, route) = (tap.clock.since_epoch(), route.to_owned());
             let mut waiting = tap.waiting();
             waiting.bytes += size;
-            waiting.messages.push_back(Tapped { time, route, passage, body, lost_after: 0, size });
+            waiting.messages.push_back(BufferedTapEvent { time, route, passage, body, lost_after: 0, size });
             drop(waiting);
             tap.filled.notify_one();
         }
@@ -139,7 +139,7 @@ impl Taps {
         route: Option<String>,
         bodies: bool,
         clock: Clock,
-    ) -> Result<Attached<'_>, TooManyTaps> {
+    ) -> Result<TapReader<'_>, TooManyTaps> {
         let mut attached = self.attached.write().unwrap_or_else(PoisonError::into_inner);
         if attached.len() >= MAX_TAPS {
             return Err(TooManyTaps);
@@ -147,7 +147,7 @@ impl Taps {
         let tap = Arc::new(Tap { route, bodies, clock, waiting: Mutex::default(), filled: Notify::new() });
         attached.push(Arc::clone(&tap));
         self.is_tapped.store(true, Ordering::Relaxed);
-        Ok(Attached { taps: self, tap })
+        Ok(TapReader { taps: self, tap })
     }
 }
 
@@ -162,21 +162,21 @@ impl Tap {
         is_full
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, TapBuffer> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The reading end of a tap.
 #[derive(Debug)]
-pub(crate) struct Attached<'a> {
+pub(crate) struct TapReader<'a> {
     taps: &'a Taps,
     tap: Arc<Tap>,
 }
 
-impl Attached<'_> {
+impl TapReader<'_> {
     /// Removes and returns the oldest buffered message.
-    pub(crate) fn pop(&self) -> Option<Tapped> {
+    pub(crate) fn pop(&self) -> Option<BufferedTapEvent> {
         let mut waiting = self.tap.waiting();
         let tapped = waiting.messages.pop_front()?;
         waiting.bytes -= tapped.size;
@@ -189,7 +189,7 @@ impl Attached<'_> {
     }
 }
 
-impl Drop for Attached<'_> {
+impl Drop for TapReader<'_> {
     fn drop(&mut self) {
         let mut attached = self.taps.attached.write().unwrap_or_else(PoisonError::into_inner);
         attached.retain(|tap| !Arc::ptr_eq(tap, &self.tap));
@@ -209,7 +209,7 @@ mod tests {
         taps.offer("orders", || panic!("there is no tap"));
         let tap = taps.attach(Some("orders".to_owned()), false, Clock::start()).unwrap();
         taps.offer("other", || panic!("it is for another route"));
-        taps.offer("orders", || (Passage::default(), Some((b"secret".as_slice(), 0))));
+        taps.offer("orders", || (TapEvent::default(), Some((b"secret".as_slice(), 0))));
         assert_eq!(tap.pop().unwrap().body, None);
         drop(tap);
         assert!(!taps.is_tapped.load(Ordering::Relaxed));
@@ -222,7 +222,7 @@ mod tests {
         let attached: Vec<_> = (0..MAX_TAPS).map(|_| attach().unwrap()).collect();
         assert!(attach().is_err());
         for _ in 0..1000 {
-            let passage = || Passage { reason: Some("é".repeat(50_000)), ..Passage::default() };
+            let passage = || TapEvent { reason: Some("é".repeat(50_000)), ..TapEvent::default() };
             taps.offer("orders", || (passage(), Some((body.as_slice(), 0))));
         }
         for tap in attached {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::memory::MemorySystem;
+use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
-use mqbridge::bridge::{Bridge, Parts};
+use mqbridge::bridge::{Bridge, BridgeParts};
 use mqbridge::config::{Config, Options, Settings};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
-use mqbridge::net::{Clock, DialError, Places, dial};
+use mqbridge::net::{Clock, DialError, SessionLimits, dial};
 use mqbridge::store::{Store, StoreError, StoreOptions};
 use tokio::time::timeout;
 
@@ -57,13 +57,13 @@ pub fn settings(home: &Path) -> (Config, Options) {
 }
 
 /// A bridge as the files in this directory say, with the connector `memory`, and without keys and a directory.
-pub fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
+pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
     let connector: Arc<dyn Connector> = Arc::new(system.connector("memory"));
-    Parts {
+    BridgeParts {
         config: settings(home).0,
         guid: Guid::from_random([1; 16]),
         store,
-        places: Places::new(1024),
+        places: SessionLimits::new(1024),
         connectors: BTreeMap::from([("memory".to_owned(), connector)]),
         directory: None,
         credentials: None,
@@ -74,7 +74,7 @@ pub fn parts(home: &Path, system: &MemorySystem, store: Store) -> Parts {
 }
 
 /// Starts a bridge with the options in the files that `parts.config` was read from.
-pub async fn start(parts: Parts) -> Running {
+pub async fn start(parts: BridgeParts) -> Running {
     let (_, options) = settings(parts.config.source_files[0].parent().unwrap());
     // Without its type: else those of the tests are too deep for the compiler.
     let starting: BoxFuture<'_, _> = Box::pin(Bridge::start_with(parts, &options));
@@ -84,7 +84,7 @@ pub async fn start(parts: Parts) -> Running {
 }
 
 /// Waits until so many messages are in the foreign system.
-pub async fn arrived(system: &MemorySystem, count: usize) -> Vec<Message> {
+pub async fn arrived(system: &MemoryBroker, count: usize) -> Vec<Message> {
     eventually(&format!("{count} messages"), || Some(system.arrived()).filter(|all| all.len() >= count)).await
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::conformance::{Arrived, numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers};
 use connector_api::{Address, Body, Connector, Delivery, Inlet, InletOptions, Message, OutletOptions};
 use futures_util::future::join_all;
 use testkit::Proxy;
@@ -30,7 +30,7 @@ pub async fn subscribe(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet>
 
 pub async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
     let delivery = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap();
-    assert_eq!(numbers(&[Arrived::from(&delivery.message)]), [number]);
+    assert_eq!(numbers(&[ArrivedMessage::from(&delivery.message)]), [number]);
     delivery
 }
 
@@ -64,9 +64,9 @@ pub async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, 
             let Delivery { message, receipt } = expect(&mut *next, number).await;
             if let Some(mut expected) = originals.get(number).cloned() {
                 assert!(next.marks_redeliveries());
-                let mut headers = Arrived::from(&message).headers;
+                let mut headers = ArrivedMessage::from(&message).headers;
                 headers.remove("x-delivery-count");
-                assert_eq!(headers, Arrived::from(&expected).headers);
+                assert_eq!(headers, ArrivedMessage::from(&expected).headers);
                 (expected.redelivered, expected.headers) = (true, message.headers.clone());
                 assert_eq!(message, expected);
             }

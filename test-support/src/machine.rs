@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use mqbridge::mqqb::session::SessionSettings;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{
-    Arrival, Clock, Intake, Lanes, LanesParts, LinkSettings, Listener, Located, Places, Reception, RetrySchedule,
-    Sessions, StopSwitch, Verdict,
+    Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SessionHandler,
+    SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
 use testkit::PortBlock;
 use tokio::task::JoinHandle;
@@ -37,7 +37,7 @@ pub struct Inbox {
     silent: AtomicBool,
     /// With so many messages it takes and answers no more.
     most: Mutex<Option<usize>>,
-    kept: Mutex<Vec<Verdict>>,
+    kept: Mutex<Vec<SettlementHandle>>,
 }
 
 impl Machine {
@@ -55,8 +55,8 @@ impl Machine {
         let settings = LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: Duration::from_secs(60) };
         let listener = Listener::bind(self.address).await.unwrap();
         let (switch, stop) = StopSwitch::new();
-        let reception: Arc<dyn Reception> = Arc::new(Desk(Arc::clone(&self.inbox)));
-        let task = tokio::spawn(listener.run(clock, settings, reception, Sessions::new(Places::new(100)), stop));
+        let reception: Arc<dyn SessionHandler> = Arc::new(Desk(Arc::clone(&self.inbox)));
+        let task = tokio::spawn(listener.run(clock, settings, reception, Sessions::new(SessionLimits::new(100)), stop));
         self.running = Some((switch, task));
     }
 
@@ -70,22 +70,22 @@ impl Machine {
     }
 
     /// Opens a session with the bridge, and takes what comes on it.
-    pub async fn call(&self, bridge: SocketAddr) -> (Lanes, StopSwitch) {
+    pub async fn call(&self, bridge: SocketAddr) -> (SessionPool, StopSwitch) {
         let clock = Clock::start();
         let session = SessionSettings::new(self.guid);
         let (switch, stop) = StopSwitch::new();
         let seconds = Duration::from_secs;
-        let lanes = Lanes::new(LanesParts {
+        let lanes = SessionPool::new(SessionPoolConfig {
             clock,
             settings: LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: seconds(60) },
             reception: Arc::new(Desk(Arc::clone(&self.inbox))),
-            sessions: Sessions::new(Places::new(100)),
+            sessions: Sessions::new(SessionLimits::new(100)),
             schedule: RetrySchedule { first: seconds(1), longest: seconds(1), connect: seconds(120) },
             most: 100,
             ping_port: None,
             stop,
         });
-        let located = Located { addresses: vec![bridge], server: Guid::NULL };
+        let located = PeerLocation { addresses: vec![bridge], server: Guid::NULL };
         lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
         (lanes, switch)
     }
@@ -124,8 +124,8 @@ impl Inbox {
 
 struct Desk(Arc<Inbox>);
 
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Desk {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self(Arc::clone(&self.0)))
     }
 
@@ -134,8 +134,8 @@ impl Reception for Desk {
     }
 }
 
-impl Intake for Desk {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Desk {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         if self.0.most.lock().unwrap().is_some_and(|most| self.0.messages.lock().unwrap().len() >= most) {
             return self.0.kept.lock().unwrap().push(verdict);
         }

@@ -1,9 +1,9 @@
 //! The hands of the tests: a sender, and an operator.
 
 use bytes::Bytes;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
-use mqbridge::bridge::{Imported, MoveOrder, PeekRow, QueueError, Record, Tally};
+use mqbridge::bridge::{ImportCounts, MoveRequest, OperationCounts, PeekRow, QueueError, Record};
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     WideText,
@@ -31,7 +31,7 @@ pub fn address() -> Address {
     Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() }
 }
 
-pub fn treat(site: &Site, treatment: Treatment) {
+pub fn treat(site: &Site, treatment: PublishResponse) {
     site.system.treat(address(), treatment);
 }
 
@@ -118,21 +118,21 @@ impl Running {
         self.peek(queue).iter().map(|row| ordinal(row.message_id.as_ref().unwrap())).collect()
     }
 
-    pub async fn shift(&self, from: &str, to: &str, conditions: &[&str]) -> Result<Tally, QueueError> {
-        self.order(MoveOrder {
+    pub async fn shift(&self, from: &str, to: &str, conditions: &[&str]) -> Result<OperationCounts, QueueError> {
+        self.order(MoveRequest {
             conditions: conditions.iter().map(|text| text.parse().unwrap()).collect(),
             ..between(from, to)
         })
         .await
     }
 
-    pub async fn order(&self, order: MoveOrder) -> Result<Tally, QueueError> {
+    pub async fn order(&self, order: MoveRequest) -> Result<OperationCounts, QueueError> {
         let mut shift = self.bridge.view().internal().begin_move(order)?;
         while shift.step().await? {}
         Ok(shift.tally().clone())
     }
 
-    pub async fn purge(&self, queue: &str) -> Result<Tally, QueueError> {
+    pub async fn purge(&self, queue: &str) -> Result<OperationCounts, QueueError> {
         let mut purge = self.bridge.view().internal().begin_purge(queue)?;
         while purge.step().await? {}
         Ok(purge.tally().clone())
@@ -149,7 +149,7 @@ impl Running {
         }
     }
 
-    pub async fn import(&self, queue: &str, records: &[Record]) -> Result<Imported, QueueError> {
+    pub async fn import(&self, queue: &str, records: &[Record]) -> Result<ImportCounts, QueueError> {
         let mut import = self.bridge.view().internal().begin_import(queue)?;
         import.put(records.to_vec()).await?;
         Ok(import.imported().clone())
@@ -161,6 +161,6 @@ impl Running {
     }
 }
 
-pub fn between(from: &str, to: &str) -> MoveOrder {
-    MoveOrder { from: from.to_owned(), to: to.to_owned(), ..MoveOrder::default() }
+pub fn between(from: &str, to: &str) -> MoveRequest {
+    MoveRequest { from: from.to_owned(), to: to.to_owned(), ..MoveRequest::default() }
 }

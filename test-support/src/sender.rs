@@ -11,7 +11,7 @@ use mqbridge::mqqb::wire::{
     ConnectionParameters, DeliveryMode, DirectField, EstablishConnection, Guid, MessageId, QueueField, UserMessage,
     WideText,
 };
-use mqbridge::net::{Clock, DialError, Dialed, dial};
+use mqbridge::net::{Clock, DialError, OutgoingSession, dial};
 
 use crate::process::PATIENCE;
 
@@ -59,13 +59,13 @@ pub fn encoded(message: &UserMessage) -> Bytes {
     packet.freeze()
 }
 
-pub async fn connect(address: SocketAddr) -> Result<Dialed, DialError> {
+pub async fn connect(address: SocketAddr) -> Result<OutgoingSession, DialError> {
     dial(Clock::start(), &[address], Guid::NULL, settings(), PATIENCE).await
 }
 
 /// Sends messages in order within the window and waits until all are acknowledged. Gives back how many were, from the
 /// first one on, when the session ends before.
-pub async fn send_all(dialed: &mut Dialed, packets: &[(Bytes, bool)]) -> Result<(), (usize, DialError)> {
+pub async fn send_all(dialed: &mut OutgoingSession, packets: &[(Bytes, bool)]) -> Result<(), (usize, DialError)> {
     let mut next = 0;
     let mut acknowledged = vec![false; packets.len()];
     loop {

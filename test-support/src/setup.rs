@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::memory::MemorySystem;
-use connector_api::{Address, Incoming};
-use mqbridge::bridge::{Parts, StatusReport};
+use connector_api::memory::MemoryBroker;
+use connector_api::{Address, IncomingMessage};
+use mqbridge::bridge::{BridgeParts, StatusReport};
 use mqbridge::directory::Directory;
 use mqbridge::directory::file::FileDirectory;
 use mqbridge::mqqb::wire::Guid;
@@ -21,7 +21,7 @@ use crate::machine::Machine;
 
 pub struct Site {
     directory: tempfile::TempDir,
-    pub system: MemorySystem,
+    pub system: MemoryBroker,
     pub guid: Guid,
     /// The clock of the next bridge that is started; its own when there is none.
     pub clock: Option<Clock>,
@@ -41,7 +41,7 @@ impl Site {
         let directory = tempfile::tempdir().unwrap();
         let quick = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\nclock_skew = \"0s\"";
         bridge::configure(directory.path(), name, port, &format!("{quick}\n{process}"), routes);
-        let system = MemorySystem::new();
+        let system = MemoryBroker::new();
         system.declare("out");
         let wall_is_off_by = Box::leak(Box::default());
         Self { directory, system, guid: Guid::derived(Guid::from_random([1; 16]), name), clock: None, wall_is_off_by }
@@ -93,7 +93,7 @@ impl Site {
     pub async fn start_on(&self, store: Store) -> Running {
         let clock = self.clock.unwrap_or_else(|| Clock::start().off_by(self.wall_is_off_by));
         let parts = bridge::parts(self.path(), &self.system, store);
-        bridge::start(Parts { guid: self.guid, directory: self.directory(), clock, ..parts }).await
+        bridge::start(BridgeParts { guid: self.guid, directory: self.directory(), clock, ..parts }).await
     }
 }
 
@@ -121,7 +121,7 @@ pub fn inward(queue: &str, exchange: &str, from: &str) -> String {
     )
 }
 
-pub fn incoming(body: &str) -> Incoming {
+pub fn incoming(body: &str) -> IncomingMessage {
     let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
-    Incoming::new(address, Bytes::from(body.to_owned()))
+    IncomingMessage::new(address, Bytes::from(body.to_owned()))
 }

@@ -8,7 +8,7 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
     TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText,
 };
-use mqbridge::net::{Consignment, Lane, Lanes, Located, StopSwitch};
+use mqbridge::net::{PeerLocation, SendRequest, SessionHandle, SessionPool, StopSwitch};
 use tokio::sync::mpsc;
 
 use crate::machine::Machine;
@@ -19,7 +19,7 @@ pub const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 1_700_000_000, ordi
 pub struct Sender {
     pub machine: Machine,
     queue: String,
-    session: Option<(Lanes, StopSwitch, Lane)>,
+    session: Option<(SessionPool, StopSwitch, SessionHandle)>,
 }
 
 impl Sender {
@@ -29,7 +29,7 @@ impl Sender {
 
     pub async fn connect(&mut self, bridge: SocketAddr) {
         let (lanes, switch) = self.machine.call(bridge).await;
-        let located = Located { addresses: vec![bridge], server: Guid::NULL };
+        let located = PeerLocation { addresses: vec![bridge], server: Guid::NULL };
         let lane = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
         self.session = Some((lanes, switch, lane));
     }
@@ -67,7 +67,7 @@ impl Sender {
             let packet = message.to_packet().unwrap();
             let recoverable = message.is_recoverable();
             let consignment =
-                Consignment { token, packet, recoverable, alone: false, acknowledged: acknowledged.clone() };
+                SendRequest { token, packet, recoverable, alone: false, acknowledged: acknowledged.clone() };
             lane.send(consignment).await.unwrap();
         }
         for _ in messages {
@@ -80,7 +80,7 @@ impl Sender {
         let (_, _, lane) = self.session.as_ref().unwrap();
         let (acknowledged, _) = mpsc::unbounded_channel();
         let packet = message.to_packet().unwrap();
-        let _ = lane.send(Consignment { token: 0, packet, recoverable: true, alone: false, acknowledged }).await;
+        let _ = lane.send(SendRequest { token: 0, packet, recoverable: true, alone: false, acknowledged }).await;
     }
 
     /// Sends these numbers, each after the one before it.

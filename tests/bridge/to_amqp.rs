@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use connector_api::memory::{MemorySystem, Treatment};
+use connector_api::memory::{MemoryBroker, PublishResponse};
 use connector_api::{Address, Message, Value};
-use mqbridge::bridge::{Bridge, MoveOrder, Parts};
+use mqbridge::bridge::{Bridge, BridgeParts, MoveRequest};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
@@ -18,7 +18,7 @@ use test_support::wait::{PATIENCE, pass, until};
 /// A bridge with one route, `private$\orders`, to the address `orders`/`x`.
 struct Site {
     directory: tempfile::TempDir,
-    system: MemorySystem,
+    system: MemoryBroker,
     options: &'static str,
     quota: &'static str,
     /// Keys below `[queue_manager]`.
@@ -30,7 +30,7 @@ struct Site {
 
 impl Site {
     fn new(options: &'static str) -> Self {
-        let (directory, system) = (tempfile::tempdir().unwrap(), MemorySystem::new());
+        let (directory, system) = (tempfile::tempdir().unwrap(), MemoryBroker::new());
         let wall = Box::leak(Box::default());
         Self { directory, system, options, quota: "", process: "", clock_skew: "0s", wall }
     }
@@ -48,7 +48,7 @@ impl Site {
         bridge::configure(self.path(), "bridge01", 0, &process, &[("orders", route)]);
         let parts = bridge::parts(self.path(), &self.system, bridge::store(self.path()).await);
         let bridge::Running { bridge, address } =
-            bridge::start(Parts { clock: Clock::start().off_by(self.wall), ..parts }).await;
+            bridge::start(BridgeParts { clock: Clock::start().off_by(self.wall), ..parts }).await;
         Running { bridge, address }
     }
 
@@ -134,7 +134,7 @@ fn message(ordinal: u32) -> UserMessage {
 #[tokio::test]
 async fn negative_confirms_hold_the_route_and_keep_the_order() {
     let site = Site::new("max_in_flight = 8");
-    site.system.treat(address(), Treatment::Nack);
+    site.system.treat(address(), PublishResponse::Nack);
     // All are there before the first is published: then as many are as may be.
     site.system.disconnect("not yet");
     let running = site.start().await;
@@ -143,7 +143,7 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
     until("the route fails", || running.state() == "failing").await;
     assert_eq!(running.waiting(), 50);
     assert!(site.arrived().is_empty());
-    site.system.treat(address(), Treatment::Accept);
+    site.system.treat(address(), PublishResponse::Accept);
     let arrived = site.wait_for(50).await;
     assert_eq!(ordinals(&arrived), (1..=50).collect::<Vec<_>>());
     let marked: Vec<_> = arrived.iter().filter(|message| is_marked(message)).map(ordinal).collect();
@@ -157,12 +157,12 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
 #[tokio::test]
 async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
     let site = Site { process: "shutdown_timeout = \"2s\"", ..Site::new("max_in_flight = 8") };
-    site.system.treat(address(), Treatment::Nack);
+    site.system.treat(address(), PublishResponse::Nack);
     site.system.confirm_after(Duration::from_mins(10));
     let running = site.start().await;
     running.send(1..=1).await;
     running.wait_until_in_flight(1).await;
-    site.system.treat(address(), Treatment::Accept);
+    site.system.treat(address(), PublishResponse::Accept);
     site.system.confirm_after(Duration::from_hours(2));
     running.send(2..=8).await;
     site.wait_for(7).await;
@@ -248,11 +248,11 @@ async fn strict_order_has_one_message_on_its_way() {
 #[tokio::test]
 async fn a_refused_message_becomes_a_dead_letter_where_the_route_says_so_and_the_next_one_proceeds() {
     let site = Site::new("[on_failure]\nrefused = \"dead-letter\"");
-    site.system.treat(address(), Treatment::Refuse);
+    site.system.treat(address(), PublishResponse::Refuse);
     let running = site.start().await;
     running.send([1]).await;
     until("a dead letter", || running.dead_letters() == 1).await;
-    site.system.treat(address(), Treatment::Accept);
+    site.system.treat(address(), PublishResponse::Accept);
     running.send([2]).await;
     assert_eq!(ordinals(&site.wait_for(1).await), [2]);
     running.bridge.stop().await.unwrap();
@@ -314,18 +314,18 @@ async fn time_does_not_stand_still_while_a_message_waits() {
 #[tokio::test]
 async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside() {
     let site = Site { clock_skew: "5m", ..Site::new("[on_failure]\nrefused = \";aside\"") };
-    site.system.treat(address(), Treatment::Refuse);
+    site.system.treat(address(), PublishResponse::Refuse);
     let running = site.start().await;
     running.send_each([lasting(1, 100), lasting(2, 1000), message(3)]).await;
     running.wait_until_empty().await;
     running.bridge.stop().await.unwrap();
     site.wall.store(200, Ordering::Relaxed);
-    site.system.treat(address(), Treatment::Accept);
+    site.system.treat(address(), PublishResponse::Accept);
     let running = site.start().await;
-    let order = MoveOrder {
+    let order = MoveRequest {
         from: r"private$\orders;aside".to_owned(),
         to: r"private$\orders".to_owned(),
-        ..MoveOrder::default()
+        ..MoveRequest::default()
     };
     let mut back = running.bridge.view().internal().begin_move(order).unwrap();
     while back.step().await.unwrap() {}

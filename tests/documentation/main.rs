@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::bridge::Terms;
+use mqbridge::bridge::RefusalCode;
 
 #[test]
 fn every_refusal_is_documented_and_every_documented_refusal_exists() {
@@ -27,7 +27,7 @@ fn every_refusal_is_documented_and_every_documented_refusal_exists() {
         .collect();
     assert!(written.len() > 10);
     // What `/metrics` shows before anything has happened.
-    let shown = Terms::ALL.iter().chain([&Terms::UNSENDABLE]).map(|terms| terms.reason.to_owned());
+    let shown = RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]).map(|terms| terms.reason.to_owned());
     assert_eq!(shown.collect::<BTreeSet<_>>(), written);
     assert_eq!(written, pages::first_column("| `outcome` | `class` |"));
 }

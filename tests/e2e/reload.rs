@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::session::SendToken;
-use mqbridge::net::Dialed;
+use mqbridge::net::OutgoingSession;
 use test_support::process::{Bridge, PATIENCE, RETURNING, Site, eventually, return_route, route, status};
 use test_support::sender::{self, connect, encoded, message, runtime};
 use testkit::SharedBroker;
@@ -138,12 +138,12 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
 }
 
 /// Recoverable messages, all on one session, which is given back open.
-fn send_steadily(address: SocketAddr, sent: &Arc<AtomicU32>) -> JoinHandle<Dialed> {
+fn send_steadily(address: SocketAddr, sent: &Arc<AtomicU32>) -> JoinHandle<OutgoingSession> {
     let sent = Arc::clone(sent);
     std::thread::spawn(move || {
         runtime().block_on(async {
             let mut dialed = connect(address).await.unwrap();
-            let acknowledged = async |dialed: &mut Dialed| {
+            let acknowledged = async |dialed: &mut OutgoingSession| {
                 tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
             };
             for ordinal in 1..=MESSAGES {

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
-use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
+use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use test_support::process::{Site, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
@@ -18,7 +18,7 @@ const WAREHOUSE: &str = "tests/fixtures/vectors/keys/qm-other-1024.pem";
 fn sealed(ordinal: u32, body: &str, cipher: Cipher, receiver: &PrivateKey) -> UserMessage {
     let mut message = message("orders", ordinal);
     message.properties.body = Bytes::from(body.to_owned());
-    let key = SealingKey::generate(Provider::Aes, cipher, receiver.public(), &mut rand::rng()).unwrap();
+    let key = BodyEncryptionKey::generate(Provider::Aes, cipher, receiver.public(), &mut rand::rng()).unwrap();
     key.seal(&mut message).unwrap();
     message
 }

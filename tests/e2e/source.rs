@@ -15,8 +15,9 @@ use mqbridge::mqqb::wire::{
     TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
 use mqbridge::net::{
-    Arrival, Clock, Consignment, Intake, Lane, Lanes, LanesParts, LinkSettings, Listener, Located, Places, Reception,
-    RetrySchedule, Sessions, StopSwitch, Verdict,
+    Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
+    SessionHandle, SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle,
+    StopSwitch,
 };
 use test_support::sender::now;
 use tokio::sync::mpsc;
@@ -125,8 +126,8 @@ impl Source {
     /// Takes acknowledgments from bridges that call it, until it is dropped.
     pub(crate) async fn listen(&self, listener: Listener) {
         let (_switch, stop) = StopSwitch::new();
-        let desk: Arc<dyn Reception> = Arc::new(Desk(Arc::clone(&self.told)));
-        listener.run(Clock::start(), self.settings(), desk, Sessions::new(Places::new(100)), stop).await;
+        let desk: Arc<dyn SessionHandler> = Arc::new(Desk(Arc::clone(&self.told)));
+        listener.run(Clock::start(), self.settings(), desk, Sessions::new(SessionLimits::new(100)), stop).await;
     }
 
     /// Sends, in numbers that follow each other, until it was told of all of them or is dropped.
@@ -138,11 +139,11 @@ impl Source {
     pub(crate) async fn run_among(&self, mut next_address: impl FnMut() -> SocketAddr) {
         let seconds = Duration::from_secs;
         let (_switch, stop) = StopSwitch::new();
-        let lanes = Lanes::new(LanesParts {
+        let lanes = SessionPool::new(SessionPoolConfig {
             clock: Clock::start(),
             settings: self.settings(),
             reception: Arc::new(Desk(Arc::clone(&self.told))),
-            sessions: Sessions::new(Places::new(100)),
+            sessions: Sessions::new(SessionLimits::new(100)),
             schedule: RetrySchedule {
                 first: Duration::from_millis(40),
                 longest: Duration::from_millis(40),
@@ -153,7 +154,7 @@ impl Source {
             stop,
         });
         while !self.is_done() {
-            let located = Located { addresses: vec![next_address()], server: Guid::NULL };
+            let located = PeerLocation { addresses: vec![next_address()], server: Guid::NULL };
             match lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await {
                 Ok(lane) => {
                     self.told.lock().unwrap().sessions += 1;
@@ -166,7 +167,7 @@ impl Source {
     }
 
     /// Everything that is not acknowledged in order, again and again, as long as the session is there.
-    async fn send(&self, lane: &Lane) {
+    async fn send(&self, lane: &SessionHandle) {
         let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
         let (mut next, mut last, mut progress) = (1, 0, Instant::now());
         loop {
@@ -197,7 +198,7 @@ impl Source {
                 continue;
             }
             let packet = self.message(next, ordered).to_packet().unwrap();
-            let consignment = Consignment {
+            let consignment = SendRequest {
                 token: u64::from(next),
                 packet,
                 recoverable: true,
@@ -292,8 +293,8 @@ impl Sending {
 
 struct Desk(Arc<Mutex<Told>>);
 
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Desk {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self(Arc::clone(&self.0)))
     }
 
@@ -302,8 +303,8 @@ impl Reception for Desk {
     }
 }
 
-impl Intake for Desk {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Desk {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         let message = arrival.message;
         let mut told = self.0.lock().unwrap();
         match message.kind() {

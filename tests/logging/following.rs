@@ -1,7 +1,7 @@
 //! docs/following-a-message.md shows the lines of two messages. They are made here, and are what the document shows but for
 //! times, ports and durations.
 
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
 use test_support::machine::Machine;
 use test_support::orders_route::{message, orders, send, to, treat};
@@ -28,11 +28,11 @@ pub(crate) async fn both_messages() -> &'static str {
 /// A message comes, the exchange has no queue for it, somebody binds one, and the broker takes it.
 async fn inward() {
     let site = Site::new("", &[orders("", "")]);
-    treat(&site, Treatment::Unroutable);
+    treat(&site, PublishResponse::Unroutable);
     let running = site.start().await;
     send(&running, [message(4711)]).await;
     capture::wait_for("it is tried", |line| line["event"] == "message_retried" && line["message_id"] == INWARD).await;
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     until("it arrives", || site.system.arrived().len() == 1).await;
     running.bridge.stop().await.unwrap();
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{
     DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TxSequenceId, UserMessage,
     WideText,
@@ -145,7 +145,7 @@ async fn coming_in() {
         &[orders(journaled, first), test_support::orders_route::route("letters", "", second)],
     );
     let letters = connector_api::Address { exchange: "letters".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(letters, Treatment::Refuse);
+    site.system.treat(letters, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, [message(1), message(1)]).await;
     send(&running, [to("nothing", 2)]).await;
@@ -154,13 +154,13 @@ async fn coming_in() {
     large.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
     send(&running, [large]).await;
     capture::wait_for("no copy", |line| line["event"] == "journal_full").await;
-    treat(&site, Treatment::Unroutable);
+    treat(&site, PublishResponse::Unroutable);
     send(&running, [message(8)]).await;
     capture::wait_for("it is dropped", |line| line["event"] == "unroutable_dropped").await;
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     send(&running, [message(4), message(5)]).await;
     running.wait_for_depth(FAILED, 2).await;
-    treat(&site, Treatment::Nack);
+    treat(&site, PublishResponse::Nack);
     running.shift(FAILED, ORDERS, &[]).await.unwrap();
     capture::wait_for("the route fails", |line| line["event"] == "route_failing").await;
     site.system.disconnect("away");

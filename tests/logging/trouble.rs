@@ -3,7 +3,7 @@
 use std::sync::mpsc::RecvTimeoutError;
 
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{AckRequest, DirectField, Guid, QueueField, UserMessage, WideText};
 use mqbridge::net::{Clock, dial};
@@ -28,9 +28,9 @@ pub(crate) async fn all() {
 
 async fn exchange_without_a_queue() {
     let site = Site::new("", &[orders("", "[on_failure]\nrefused = \"exchange:refused\"")]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let refused = Address { exchange: "refused".to_owned(), routing_key: "orders".to_owned() };
-    site.system.treat(refused, Treatment::Unroutable);
+    site.system.treat(refused, PublishResponse::Unroutable);
     let running = site.start().await;
     send(&running, [message(71)]).await;
     capture::wait_for("it is not taken", |line| line["event"] == "refusal_exchange_failed").await;

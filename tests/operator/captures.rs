@@ -7,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use etherparse::PacketBuilder;
-use mqbridge::admin::describe::capture::{Ports, Sighting, Tally, is_capture, read_capture};
-use mqbridge::admin::describe::{Looking, Piece, decode_file, in_words};
+use mqbridge::admin::describe::capture::{CaptureCounts, CapturedPacket, Ports, is_capture, read_capture};
+use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange, decode_file, in_words};
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
 use test_support::oracles::captures;
@@ -183,7 +183,7 @@ impl Format {
 
 const LITTLE: Format = Format::Pcap { big: false, nano: false };
 
-fn read(file: &[u8]) -> (Vec<Sighting>, Tally) {
+fn read(file: &[u8]) -> (Vec<CapturedPacket>, CaptureCounts) {
     assert!(is_capture(file));
     let mut sightings = Vec::new();
     let tally = read_capture(file, Ports::STANDARD, &mut |sighting| sightings.push(sighting));
@@ -191,8 +191,8 @@ fn read(file: &[u8]) -> (Vec<Sighting>, Tally) {
 }
 
 /// Kind, place and length of each.
-fn kinds(sightings: &[Sighting]) -> Vec<(String, usize, usize)> {
-    let kind = |sighting: &Sighting| {
+fn kinds(sightings: &[CapturedPacket]) -> Vec<(String, usize, usize)> {
+    let kind = |sighting: &CapturedPacket| {
         let json = sighting.piece.to_json();
         let kind = json.get("kind").unwrap_or(&json["error"]["kind"]).as_str().unwrap().to_owned();
         (kind, sighting.piece.offset, sighting.piece.length)
@@ -200,7 +200,7 @@ fn kinds(sightings: &[Sighting]) -> Vec<(String, usize, usize)> {
     sightings.iter().map(kind).collect()
 }
 
-fn names(sightings: &[Sighting]) -> Vec<String> {
+fn names(sightings: &[CapturedPacket]) -> Vec<String> {
     kinds(sightings).into_iter().map(|(kind, ..)| kind).collect()
 }
 
@@ -332,7 +332,7 @@ fn a_packet_is_shown_before_the_capture_ends() {
 #[test]
 fn dumps_of_all_sorts_are_read() {
     let packet = session().concat();
-    let expected: Vec<_> = decode_file(&packet).unwrap().iter().map(Piece::to_json).collect();
+    let expected: Vec<_> = decode_file(&packet).unwrap().iter().map(DecodedRange::to_json).collect();
     let characters = |row: &[u8]| -> String {
         row.iter().map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' }).collect()
     };
@@ -363,7 +363,7 @@ fn dumps_of_all_sorts_are_read() {
         [("xxd", xxd.concat()), ("wireshark", wireshark.concat()), ("hexdump", hexdump.concat()), ("hexdump -C", end)]
     {
         let found = decode_file(text.as_bytes()).unwrap_or_else(|error| panic!("{what}: {error}\n{text}"));
-        let found: Vec<_> = found.iter().map(Piece::to_json).collect();
+        let found: Vec<_> = found.iter().map(DecodedRange::to_json).collect();
         assert_eq!(found, expected, "{what}");
     }
     // Rows that are left out because they repeat the one before.
@@ -388,44 +388,44 @@ fn vector(name: &str) -> Vec<u8> {
 
 #[test]
 fn a_signature_is_checked_with_the_certificate_in_the_message() {
-    let look = |name: &str, looking: &Looking| decode_file(&vector(name)).unwrap()[0].shown(looking);
+    let look = |name: &str, looking: &DecodeOptions| decode_file(&vector(name)).unwrap()[0].shown(looking);
     for (name, version, hash) in [
         ("sig-1-sha1-rsa-2048", "1.0", "SHA-1"),
         ("sig-2-sha256-rsa-1024", "2.0", "SHA-256"),
         ("sig-3-sha512-rsa-1024", "3.0", "SHA-512"),
     ] {
-        let check = &look(name, &Looking::default())["signature_check"];
+        let check = &look(name, &DecodeOptions::default())["signature_check"];
         assert_eq!((&check["genuine"], &check["version"]), (&true.into(), &version.into()), "{name}: {check}");
         assert_eq!(check["hash"], hash, "{name}: {check}");
         assert!(check["reading"].as_str().unwrap().starts_with("queues="), "{check}");
         assert!(check["certificate"].as_str().unwrap().contains("CN="), "{check}");
     }
     for name in ["bad-sig-label", "bad-sig-body-3", "bad-sig-hash-unknown", "bad-sig-junk-certificate"] {
-        let check = &look(name, &Looking::default())["signature_check"];
+        let check = &look(name, &DecodeOptions::default())["signature_check"];
         assert_eq!(check["genuine"], false, "{name}: {check}");
         assert!(!check["why"].as_str().unwrap().is_empty(), "{name}");
     }
     // What is signed is what is in the body.
-    let closed = look("sig-encrypted-2-aes256", &Looking::default());
+    let closed = look("sig-encrypted-2-aes256", &DecodeOptions::default());
     assert_eq!(closed["signature_check"]["genuine"], serde_json::Value::Null);
     assert!(in_words(&closed).contains("the body is encrypted; use --key to decrypt it"));
     let key = |name: &str| {
         let pem = std::fs::read(format!("tests/fixtures/vectors/keys/{name}.pem")).unwrap();
         Some(Keyring::new(&PrivateKey::from_file(&pem).unwrap()))
     };
-    let opened = look("sig-encrypted-2-aes256", &Looking { bodies: true, keys: key("qm-local-2048") });
+    let opened = look("sig-encrypted-2-aes256", &DecodeOptions { bodies: true, keys: key("qm-local-2048") });
     assert_eq!(opened["signature_check"]["genuine"], true, "{opened}");
     assert!(opened["opened_body"]["length"].as_u64().unwrap() > 0);
-    let strange = look("sig-encrypted-2-aes256", &Looking { bodies: true, keys: key("qm-local-1024") });
+    let strange = look("sig-encrypted-2-aes256", &DecodeOptions { bodies: true, keys: key("qm-local-1024") });
     assert!(strange["not_opened"]["why"].as_str().unwrap().contains("another queue manager"), "{strange}");
 }
 
 #[test]
 fn bodies_are_shown_only_to_whoever_asks() {
     let pieces = decode_file(&golden("frame7_completed")).unwrap();
-    let hidden = pieces[0].shown(&Looking::default());
+    let hidden = pieces[0].shown(&DecodeOptions::default());
     assert_eq!(hidden["properties"]["body"], serde_json::json!({ "length": 2000 }));
-    let shown = pieces[0].shown(&Looking { bodies: true, keys: None });
+    let shown = pieces[0].shown(&DecodeOptions { bodies: true, keys: None });
     assert!(shown["properties"]["body"]["hex"].as_str().unwrap().len() == 4000);
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 use jiff::Timestamp;
-use mqbridge::cli::{self, Cli, Command, Delivery, Exit, Lifetime, QueueCommand, Surroundings, VersionArgs};
+use mqbridge::cli::{self, Cli, Command, Delivery, Exit, Lifetime, QueueCommand, VersionArgs};
+use mqbridge::commands::CommandContext;
 use mqbridge::security::Cipher;
 
 fn parse(arguments: &[&str]) -> Result<Command, String> {
@@ -121,7 +122,7 @@ fn exits_have_the_agreed_numbers() {
 fn the_version_says_what_was_built() {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut surroundings =
-        Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::UNIX_EPOCH };
+        CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::UNIX_EPOCH };
     assert_eq!(cli::version(&VersionArgs { json: false }, &mut surroundings), Exit::Done);
     let out = String::from_utf8(out).unwrap();
     assert!(out.starts_with(concat!("mqbridge ", env!("CARGO_PKG_VERSION"), " (commit ")), "{out}");

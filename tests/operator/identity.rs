@@ -8,15 +8,16 @@ use std::process::Command;
 use std::sync::Barrier;
 
 use jiff::Timestamp;
-use mqbridge::cli::{self, CheckArgs, ConfigArgs, Exit, InitArgs, JsonArgs, KeyArgs, KeyCommand, Surroundings};
+use mqbridge::cli::{self, CheckArgs, ConfigArgs, Exit, InitArgs, JsonArgs, KeyArgs, KeyCommand};
+use mqbridge::commands::CommandContext;
 use mqbridge::daemon;
-use mqbridge::identity::{Identity, IdentityError, Made};
+use mqbridge::identity::{CreatedParts, Identity, IdentityError};
 use mqbridge::security::PrivateKey;
 use tempfile::TempDir;
 
 const NOW: Timestamp = Timestamp::constant(1_795_760_543, 123_000_000);
 
-fn open_or_create(state_dir: &Path) -> Result<(Identity, Made), IdentityError> {
+fn open_or_create(state_dir: &Path) -> Result<(Identity, CreatedParts), IdentityError> {
     Identity::open_or_create(state_dir, None, &mut rand::rng(), NOW)
 }
 
@@ -52,7 +53,7 @@ fn an_identity_is_made_once_and_kept() {
     assert!(!state_dir.exists(), "looking makes nothing");
 
     let (first, made) = open_or_create(&state_dir).unwrap();
-    assert_eq!(made, Made { identity: true, key: true });
+    assert_eq!(made, CreatedParts { identity: true, key: true });
     assert_eq!(first.created.to_string(), "2026-11-27T06:22:23Z");
     assert_eq!(names(&state_dir), ["identity", "qm.pem"]);
     assert_eq!((mode(&state_dir), mode(&first.key_file), mode(&state_dir.join("identity"))), (0o700, 0o600, 0o600));
@@ -60,7 +61,7 @@ fn an_identity_is_made_once_and_kept() {
     let before = contents();
 
     let (second, made) = open_or_create(&state_dir).unwrap();
-    assert_eq!(made, Made::default());
+    assert_eq!(made, CreatedParts::default());
     assert_eq!((second.guid, &second.key), (first.guid, &first.key));
     assert_eq!(contents(), before);
     assert_eq!(Identity::open(&state_dir, None).unwrap().guid, first.guid);
@@ -116,7 +117,7 @@ fn a_crash_while_it_is_made_does_no_harm() {
     fs::write(state_dir.join("queues.redb"), "not ours").unwrap();
 
     let (identity, made) = open_or_create(state_dir).unwrap();
-    assert_eq!(made, Made { identity: true, key: false });
+    assert_eq!(made, CreatedParts { identity: true, key: false });
     assert_eq!(identity.key, key);
     assert_eq!(names(state_dir), ["identity", "qm.pem", "queues.redb"]);
 }
@@ -158,7 +159,7 @@ fn a_damaged_identity_is_an_error_and_stays_as_it_is() {
     }
     fs::write(&path, file(guid)).unwrap();
     let (identity, made) = Identity::open_or_create(state_dir, Some(&key), &mut rand::rng(), NOW).unwrap();
-    assert_eq!((identity.guid.to_string().as_str(), made), (guid, Made::default()));
+    assert_eq!((identity.guid.to_string().as_str(), made), (guid, CreatedParts::default()));
 }
 
 #[test]
@@ -201,9 +202,9 @@ fn a_state_directory_that_can_not_be_made_is_named() {
 }
 
 /// What a command prints on stdout and stderr, and how it ends.
-fn run(command: impl FnOnce(&mut Surroundings<'_>) -> Exit) -> (Exit, String, String) {
+fn run(command: impl FnOnce(&mut CommandContext<'_>) -> Exit) -> (Exit, String, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let exit = command(&mut Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: NOW });
+    let exit = command(&mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: NOW });
     (exit, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
 }
 
@@ -354,7 +355,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     fs::write(&config, "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n").unwrap();
     let args = ConfigArgs { config: config.clone() };
     let state = dir.path().join("state");
-    let key = |command| move |surroundings: &mut Surroundings<'_>| cli::key(&KeyArgs { command }, surroundings);
+    let key = |command| move |surroundings: &mut CommandContext<'_>| cli::key(&KeyArgs { command }, surroundings);
     let show = |json| KeyCommand::Show(JsonArgs { config: args.clone(), json });
 
     let (exit, _, err) = run(key(KeyCommand::NewCert(JsonArgs { config: args.clone(), json: false })));

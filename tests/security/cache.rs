@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{
-    CacheLimits, Cipher, ClearBody, KeyCache, Keyring, Lookup, Provider, SealedBody, SealingKey, SendKeyCache,
+    BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, Provider, SendKeyCache,
 };
 use test_support::vectors::{any_cipher, key, message};
 
@@ -33,12 +33,12 @@ fn keyring() -> Keyring {
     Keyring::new(&key("qm-local-512"))
 }
 
-fn sealing_key() -> SealingKey {
-    SealingKey::generate(Provider::Aes, Cipher::Aes128, key("qm-local-512").public(), &mut rand::rng()).unwrap()
+fn sealing_key() -> BodyEncryptionKey {
+    BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes128, key("qm-local-512").public(), &mut rand::rng()).unwrap()
 }
 
 /// A message of the machine with that number.
-fn sealed(machine: u32, key: &SealingKey) -> UserMessage {
+fn sealed(machine: u32, key: &BodyEncryptionKey) -> UserMessage {
     let mut message = message(b"the body");
     message.user.source_queue_manager = Guid::derived(Guid::NULL, &machine.to_string());
     key.seal(&mut message).unwrap();
@@ -47,7 +47,7 @@ fn sealed(machine: u32, key: &SealingKey) -> UserMessage {
 
 /// Receives a message as a caller without threads does.
 fn receive(cache: &KeyCache, keyring: &Keyring, message: &UserMessage, now: Moment) -> Option<Bytes> {
-    let sealed = SealedBody::of(message, &any_cipher()).unwrap();
+    let sealed = EncryptedBody::of(message, &any_cipher()).unwrap();
     let opened = match cache.look_up(&sealed, now) {
         Lookup::Hit(keys) => sealed.open(&keys, &any_cipher()),
         Lookup::Miss(flight) => {
@@ -168,7 +168,7 @@ fn the_key_of_one_machine_is_not_another_ones() {
     // Nor is it found for another cipher, whatever the message says.
     let mut lying = sealed(1, &key);
     lying.properties.encryption_algorithm = Cipher::Aes256.calg();
-    assert!(SealedBody::of(&lying, &any_cipher()).is_err());
+    assert!(EncryptedBody::of(&lying, &any_cipher()).is_err());
 }
 
 /// As the daemon does it: RSA where blocking is allowed, behind as few permits as one likes.
@@ -178,7 +178,7 @@ async fn receive_among_others(
     permits: Arc<tokio::sync::Semaphore>,
     message: UserMessage,
 ) -> bool {
-    let sealed = SealedBody::of(&message, &any_cipher()).unwrap();
+    let sealed = EncryptedBody::of(&message, &any_cipher()).unwrap();
     for _ in 0..10 {
         let (keys, _flight) = match cache.look_up(&sealed, Moment::ZERO) {
             Lookup::Hit(keys) => return sealed.open(&keys, &any_cipher()).is_ok(),
@@ -237,7 +237,7 @@ async fn concurrent_misses_cost_one_rsa_operation_for_each_key() {
 async fn whoever_gives_up_lets_the_next_one_try() {
     let (cache, keyring, key) = (Arc::new(cache(4, 4)), keyring(), sealing_key());
     let message = sealed(1, &key);
-    let body = SealedBody::of(&message, &any_cipher()).unwrap();
+    let body = EncryptedBody::of(&message, &any_cipher()).unwrap();
     let Lookup::Miss(flight) = cache.look_up(&body, at(0)) else { panic!("the first one is to do it") };
     let woken = Arc::new(AtomicUsize::new(0));
     let waiting: Vec<_> = (0..3)

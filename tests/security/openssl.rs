@@ -8,8 +8,8 @@ use std::process::{Command, Output};
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{AddressList, ListName, MultiQueueHeader, UserMessage, WideText};
 use mqbridge::security::{
-    Authenticity, Certificate, Cipher, ClearBody, HashAlgorithm, Jwe, Keyring, PrivateKey, Provider, PublicKey,
-    SealingKey, SignatureForm, SignatureVersion, Signer,
+    Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Jwe, Keyring, PrivateKey, Provider,
+    PublicKey, SignatureForm, SignatureVersion, Signer,
 };
 use test_support::vectors::{key, message, sent};
 
@@ -155,7 +155,7 @@ fn our_encrypted_bodies_open() {
         (Provider::Enhanced, Cipher::Rc4, 1024, "-rc4"),
     ] {
         let receiver = key(&format!("qm-local-{bits}"));
-        let sealing = SealingKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap();
+        let sealing = BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap();
         for body in [&b""[..], b"the body", &[7; 16], &[7; 4096]] {
             let mut message = message(body);
             sealing.seal(&mut message).unwrap();
@@ -199,7 +199,7 @@ fn keys_of_odd_sizes_sign_and_open() {
         let mut message = message(b"the body");
         let signer = Signer { key: &key, certificate: &certificate, hash, form };
         signer.sign(&mut message, SignatureVersion::V2, &mut rand::rng()).unwrap();
-        let sealing = SealingKey::generate(Provider::Aes, Cipher::Aes256, public, &mut rand::rng()).unwrap();
+        let sealing = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, public, &mut rand::rng()).unwrap();
         sealing.seal(&mut message).unwrap();
 
         let message = sent(&message);

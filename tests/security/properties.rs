@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use mqbridge::mqqb::wire::{MultiQueueSignature, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
-    Authenticity, BadSignature, CannotSign, Certificate, Cipher, ClearBody, HashAlgorithm, KeyForm, Keyring,
-    PrivateKey, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
+    Authenticity, BadSignature, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, KeyForm, Keyring,
+    PrivateKey, Provider, SignError, SignatureForm, SignatureVersion, Signer,
 };
 use proptest::prelude::*;
 use test_support::corpus;
@@ -67,11 +67,11 @@ proptest! {
         let signer = Signer { key, certificate, hash, form };
         match signer.sign(&mut message, version, &mut rand::rng()) {
             Ok(()) => {}
-            Err(CannotSign::NoLists) => {
+            Err(SignError::NoLists) => {
                 prop_assert_eq!(version, SignatureVersion::V3);
                 return Ok(());
             }
-            Err(CannotSign::NoName) => {
+            Err(SignError::NoName) => {
                 prop_assert_eq!(form, SignatureForm::Property);
                 return Ok(());
             }
@@ -105,7 +105,7 @@ proptest! {
         body in prop::collection::vec(any::<u8>(), 0..200),
     ) {
         let receiver = &*RECEIVER;
-        let sealing = SealingKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap();
+        let sealing = BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap();
         message.properties.set_body(body.clone().into(), 0);
         sealing.seal(&mut message).unwrap();
         let message = sent(&message);

@@ -3,10 +3,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use mqbridge::mqqb::wire::{FormatName, QueueField, SecurityItem, SenderId, UserMessage, WideText};
 use mqbridge::security::{
-    Access, AccessDenied, AccessEntry, AccessList, Authenticity, BadSignature, CannotSeal, CannotSign, Certificate,
-    CertificateError, Cipher, CipherPolicy, ClearBody, DirectoryAnswer, Groups, HashAlgorithm, KeyError, KeyForm,
-    Keyring, Owner, PrivateKey, Provider, SealedBody, SealingKey, SignatureForm, SignaturePolicy, SignatureVersion,
-    Signer, Trustee, Unopened, WrongOwner,
+    Access, AccessDenied, AccessEntry, AccessList, Authenticity, BadSignature, BodyEncryptionKey, Certificate,
+    CertificateError, Cipher, CipherPolicy, ClearBody, DecryptError, DirectoryAnswer, EncryptError, EncryptedBody,
+    Groups, HashAlgorithm, KeyError, KeyForm, Keyring, PrivateKey, Provider, SenderIdentity, SignError, SignatureForm,
+    SignaturePolicy, SignatureVersion, Signer, Trustee, WrongOwner,
 };
 use rsa::pkcs8::DecodePublicKey;
 use test_support::vectors::{
@@ -28,13 +28,13 @@ fn with_certificate(certificate: Bytes) -> UserMessage {
     message
 }
 
-fn open(message: &UserMessage) -> Result<ClearBody, Unopened> {
+fn open(message: &UserMessage) -> Result<ClearBody, DecryptError> {
     ClearBody::open(message, &keyring(), &any_cipher(), &mut rand::rng())
 }
 
 fn sealed(provider: Provider, cipher: Cipher, bits: usize, body: &[u8]) -> UserMessage {
     let receiver = key(&format!("qm-local-{bits}"));
-    let sealing = SealingKey::generate(provider, cipher, receiver.public(), &mut Chance::default()).unwrap();
+    let sealing = BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut Chance::default()).unwrap();
     let mut message = message(body);
     sealing.seal(&mut message).unwrap();
     message
@@ -45,7 +45,7 @@ fn a_certificate_without_signature_proves_nothing() {
     let mut message = signed(b"body", SignatureVersion::V2);
     message.security.as_mut().unwrap().signature = SecurityItem::default();
     assert_eq!(verify(&message), Ok(Authenticity::Unsigned));
-    let owner = Owner::of(&message, &Authenticity::Unsigned, |_| panic!("nothing to ask")).unwrap();
+    let owner = SenderIdentity::of(&message, &Authenticity::Unsigned, |_| panic!("nothing to ask")).unwrap();
     assert!(!owner.is_proven());
     assert!(matches!(owner.sender(), SenderId::Sid(_)));
 }
@@ -164,7 +164,7 @@ fn the_replacement_attack_fails_for_its_owner() {
     let attack = vector("bad-owner-replacement").message;
     let authenticity = verify(&attack).unwrap();
     let directory = test_support::vectors::Directory::read();
-    let owner = Owner::of(&attack, &authenticity, |sender| directory.ask(sender));
+    let owner = SenderIdentity::of(&attack, &authenticity, |sender| directory.ask(sender));
     assert_eq!(owner, Err(WrongOwner::OtherCertificate));
 }
 
@@ -173,7 +173,7 @@ fn absent_and_unavailable_are_different_answers() {
     let message = signed(b"body", SignatureVersion::V1);
     let authenticity = verify(&message).unwrap();
     let own = [certificate("user-a-1024-internal").der().clone()];
-    let owner = |answer| Owner::of(&message, &authenticity, |_| answer);
+    let owner = |answer| SenderIdentity::of(&message, &authenticity, |_| answer);
     assert_eq!(owner(DirectoryAnswer::Unavailable), Err(WrongOwner::DirectoryUnavailable));
     assert_eq!(owner(DirectoryAnswer::Unknown), Err(WrongOwner::UnknownSender));
     assert_eq!(owner(DirectoryAnswer::Certificates(&[])), Err(WrongOwner::OtherCertificate));
@@ -184,7 +184,7 @@ fn absent_and_unavailable_are_different_answers() {
 
     let mut nonsense = message.clone();
     nonsense.security.as_mut().unwrap().sender_id = SecurityItem::new(Bytes::from_static(&[1, 255, 0]));
-    let owner = Owner::of(&nonsense, &authenticity, |_| panic!("there is nobody to ask for"));
+    let owner = SenderIdentity::of(&nonsense, &authenticity, |_| panic!("there is nobody to ask for"));
     assert!(matches!(owner, Err(WrongOwner::Malformed(_))));
 }
 
@@ -196,14 +196,14 @@ fn what_can_not_be_signed_says_why() {
         signer.sign(&mut message(b"body"), version, &mut rand::rng())
     };
     let sha = HashAlgorithm::Sha256;
-    assert_eq!(sign(&key("user-b-1024"), sha, SignatureVersion::V1), Err(CannotSign::OtherKey));
-    assert_eq!(sign(&own, sha, SignatureVersion::V3), Err(CannotSign::NoLists));
-    let obsolete = CannotSign::ObsoleteHash(HashAlgorithm::Md4);
+    assert_eq!(sign(&key("user-b-1024"), sha, SignatureVersion::V1), Err(SignError::OtherKey));
+    assert_eq!(sign(&own, sha, SignatureVersion::V3), Err(SignError::NoLists));
+    let obsolete = SignError::ObsoleteHash(HashAlgorithm::Md4);
     assert_eq!(sign(&own, HashAlgorithm::Md4, SignatureVersion::V2), Err(obsolete));
     assert_eq!(sign(&own, sha, SignatureVersion::V2), Ok(()));
 }
 
-/// One and the same refusal, whatever the cause: [`Unopened::Closed`], with one text.
+/// One and the same refusal, whatever the cause: [`DecryptError::Closed`], with one text.
 #[test]
 fn a_body_that_can_not_be_opened_says_no_more_than_that() {
     let good = || sealed(Provider::Aes, Cipher::Aes256, 2048, b"two blocks with padding");
@@ -230,7 +230,7 @@ fn a_body_that_can_not_be_opened_says_no_more_than_that() {
     };
     let other_machine = {
         let (other, mut chance) = (key("qm-other-1024"), Chance::default());
-        let other = SealingKey::generate(Provider::Aes, Cipher::Aes256, other.public(), &mut chance);
+        let other = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, other.public(), &mut chance);
         let mut message = message(b"the body");
         other.unwrap().seal(&mut message).unwrap();
         message
@@ -255,13 +255,13 @@ fn a_body_that_can_not_be_opened_says_no_more_than_that() {
         ("an unknown algorithm", with_fields(|message| message.properties.encryption_algorithm = 0x6603)),
         ("another machine's key", other_machine),
     ] {
-        assert_eq!(open(&message), Err(Unopened::Closed), "{what}");
+        assert_eq!(open(&message), Err(DecryptError::Closed), "{what}");
     }
     // Longer, but with zeros beyond the modulus, is another way to write it.
     assert!(open(&with_key(|blob| blob.put_bytes(0, 20))).is_ok());
     assert_eq!(ClearBody::of(&good()), None, "an encrypted body is not taken for a clear one");
     let keyless = ClearBody::open(&good(), &Keyring::default(), &any_cipher(), &mut rand::rng());
-    assert_eq!(keyless, Err(Unopened::Closed));
+    assert_eq!(keyless, Err(DecryptError::Closed));
 }
 
 /// Any last block that is no padding is refused, and no other. The cipher is symmetric enough to choose it freely: what
@@ -291,10 +291,10 @@ fn every_padding_is_judged() {
                     let mut body = message.properties.body.to_vec();
                     body[block - usize::from(count)] ^= 1;
                     message.properties.body = body.into();
-                    assert_eq!(open(&message), Err(Unopened::Closed), "{count}");
+                    assert_eq!(open(&message), Err(DecryptError::Closed), "{count}");
                 }
             } else if cipher == Cipher::Aes128 {
-                assert_eq!(opened, Err(Unopened::Closed), "{cipher} {count}");
+                assert_eq!(opened, Err(DecryptError::Closed), "{cipher} {count}");
             } else if let Ok(opened) = opened {
                 // RC2 has two readings, and the other one may come out right by chance.
                 assert_ne!(opened.sealed_with().unwrap().form, KeyForm::AsTransported);
@@ -323,20 +323,20 @@ fn weak_ciphers_and_keys_are_for_queues_that_want_them() {
     let aes = CipherPolicy::default();
     let open = |message: &UserMessage| ClearBody::open(message, &keyring(), &aes, &mut rand::rng());
     let rc2 = sealed(Provider::Enhanced, Cipher::Rc2, 1024, b"body");
-    assert_eq!(open(&rc2), Err(Unopened::Cipher(Cipher::Rc2)));
+    assert_eq!(open(&rc2), Err(DecryptError::Cipher(Cipher::Rc2)));
     let short = sealed(Provider::Aes, Cipher::Aes128, 512, b"body");
-    assert_eq!(open(&short), Err(Unopened::ShortKey { found: 512, least: 1024 }));
+    assert_eq!(open(&short), Err(DecryptError::ShortKey { found: 512, least: 1024 }));
     assert!(open(&sealed(Provider::Aes, Cipher::Aes128, 1024, b"body")).is_ok());
     // A policy is a queue's: another queue's cached key does not get round it.
-    let sealed = SealedBody::of(&short, &any_cipher()).unwrap();
+    let sealed = EncryptedBody::of(&short, &any_cipher()).unwrap();
     let (_, proven) = sealed.open(&keyring().unwrap(&sealed, &mut rand::rng()), &any_cipher()).unwrap();
     assert!(!format!("{proven:?}").is_empty());
     let keys = keyring().unwrap(&sealed, &mut rand::rng());
-    assert!(matches!(sealed.open(&keys, &aes), Err(Unopened::ShortKey { .. })));
+    assert!(matches!(sealed.open(&keys, &aes), Err(DecryptError::ShortKey { .. })));
 
     let receiver = key("qm-local-1024");
-    let none = SealingKey::generate(Provider::Base, Cipher::Aes128, receiver.public(), &mut rand::rng());
-    let error = CannotSeal::NoSuchCipher { provider: Provider::Base, cipher: Cipher::Aes128 };
+    let none = BodyEncryptionKey::generate(Provider::Base, Cipher::Aes128, receiver.public(), &mut rand::rng());
+    let error = EncryptError::NoSuchCipher { provider: Provider::Base, cipher: Cipher::Aes128 };
     assert_eq!(none.unwrap_err(), error);
 }
 
@@ -353,7 +353,7 @@ fn former_keys_open_until_they_are_retired() {
     assert_eq!(open(&ring).unwrap().plaintext(), &b"body"[..]);
     assert!(ring.retire(former.public()));
     assert!(!ring.retire(former.public()));
-    assert_eq!(open(&ring), Err(Unopened::Closed));
+    assert_eq!(open(&ring), Err(DecryptError::Closed));
     assert!(ring.put(Provider::Aes, former.clone()));
     assert_eq!(open(&ring).unwrap().plaintext(), &b"body"[..]);
 }
@@ -366,13 +366,14 @@ fn a_body_that_two_keys_open_is_refused_rather_than_garbled() {
     assert!(ring.put(Provider::Enhanced, new));
     let (mut refused, mut chance) = (0, Chance::default());
     for _ in 0..600 {
-        let sealing = SealingKey::generate(Provider::Enhanced, Cipher::Rc4, former.public(), &mut chance).unwrap();
+        let sealing =
+            BodyEncryptionKey::generate(Provider::Enhanced, Cipher::Rc4, former.public(), &mut chance).unwrap();
         let mut message = message(b"body");
         sealing.seal(&mut message).unwrap();
         match ClearBody::open(&message, &ring, &any_cipher(), &mut chance) {
             Ok(body) => assert_eq!(body.plaintext(), &b"body"[..]),
             Err(error) => {
-                assert_eq!(error, Unopened::Closed);
+                assert_eq!(error, DecryptError::Closed);
                 refused += 1;
             }
         }
@@ -398,11 +399,12 @@ fn a_certificate_may_be_as_long_as_its_field() {
 #[test]
 fn a_signature_covers_the_plaintext() {
     let receiver = key("qm-local-2048");
-    let sealing = SealingKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
+    let sealing =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
     let mut message = message(&[b'x'; 40]);
     sign(&mut message, SignatureVersion::V2);
     sealing.seal(&mut message).unwrap();
-    assert_eq!(sealing.seal(&mut message), Err(CannotSeal::Encrypted));
+    assert_eq!(sealing.seal(&mut message), Err(EncryptError::Encrypted));
     let message = sent(&message);
     let mut body = open(&message).unwrap();
     let authenticity = Authenticity::of(&message, &mut body, &ANY_HASH).unwrap();
@@ -421,7 +423,8 @@ fn a_signature_covers_the_plaintext() {
 #[test]
 fn the_first_entry_that_concerns_the_sender_decides() {
     let anna = "S-1-5-21-1552933431-374529340-4150820168-1104";
-    let owner = |message: &UserMessage| Owner::of(message, &Authenticity::Unsigned, |_| panic!("unsigned")).unwrap();
+    let owner =
+        |message: &UserMessage| SenderIdentity::of(message, &Authenticity::Unsigned, |_| panic!("unsigned")).unwrap();
     let with_sid = owner(&message(b""));
     let mut anonymous = message(b"");
     anonymous.security = None;
@@ -457,7 +460,7 @@ fn the_first_entry_that_concerns_the_sender_decides() {
         (vec![deny(&everyone), allow(&user)], denied, no_sid),
     ] {
         let list = AccessList::new(entries);
-        let permit = |owner: &Owner, groups| list.permit(owner.sender(), groups).map(drop);
+        let permit = |owner: &SenderIdentity, groups| list.permit(owner.sender(), groups).map(drop);
         assert_eq!(permit(&with_sid, groups), of_anna, "{list:?}");
         assert_eq!(permit(&anonymous, Groups::default()), of_others, "{list:?}");
         let of_machines = of_others.map_err(|_| AccessDenied::QueueManager);

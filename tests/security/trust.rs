@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mqbridge::security::{BadAuthority, Trust, Untrusted, Whose};
+use mqbridge::security::{BadAuthority, ChainPosition, Trust, Untrusted};
 use test_support::pki::{AUTHORITY, LEAF, Pki, Request};
 
 /// 2026-01-01.
@@ -42,7 +42,7 @@ fn a_chain_leads_to_a_root_or_says_where_it_breaks() {
     pki.issue("impostor", &Request { key: "qm-local-4096", ..AUTHORITY }, None);
     let trust_all = trusting(&pki, &["root", "between", "old-between", "last"]);
     let from = |issuer| Some((issuer, "qm-local-4096"));
-    let intermediate = |until| Untrusted::Expired { whose: Whose::Intermediate, until };
+    let intermediate = |until| Untrusted::Expired { whose: ChainPosition::Intermediate, until };
     let no_signatures = "basicConstraints=CA:FALSE\nkeyUsage=keyEncipherment";
     let unknown = "basicConstraints=CA:FALSE\n1.2.3.4=critical,DER:0500";
     let signing = Request { subject: "a", key: "user-b-1024", extensions: "basicConstraints=CA:TRUE", ..LEAF };
@@ -87,7 +87,7 @@ fn the_dates_count_to_the_second() {
     let (pki, trust) = with_root();
     pki.issue("leaf", &LEAF, ROOT);
     let leaf = pki.certificate("leaf");
-    let (whose, from, until) = (Whose::Senders, YEAR_2020, YEAR_2099);
+    let (whose, from, until) = (ChainPosition::Senders, YEAR_2020, YEAR_2099);
     for (now, expected) in [
         (0, Err(Untrusted::NotYetValid { whose, from })),
         (from - 1, Err(Untrusted::NotYetValid { whose, from })),

@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::wire::{SecurityHeader, UserMessage};
 use mqbridge::security::{
-    Authenticity, BadSignature, CacheLimits, Certificate, Cipher, ClearBody, FormatNameLists, HashAlgorithm, KeyCache,
-    KeyForm, Lookup, Owner, Provider, PublicKey, QueueNames, Reading, SealedBody, SealingKey, SignatureForm,
-    SignatureVersion, Signer, Unopened, UserCertificate, WrongOwner,
+    Authenticity, BadSignature, BodyEncryptionKey, CacheLimits, Certificate, Cipher, ClearBody, DecryptError,
+    EncryptedBody, FormatNameLists, HashAlgorithm, KeyCache, KeyForm, Lookup, Provider, PublicKey, QueueNames,
+    SenderIdentity, SignatureForm, SignatureLayout, SignatureVersion, Signer, UserCertificate, WrongOwner,
 };
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
@@ -17,8 +17,8 @@ use test_support::vectors::{ANY_HASH, Directory, Vector, any_cipher, certificate
 /// What security makes of a message.
 #[derive(Debug)]
 enum Outcome {
-    Genuine { body: ClearBody, authenticity: Authenticity, owner: Owner },
-    Unopened(Unopened),
+    Genuine { body: ClearBody, authenticity: Authenticity, owner: SenderIdentity },
+    Unopened(DecryptError),
     BadSignature(BadSignature),
     WrongOwner(WrongOwner),
 }
@@ -33,7 +33,7 @@ fn examine(message: &UserMessage) -> Outcome {
         Err(bad) => return Outcome::BadSignature(bad),
     };
     let directory = Directory::read();
-    match Owner::of(message, &authenticity, |sender| directory.ask(sender)) {
+    match SenderIdentity::of(message, &authenticity, |sender| directory.ask(sender)) {
         Ok(owner) => Outcome::Genuine { body, authenticity, owner },
         Err(wrong) => Outcome::WrongOwner(wrong),
     }
@@ -57,7 +57,7 @@ fn every_vector_gets_its_verdict() {
             continue;
         }
         let right = match expect["error"]["kind"].as_str() {
-            Some("bad-encryption") => matches!(&outcome, Outcome::Unopened(Unopened::Closed)),
+            Some("bad-encryption") => matches!(&outcome, Outcome::Unopened(DecryptError::Closed)),
             Some("bad-signature") => matches!(&outcome, Outcome::BadSignature(_)),
             Some("wrong-owner") => {
                 matches!(&outcome, Outcome::WrongOwner(WrongOwner::OtherCertificate | WrongOwner::UnknownSender))
@@ -126,7 +126,7 @@ fn signature_is_as_stated(vector: &Vector, authenticity: &Authenticity) {
 }
 
 /// The readings that a vector's form may be: the property form is also the wire form of a message without queues.
-fn forms(form: &Value) -> Vec<Reading> {
+fn forms(form: &Value) -> Vec<SignatureLayout> {
     let queue_names = match form["queue_names"].as_str().unwrap() {
         "field" => vec![QueueNames::Wire, QueueNames::Property],
         "field-with-padding" => vec![QueueNames::WireWithPadding],
@@ -143,7 +143,7 @@ fn forms(form: &Value) -> Vec<Reading> {
         "all-three-with-padding" => FormatNameLists::AllWithPadding,
         other => panic!("{other}"),
     };
-    let reading = |queue_names| Reading {
+    let reading = |queue_names| SignatureLayout {
         queue_names,
         label_with_nul: form["label"] == "with-nul",
         absent_connector_as_zeros: form["absent_connector_type"] == "16-zero-bytes",
@@ -166,7 +166,7 @@ fn signatures_are_made_again() {
         let (Some(file), true) = (stated["signing_key"].as_str(), expect["verdict"] == "accept") else { continue };
         let hash = HashAlgorithm::from_calg(message.properties.hash_algorithm).unwrap();
         let default = forms(form).into_iter().any(|reading| {
-            let with_queues = Reading { queue_names: QueueNames::Wire, ..reading };
+            let with_queues = SignatureLayout { queue_names: QueueNames::Wire, ..reading };
             with_queues.to_string() == "queues=wire" || with_queues.to_string() == "queues=wire response=admin-queue"
         });
         let signature_form = match form["queue_names"].as_str().unwrap() {
@@ -247,7 +247,7 @@ fn encrypted_bodies_are_made_again() {
         let padding = &block[2..block.len() - symmetric.len() - 1];
         let mut script = Script([&symmetric, padding].concat().into_iter());
         let receiver = key(&format!("qm-local-{}", with.key_bits));
-        let sealing = SealingKey::generate(with.provider, with.cipher, receiver.public(), &mut script).unwrap();
+        let sealing = BodyEncryptionKey::generate(with.provider, with.cipher, receiver.public(), &mut script).unwrap();
 
         let mut again = message.clone();
         again.properties.body = body.plaintext().clone();
@@ -300,7 +300,7 @@ fn the_key_cache_hits_and_misses_as_stated() {
     let (cache, keyring, policy) = (KeyCache::new(limits), keyring(), any_cipher());
     for Vector { name, message, expect, .. } in &steps {
         let stated = &expect["encryption"]["cache"];
-        let sealed = SealedBody::of(message, &policy).unwrap();
+        let sealed = EncryptedBody::of(message, &policy).unwrap();
         let before = cache.figures().keys;
         match cache.look_up(&sealed, Moment::ZERO) {
             Lookup::Hit(keys) => {

@@ -22,21 +22,21 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use mqbridge::mqqb::sequence::{Place, Turn};
+use mqbridge::mqqb::sequence::{OrderCheck, SequencePosition};
 use mqbridge::mqqb::wire::TxSequenceId;
 use mqbridge::store::{
-    Enqueued, InSequence, Keep, NewMessage, Offer, Position, QueueId, Refusal, ReturnAddress, SequenceKey, Store,
-    StoreError, StoreOptions, StoredMessage, Stream, Waiter, Writing,
+    Enqueued, InSequence, NewMessage, Offer, OfferCallback, Position, QueueId, Refusal, RetentionQueue, ReturnAddress,
+    SequenceKey, Store, StoreError, StoreOptions, StoredMessage, Stream, WritePolicy,
 };
 use test_support::memory_store::{Disk, NOW, block_on, frames, id, memory, message, options, put, read_all};
 
-const WITHOUT_ROWS: [Writing; 2] = [Writing::Late, Writing::Never];
+const WITHOUT_ROWS: [WritePolicy; 2] = [WritePolicy::Late, WritePolicy::Never];
 
 type Outcomes = Arc<Mutex<Vec<(u32, Result<Enqueued, StoreError>)>>>;
 
 struct Listener(u32, Outcomes);
 
-impl Waiter for Listener {
+impl OfferCallback for Listener {
     fn taken(&mut self, _: Position) {}
 
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>) {
@@ -48,7 +48,7 @@ impl Waiter for Listener {
 struct Session {
     source: u8,
     queue: QueueId,
-    writing: Writing,
+    writing: WritePolicy,
     stream: Stream,
     outcomes: Outcomes,
 }
@@ -57,7 +57,7 @@ const PLAIN: u8 = 0;
 const TRANSACTIONAL: u8 = 1;
 
 impl Session {
-    fn new(source: u8, queue: QueueId, writing: Writing) -> Self {
+    fn new(source: u8, queue: QueueId, writing: WritePolicy) -> Self {
         Self { source, queue, writing, stream: Stream::new(), outcomes: Outcomes::default() }
     }
 
@@ -65,7 +65,7 @@ impl Session {
         let id = id(self.source, number);
         let sequence = (self.source % 2 == TRANSACTIONAL).then(|| InSequence {
             key: SequenceKey { source: id.source, destination: [0; 16] },
-            place: Place { id: TxSequenceId { timestamp: 1, ordinal: 1 }, number, previous: number - 1 },
+            place: SequencePosition { id: TxSequenceId { timestamp: 1, ordinal: 1 }, number, previous: number - 1 },
             from: ReturnAddress { ip: IpAddr::from([10, 0, 0, 1]), direct: true },
         });
         let message = NewMessage {
@@ -83,7 +83,7 @@ impl Session {
         catch_up(store);
     }
 
-    fn refuse(&self, number: u32, refuse: impl FnOnce(Refusal, Box<dyn Waiter>)) {
+    fn refuse(&self, number: u32, refuse: impl FnOnce(Refusal, Box<dyn OfferCallback>)) {
         let Offer { message, waiter, .. } = self.message(number);
         let (sequence, stream) = (message.sequence.unwrap(), message.stream);
         refuse(Refusal { sequence, received_at: NOW, stream, companions: Vec::new() }, waiter);
@@ -93,7 +93,7 @@ impl Session {
     fn acknowledged(&self) -> Vec<u32> {
         let outcomes = self.outcomes.lock().unwrap();
         let is_safe = |outcome: &Result<_, _>| {
-            matches!(outcome, Ok(Enqueued::Stored(_) | Enqueued::Duplicate | Enqueued::OutOfTurn(Turn::Past, _)))
+            matches!(outcome, Ok(Enqueued::Stored(_) | Enqueued::Duplicate | Enqueued::OutOfTurn(OrderCheck::Past, _)))
         };
         outcomes.iter().filter(|(_, outcome)| is_safe(outcome)).map(|(number, _)| *number).collect()
     }
@@ -145,14 +145,14 @@ fn what_is_confirmed_soon_never_touches_the_disk() {
 fn rule_1_only_what_is_safe_is_acknowledged_or_known_after_a_crash() {
     for source in [PLAIN, TRANSACTIONAL] {
         let (disk, store, queue) = memory();
-        let session = Session::new(source, queue, Writing::Late);
+        let session = Session::new(source, queue, WritePolicy::Late);
         session.send(&store, 1..=3);
         assert!(session.acknowledged().is_empty());
         confirm(&store, queue, &[1]);
         assert_eq!(session.acknowledged(), [1]);
         block_on(store.checkpoint()).unwrap();
         let next = after_crash(&disk);
-        Session::new(source, queue, Writing::Late).send(&next, 1..=3);
+        Session::new(source, queue, WritePolicy::Late).send(&next, 1..=3);
         assert_eq!(waiting(&next, queue), [2, 3], "the first is a duplicate, and the others must not be");
         block_on(store.write_head(queue)).unwrap();
         assert_eq!(session.acknowledged(), [1, 2, 3]);
@@ -163,7 +163,7 @@ fn rule_1_only_what_is_safe_is_acknowledged_or_known_after_a_crash() {
 #[test]
 fn rule_2_a_sequence_ends_before_its_first_message_that_is_not_safe() {
     let (_, store, queue) = memory();
-    let session = Session::new(TRANSACTIONAL, queue, Writing::Never);
+    let session = Session::new(TRANSACTIONAL, queue, WritePolicy::Never);
     let on_disk = || {
         block_on(store.checkpoint()).unwrap();
         store.sequences().unwrap()[0].1.last.number
@@ -181,7 +181,7 @@ fn rule_2_a_sequence_ends_before_its_first_message_that_is_not_safe() {
 fn rule_3_a_repeat_of_a_message_on_its_way_joins_it() {
     for source in [PLAIN, TRANSACTIONAL] {
         let (_, store, queue) = memory();
-        let [first, second, gone] = [(); 3].map(|()| Session::new(source, queue, Writing::Never));
+        let [first, second, gone] = [(); 3].map(|()| Session::new(source, queue, WritePolicy::Never));
         first.send(&store, 1..=2);
         confirm(&store, queue, &[1]);
         gone.send(&store, [2]);
@@ -197,7 +197,7 @@ fn rule_3_a_repeat_of_a_message_on_its_way_joins_it() {
 #[test]
 fn rule_2_a_message_whose_route_is_gone_is_refused_only_when_those_before_it_are_safe() {
     let (_, store, queue) = memory();
-    let session = Session::new(TRANSACTIONAL, queue, Writing::Never);
+    let session = Session::new(TRANSACTIONAL, queue, WritePolicy::Never);
     session.send(&store, [1]);
     session.refuse(2, |refusal, waiter| store.refuse_without_queue(refusal, |it| waiter.settled(it)));
     catch_up(&store);
@@ -209,7 +209,7 @@ fn rule_2_a_message_whose_route_is_gone_is_refused_only_when_those_before_it_are
 #[test]
 fn rule_3_a_message_that_has_waited_for_a_day_is_known_when_it_comes_again() {
     let (_, store, queue) = memory();
-    let (session, later) = (Session::new(PLAIN, queue, Writing::Never), NOW + 86_400);
+    let (session, later) = (Session::new(PLAIN, queue, WritePolicy::Never), NOW + 86_400);
     session.send(&store, [1]);
     block_on(store.expire_history(later)).unwrap();
     confirm(&store, queue, &[1]);
@@ -223,7 +223,7 @@ fn rule_3_a_message_that_has_waited_for_a_day_is_known_when_it_comes_again() {
 #[test]
 fn rule_9_a_head_counts_in_the_quota_of_the_store() {
     let store = Store::open_on(Disk::new(), StoreOptions { quota: 10, ..options() }).unwrap();
-    let [first, second] = ["a", "b"].map(|name| Session::new(PLAIN, store.queue(name).unwrap(), Writing::Late));
+    let [first, second] = ["a", "b"].map(|name| Session::new(PLAIN, store.queue(name).unwrap(), WritePolicy::Late));
     first.send(&store, 1..=2);
     second.send(&store, [3]);
     assert_eq!(*second.outcomes.lock().unwrap(), [(3, Err(StoreError::Full { used: 10, quota: 10 }))]);
@@ -232,7 +232,7 @@ fn rule_9_a_head_counts_in_the_quota_of_the_store() {
 #[test]
 fn rule_5_a_message_that_gets_its_row_is_not_read_again() {
     let (disk, store, queue) = memory();
-    let session = Session::new(PLAIN, queue, Writing::Late);
+    let session = Session::new(PLAIN, queue, WritePolicy::Late);
     let mut reader = store.reader(queue);
     session.send(&store, 1..=3);
     let published = reader.next(2, usize::MAX).unwrap();
@@ -247,7 +247,7 @@ fn rule_5_a_message_that_gets_its_row_is_not_read_again() {
 fn rule_6_priority_and_arrival_decide_the_order_wherever_a_message_is() {
     let (disk, store, queue) = memory();
     let other = store.queue("other").unwrap();
-    let session = Session::new(PLAIN, queue, Writing::Never);
+    let session = Session::new(PLAIN, queue, WritePolicy::Never);
     // Long enough to be cut into slices.
     let frame = |number: u32| [&number.to_be_bytes()[..], &vec![number as u8; 200_000]].concat();
     for (number, priority, has_row) in
@@ -298,10 +298,10 @@ fn rule_8_what_may_have_been_published_without_a_row_is_marked_after_a_crash() {
         read_all(store, queue).iter().map(|message| message.may_be_repeated).collect::<Vec<_>>()
     };
     let (disk, store, queue) = memory();
-    let session = Session::new(PLAIN, queue, Writing::Late);
+    let session = Session::new(PLAIN, queue, WritePolicy::Late);
     session.send(&store, [1]);
     block_on(store.expire_history(NOW + 100)).unwrap();
-    for writing in [Writing::AtOnce, Writing::Late, Writing::Never] {
+    for writing in [WritePolicy::AtOnce, WritePolicy::Late, WritePolicy::Never] {
         let crashed = disk.copy();
         // An orderly run in between ends no doubt.
         block_on(Store::open_on(crashed.clone(), options()).unwrap().close(true)).unwrap();
@@ -309,16 +309,20 @@ fn rule_8_what_may_have_been_published_without_a_row_is_marked_after_a_crash() {
     }
     confirm(&store, queue, &[1]);
     block_on(store.expire_history(NOW + 100)).unwrap();
-    assert_eq!(marks(&after_crash(&disk), queue, Writing::Late), [false; 3], "an idle sender's numbers are released");
+    assert_eq!(
+        marks(&after_crash(&disk), queue, WritePolicy::Late),
+        [false; 3],
+        "an idle sender's numbers are released"
+    );
     session.send(&store, [3]);
     block_on(store.close(true)).unwrap();
-    assert_eq!(marks(&after_crash(&disk), queue, Writing::Late), [false; 4], "so are all at an orderly stop");
+    assert_eq!(marks(&after_crash(&disk), queue, WritePolicy::Late), [false; 4], "so are all at an orderly stop");
 }
 
 #[test]
 fn rule_9_a_quota_decides_when_a_message_comes_and_counts_the_head() {
     let (_, store, queue) = memory();
-    let session = Session::new(PLAIN, queue, Writing::Late);
+    let session = Session::new(PLAIN, queue, WritePolicy::Late);
     for number in 1..=3 {
         let mut offer = session.message(number);
         offer.message.queue_quota = 10;
@@ -334,7 +338,7 @@ fn rule_10_memory_is_bounded_over_all_queues() {
     let (_, store, late) = memory();
     let frame = Bytes::from(vec![0; 4 << 20]);
     let sessions = [2, 4, 6].map(|source| {
-        let session = Session::new(source, store.queue(&source.to_string()).unwrap(), Writing::Never);
+        let session = Session::new(source, store.queue(&source.to_string()).unwrap(), WritePolicy::Never);
         for number in 1..=12 {
             let mut offer = session.message(number);
             offer.message.frame = frame.clone();
@@ -346,7 +350,7 @@ fn rule_10_memory_is_bounded_over_all_queues() {
     let depths = || sessions.each_ref().map(|session| store.depth(session.queue).bytes >> 20);
     assert_eq!(depths(), [32, 32, 0]);
     assert_eq!(sessions[2].outcomes.lock().unwrap()[0], (9, Err(StoreError::NoMemory)), "as much again has waited");
-    let session = Session::new(PLAIN, late, Writing::Late);
+    let session = Session::new(PLAIN, late, WritePolicy::Late);
     session.send(&store, [1]);
     assert_eq!(session.acknowledged(), [1], "it was written");
     confirm(&store, sessions[0].queue, &[0]);
@@ -356,7 +360,7 @@ fn rule_10_memory_is_bounded_over_all_queues() {
 #[test]
 fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
     let (_, store, queue) = memory();
-    let stuck = Session::new(2, store.queue("stuck").unwrap(), Writing::Never);
+    let stuck = Session::new(2, store.queue("stuck").unwrap(), WritePolicy::Never);
     let frame = Bytes::from(vec![0; 4 << 20]);
     for number in 1..=24 {
         let mut offer = stuck.message(number);
@@ -365,7 +369,7 @@ fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
         catch_up(&store);
     }
     // A repeat waits for its original.
-    let healthy = Session::new(PLAIN, queue, Writing::Never);
+    let healthy = Session::new(PLAIN, queue, WritePolicy::Never);
     healthy.send(&store, [1]);
     healthy.send(&store, [1]);
     confirm(&store, queue, &[1]);
@@ -377,11 +381,11 @@ fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
 fn rule_12_what_is_kept_gets_a_row_and_its_neighbours_stay_as_they_are() {
     let (disk, store, queue) = memory();
     let kept = store.queue("kept").unwrap();
-    let session = Session::new(PLAIN, queue, Writing::Never);
+    let session = Session::new(PLAIN, queue, WritePolicy::Never);
     session.send(&store, 1..=4);
     let all = read_all(&store, queue);
     block_on(store.requeue(queue, all[1].position, kept)).unwrap();
-    let journal = Some(Keep { queue: kept, quota: u64::MAX });
+    let journal = Some(RetentionQueue { queue: kept, quota: u64::MAX });
     block_on(store.remove_keeping(queue, vec![all[2].position], Vec::new(), journal)).unwrap();
     block_on(store.close(true)).unwrap();
     let next = after_crash(&disk);

@@ -1,6 +1,6 @@
 //! What the store keeps of the world outside.
 
-use mqbridge::store::{Note, Store, Subject};
+use mqbridge::store::{Note, NoteCategory, Store};
 use test_support::memory_store::{Disk, block_on, options};
 
 #[test]
@@ -8,9 +8,9 @@ fn notes_survive_and_the_last_one_of_a_key_counts() {
     let disk = Disk::new();
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let machine = |key: &str, value: Option<&str>| {
-        Note::new(Subject::Machine, key.as_bytes(), value.map(|value| value.as_bytes().to_vec()))
+        Note::new(NoteCategory::Machine, key.as_bytes(), value.map(|value| value.as_bytes().to_vec()))
     };
-    let queue = Note::new(Subject::Queue, b"a", Some(b"another subject".to_vec()));
+    let queue = Note::new(NoteCategory::Queue, b"a", Some(b"another subject".to_vec()));
     block_on(store.note(vec![machine("a", Some("1")), machine("b", Some("2")), queue, machine("a", Some("3"))]))
         .unwrap();
     block_on(store.note(vec![machine("b", None), machine("c", Some(""))])).unwrap();
@@ -18,6 +18,6 @@ fn notes_survive_and_the_last_one_of_a_key_counts() {
     drop(store);
     let store = Store::open_on(disk, options()).unwrap();
     let expected = [(b"a".to_vec(), b"3".to_vec()), (b"c".to_vec(), Vec::new())];
-    assert_eq!(store.notes(Subject::Machine).unwrap(), expected);
-    assert_eq!(store.notes(Subject::Queue).unwrap(), [(b"a".to_vec(), b"another subject".to_vec())]);
+    assert_eq!(store.notes(NoteCategory::Machine).unwrap(), expected);
+    assert_eq!(store.notes(NoteCategory::Queue).unwrap(), [(b"a".to_vec(), b"another subject".to_vec())]);
 }

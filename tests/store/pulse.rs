@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mqbridge::store::{Medium, Pulse, Store};
+use mqbridge::store::{Medium, Store, WriterLiveness};
 use test_support::memory_store::{Disk, PATIENCE, answer, message, options};
 
 /// A disk whose syncs hang as long as it is told to.
@@ -66,7 +66,7 @@ impl Medium for Hanging {
     }
 }
 
-fn until(store: &Store, what: &str, is_so: impl Fn(Pulse) -> bool) -> Pulse {
+fn until(store: &Store, what: &str, is_so: impl Fn(WriterLiveness) -> bool) -> WriterLiveness {
     let began = Instant::now();
     loop {
         let pulse = store.pulse();
@@ -79,7 +79,7 @@ fn until(store: &Store, what: &str, is_so: impl Fn(Pulse) -> bool) -> Pulse {
 }
 
 /// Two looks at a thread that does nothing else meanwhile.
-fn twice(store: &Store) -> [Pulse; 2] {
+fn twice(store: &Store) -> [WriterLiveness; 2] {
     let first = store.pulse();
     thread::sleep(Duration::from_millis(100));
     [first, store.pulse()]

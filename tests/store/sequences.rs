@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, mpsc};
 
-use mqbridge::mqqb::sequence::{IncomingSequence, Place, Turn};
+use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use mqbridge::mqqb::wire::{Guid, TxSequenceId};
 use mqbridge::store::{
-    Enqueued, InSequence, Instead, NewMessage, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError, Stream,
+    Enqueued, InSequence, NewMessage, OverflowAction, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError,
+    Stream,
 };
 use test_support::memory_store::{Disk, NOW, Random, answer, block_on, message, options, read_all, submit};
 
@@ -17,7 +18,7 @@ const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 77, ordinal: 3 };
 fn in_sequence(source: u8, previous: u32, number: u32) -> InSequence {
     InSequence {
         key: SequenceKey { source: Guid::from_wire([source; 16]), destination: [1; 16] },
-        place: Place { id: SEQUENCE, number, previous },
+        place: SequencePosition { id: SEQUENCE, number, previous },
         from: ReturnAddress { ip: IpAddr::V4(Ipv4Addr::new(10, 0, 0, source)), direct: true },
     }
 }
@@ -83,7 +84,7 @@ impl Bench {
         for _ in sender.told..sender.made {
             let (number, outcome) = answer(&outcomes);
             match outcome {
-                Ok(Enqueued::Stored(_) | Enqueued::Refused { .. } | Enqueued::OutOfTurn(Turn::Past, _)) => {
+                Ok(Enqueued::Stored(_) | Enqueued::Refused { .. } | Enqueued::OutOfTurn(OrderCheck::Past, _)) => {
                     assert!(is_whole, "{number} behind one that failed");
                     assert_eq!(number, sender.told + 1);
                     sender.told = number;
@@ -167,12 +168,12 @@ fn a_message_out_of_turn_changes_nothing() {
         ..message(bench.queue, 0, number.to_string())
     };
     let nothing = IncomingSequence::default();
-    assert_eq!(submit(&bench.store, place(1, 2)), Ok(Enqueued::OutOfTurn(Turn::NotYet, nothing)));
+    assert_eq!(submit(&bench.store, place(1, 2)), Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, nothing)));
     assert!(bench.store.sequences().unwrap().is_empty());
     assert!(matches!(submit(&bench.store, place(0, 1)), Ok(Enqueued::Stored(_))));
     let first = IncomingSequence { id: SEQUENCE, number: 1 };
-    assert_eq!(submit(&bench.store, place(0, 1)), Ok(Enqueued::OutOfTurn(Turn::Past, first)));
-    assert_eq!(submit(&bench.store, place(2, 3)), Ok(Enqueued::OutOfTurn(Turn::NotYet, first)));
+    assert_eq!(submit(&bench.store, place(0, 1)), Ok(Enqueued::OutOfTurn(OrderCheck::Past, first)));
+    assert_eq!(submit(&bench.store, place(2, 3)), Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, first)));
     let states = bench.store.sequences().unwrap();
     let (key, state) = states[0];
     let sequence = in_sequence(1, 0, 1);
@@ -192,7 +193,7 @@ fn a_full_queue_takes_a_turn_only_when_it_refuses() {
     };
     assert_eq!(submit(&bench.store, place(1, 0, None)), Err(StoreError::QueueFull { used: 0, quota: 0 }));
     assert!(bench.store.sequences().unwrap().is_empty());
-    let answer = Instead { answers: vec![message(bench.answers, 3, "full")], dead_letter: None };
+    let answer = OverflowAction { answers: vec![message(bench.answers, 3, "full")], dead_letter: None };
     let refused = Enqueued::Refused { used: 0, quota: 0, kept: false };
     assert_eq!(submit(&bench.store, place(1, 0, Some(answer))), Ok(refused));
     assert_eq!(bench.store.depth(bench.answers).messages, 1);
@@ -217,7 +218,7 @@ fn a_refusal_from_elsewhere_begins_no_other_sequence() {
     later.place.id = TxSequenceId { timestamp: u32::MAX, ordinal: u32::MAX };
     let mut stranger = later;
     stranger.from.ip = IpAddr::V4(Ipv4Addr::new(10, 9, 9, 9));
-    assert_eq!(refuse(stranger), Ok(Enqueued::OutOfTurn(Turn::NotYet, last)));
+    assert_eq!(refuse(stranger), Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)));
     assert_eq!(bench.store.sequences().unwrap()[0].1.last, last);
     assert_eq!(bench.store.depth(bench.answers).messages, 0);
     let refused = Enqueued::Refused { used: 0, quota: 0, kept: false };
@@ -240,12 +241,12 @@ fn the_first_message_of_a_sequence_in_a_stream_is_taken_whatever_is_missing_befo
     let (outcome, late) = stored(&first, 100, 101);
     assert!(matches!(outcome, Enqueued::Stored(_)));
     assert_eq!(late, Some(IncomingSequence::default()));
-    assert_eq!(stored(&first, 102, 103), (Enqueued::OutOfTurn(Turn::NotYet, last(101)), None));
+    assert_eq!(stored(&first, 102, 103), (Enqueued::OutOfTurn(OrderCheck::NotYet, last(101)), None));
     assert!(matches!(stored(&first, 101, 102), (Enqueued::Stored(_), None)));
 
     let second = Stream::new();
-    assert_eq!(stored(&second, 101, 102), (Enqueued::OutOfTurn(Turn::Past, last(102)), None), "a repeat is one");
-    assert_eq!(stored(&second, 109, 110), (Enqueued::OutOfTurn(Turn::NotYet, last(102)), None));
+    assert_eq!(stored(&second, 101, 102), (Enqueued::OutOfTurn(OrderCheck::Past, last(102)), None), "a repeat is one");
+    assert_eq!(stored(&second, 109, 110), (Enqueued::OutOfTurn(OrderCheck::NotYet, last(102)), None));
     let third = Stream::new();
     assert!(matches!(stored(&third, 109, 110), (Enqueued::Stored(_), Some(late)) if late == last(102)));
 }
@@ -270,12 +271,12 @@ fn a_refused_message_holds_up_nothing_in_its_stream() {
         answer(&outcome)
     };
     let before = IncomingSequence { id: SEQUENCE, number: 1 };
-    assert_eq!(refuse(anew(0, 1)), Ok(Enqueued::OutOfTurn(Turn::NotYet, before)));
+    assert_eq!(refuse(anew(0, 1)), Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, before)));
     let store = |sequence| {
         let new = message(bench.queue, 0, "next");
         submit(&bench.store, NewMessage { sequence: Some(sequence), stream: Some(stream.clone()), ..new })
     };
-    assert_eq!(store(anew(2, 3)), Ok(Enqueued::OutOfTurn(Turn::NotYet, before)), "2 is missing");
+    assert_eq!(store(anew(2, 3)), Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, before)), "2 is missing");
     assert!(matches!(store(anew(1, 2)), Ok(Enqueued::Stored(_))));
     assert!(matches!(store(anew(2, 3)), Ok(Enqueued::Stored(_))));
 }

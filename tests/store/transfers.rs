@@ -1,7 +1,7 @@
 //! From one queue into another: in order, within quotas, and whole whenever the power goes.
 
 use mqbridge::store::{
-    Enqueued, IfFull, Keep, Position, QueueId, Reason, SetAside, Store, StoreError, Transfer, TransferItem,
+    Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
 };
 use test_support::memory_store::{Disk, NOW, Random, block_on, frames, message, options, put, read_all};
 
@@ -86,7 +86,7 @@ fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
     let store = Store::open_on(Disk::new(), options()).unwrap();
     let [a, journal] = ["a", "a;journal"].map(|name| store.queue(name).unwrap());
     let positions: Vec<_> = (0..5_u8).map(|number| put(&store, message(a, 3, vec![number; 10_000]))).collect();
-    let keep = Some(Keep { queue: journal, quota: 35_000 });
+    let keep = Some(RetentionQueue { queue: journal, quota: 35_000 });
     let not_kept = block_on(store.remove_keeping(a, positions.clone(), Vec::new(), keep)).unwrap();
     assert_eq!((not_kept, store.depth(a).messages), (2, 0));
     let kept = read_all(&store, journal);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
-use mqbridge::store::{Enqueued, Foreign, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
+use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
 use test_support::memory_store::{Disk, Random, block_on, message, options, read_all, submit};
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};
@@ -142,7 +142,7 @@ fn what_an_earlier_version_has_seen_is_known() {
         }
         if name != "format-1" {
             let foreign = |key: u8| {
-                let foreign = Some(Foreign { key: [key; 16], may_be_repeated: true });
+                let foreign = Some(BrokerMessageKey { key: [key; 16], may_be_repeated: true });
                 submit(&store, NewMessage { foreign, ..message(orders, 3, "again") }).unwrap()
             };
             assert_eq!((foreign(1), foreign(20)), (Enqueued::Duplicate, Enqueued::Duplicate), "{name}");

@@ -2,11 +2,11 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
-use super::known::Role;
+use super::known::KnownClass;
 use super::primitive::Primitive;
 use crate::cursor::Cursor;
+use crate::decode_error::{BodyDecodeError, excessive, malformed, unsupported};
 use crate::limits;
-use crate::unread::{Unread, excessive, malformed, unsupported};
 
 /// The record types (MS-NRBF 2.1.2.1).
 mod record {
@@ -33,7 +33,7 @@ mod record {
 
 /// The encoding of the values of a member or an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ValueEncoding {
     Primitive(Primitive),
     /// Each value has its own record.
     Record,
@@ -45,7 +45,7 @@ pub(super) struct Member<'a> {
     pub(super) written: &'a str,
     /// Whether another member of the class has the same short name.
     pub(super) ambiguous: bool,
-    kind: Kind,
+    kind: ValueEncoding,
 }
 
 impl<'a> Member<'a> {
@@ -74,11 +74,11 @@ pub(super) struct Class<'a> {
     /// The name as `Type.ToString()` prints it, without assemblies.
     pub(super) name: Cow<'a, str>,
     pub(super) members: Box<[Member<'a>]>,
-    pub(super) role: Role,
+    pub(super) role: KnownClass,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum ObjectShape {
     Text,
     Array,
     /// A class instance, with the index of its class in the graph.
@@ -87,19 +87,19 @@ pub(super) enum Shape {
 
 /// The id, byte range and shape of one serialized object.
 #[derive(Debug)]
-struct Place {
+struct ObjectLocation {
     id: i32,
     /// The offset of the record for an array, or of the data after the header for other objects.
     start: u32,
     end: u32,
-    shape: Shape,
+    shape: ObjectShape,
 }
 
 /// The header of a serialized array: its dimensions and element encoding.
 #[derive(Debug)]
 pub(super) struct Array {
     pub(super) lengths: Vec<u32>,
-    pub(super) kind: Kind,
+    pub(super) kind: ValueEncoding,
 }
 
 impl Array {
@@ -111,11 +111,11 @@ impl Array {
 
 /// An index of the objects in a `BinaryFormatter` body, by object id.
 #[derive(Debug)]
-pub(super) struct Graph<'a> {
+pub(super) struct ObjectGraph<'a> {
     body: &'a [u8],
     classes: Vec<Class<'a>>,
     /// The objects, sorted by id.
-    places: Vec<Place>,
+    places: Vec<ObjectLocation>,
     root: i32,
     /// The remaining work budget. Without it, shared objects could make a small body take unbounded time.
     work: Cell<usize>,
@@ -131,8 +131,8 @@ pub(super) enum Value<'a> {
     Object(usize),
 }
 
-impl<'a> Graph<'a> {
-    pub(super) fn read(body: &'a [u8]) -> Result<Self, Unread> {
+impl<'a> ObjectGraph<'a> {
+    pub(super) fn read(body: &'a [u8]) -> Result<Self, BodyDecodeError> {
         if u32::try_from(body.len()).is_err() {
             return excessive("the .NET binary data is larger than 4 GiB");
         }
@@ -142,32 +142,38 @@ impl<'a> Graph<'a> {
         if (major, minor) != (1, 0) {
             return unsupported(format!("the .NET binary data has version {major}.{minor} instead of 1.0"));
         }
-        let mut scan =
-            Scan { cursor, classes: Vec::new(), by_id: HashMap::new(), places: Vec::new(), open: Vec::new(), names: 0 };
+        let mut scan = RecordScanner {
+            cursor,
+            classes: Vec::new(),
+            by_id: HashMap::new(),
+            places: Vec::new(),
+            open: Vec::new(),
+            names: 0,
+        };
         scan.run()?;
-        let Scan { classes, mut places, .. } = scan;
+        let RecordScanner { classes, mut places, .. } = scan;
         places.sort_unstable_by_key(|place| place.id);
         if places.is_sorted_by(|a, b| a.id < b.id) {
             let graph = Self { body, classes, places, root, work: Cell::new(0) };
-            graph.allow_work();
+            graph.reset_budget();
             return Ok(graph);
         }
         malformed("two objects in the .NET binary data have the same id")
     }
 
     /// Resets the work budget for a new pass over the objects.
-    pub(super) fn allow_work(&self) {
+    pub(super) fn reset_budget(&self) {
         self.work.set(limits::result_size(self.body.len()));
     }
 
     /// Reads a string and charges the budget, because a long string is validated again for each reference to it.
-    fn text(&self, cursor: &mut Cursor<'a>) -> Result<Value<'a>, Unread> {
+    fn text(&self, cursor: &mut Cursor<'a>) -> Result<Value<'a>, BodyDecodeError> {
         let text = cursor.text()?;
-        self.worked(text.len() / 4)?;
+        self.charge_budget(text.len() / 4)?;
         Ok(Value::Text(text))
     }
 
-    pub(super) fn worked(&self, steps: usize) -> Result<(), Unread> {
+    pub(super) fn charge_budget(&self, steps: usize) -> Result<(), BodyDecodeError> {
         match self.work.get().checked_sub(steps) {
             Some(left) => {
                 self.work.set(left);
@@ -185,19 +191,19 @@ impl<'a> Graph<'a> {
         self.places.len()
     }
 
-    pub(super) fn root(&self) -> Result<Value<'a>, Unread> {
+    pub(super) fn root(&self) -> Result<Value<'a>, BodyDecodeError> {
         self.referenced(self.root)
     }
 
-    fn find(&self, id: i32) -> Result<usize, Unread> {
+    fn find(&self, id: i32) -> Result<usize, BodyDecodeError> {
         self.places
             .binary_search_by_key(&id, |place| place.id)
             .or_else(|_| malformed(format!("object {id} of the .NET binary data is missing")))
     }
 
-    fn referenced(&self, id: i32) -> Result<Value<'a>, Unread> {
+    fn referenced(&self, id: i32) -> Result<Value<'a>, BodyDecodeError> {
         let object = self.find(id)?;
-        if self.places[object].shape != Shape::Text {
+        if self.places[object].shape != ObjectShape::Text {
             return Ok(Value::Object(object));
         }
         self.text(&mut self.cursor(object))
@@ -209,18 +215,18 @@ impl<'a> Graph<'a> {
 
     pub(super) fn class(&self, object: usize) -> Option<&Class<'a>> {
         match self.places[object].shape {
-            Shape::Class(class) => self.classes.get(class as usize),
+            ObjectShape::Class(class) => self.classes.get(class as usize),
             _ => None,
         }
     }
 
     /// Returns a reader for an object's member values, in declaration order.
     pub(super) fn members(&self, object: usize) -> Values<'_, 'a> {
-        Values { graph: self, cursor: self.cursor(object), kind: Kind::Record, nulls: 0, is_in_pair: false }
+        Values { graph: self, cursor: self.cursor(object), kind: ValueEncoding::Record, nulls: 0, is_in_pair: false }
     }
 
-    pub(super) fn array(&self, object: usize) -> Result<Option<(Array, Values<'_, 'a>)>, Unread> {
-        if self.places[object].shape != Shape::Array {
+    pub(super) fn array(&self, object: usize) -> Result<Option<(Array, Values<'_, 'a>)>, BodyDecodeError> {
+        if self.places[object].shape != ObjectShape::Array {
             return Ok(None);
         }
         let mut cursor = self.cursor(object);
@@ -234,9 +240,9 @@ impl<'a> Graph<'a> {
 /// A sequential reader of member or element values. The caller knows how many there are.
 #[derive(Debug, Clone)]
 pub(super) struct Values<'g, 'a> {
-    graph: &'g Graph<'a>,
+    graph: &'g ObjectGraph<'a>,
     cursor: Cursor<'a>,
-    kind: Kind,
+    kind: ValueEncoding,
     nulls: u32,
     /// Whether the last character was a surrogate pair, which fills two array elements. The second is returned as
     /// empty.
@@ -244,19 +250,19 @@ pub(super) struct Values<'g, 'a> {
 }
 
 impl<'a> Values<'_, 'a> {
-    pub(super) fn member(&mut self, member: &Member<'a>) -> Result<Value<'a>, Unread> {
+    pub(super) fn member(&mut self, member: &Member<'a>) -> Result<Value<'a>, BodyDecodeError> {
         self.kind = member.kind;
         self.is_in_pair = false;
         self.next()
     }
 
-    pub(super) fn next(&mut self) -> Result<Value<'a>, Unread> {
-        self.graph.worked(1)?;
+    pub(super) fn next(&mut self) -> Result<Value<'a>, BodyDecodeError> {
+        self.graph.charge_budget(1)?;
         if self.nulls > 0 {
             self.nulls -= 1;
             return Ok(Value::Null);
         }
-        if let Kind::Primitive(primitive) = self.kind {
+        if let ValueEncoding::Primitive(primitive) = self.kind {
             let bytes = if self.is_in_pair { &[] } else { primitive.take(&mut self.cursor)? };
             self.is_in_pair = primitive.is_surrogate_pair(bytes);
             return Ok(Value::Primitive(primitive, bytes));
@@ -285,7 +291,7 @@ impl<'a> Values<'_, 'a> {
                 record::LIBRARY => {
                     self.cursor.int()?;
                     self.cursor.text_bytes()?;
-                    self.graph.worked(1)?;
+                    self.graph.charge_budget(1)?;
                     continue;
                 }
                 // An inline class or array record. All their headers begin with the object id.
@@ -299,8 +305,8 @@ impl<'a> Values<'_, 'a> {
     }
 
     /// Skips `count` values.
-    pub(super) fn skip(&mut self, mut count: u32) -> Result<(), Unread> {
-        if let Kind::Primitive(primitive) = self.kind
+    pub(super) fn skip(&mut self, mut count: u32) -> Result<(), BodyDecodeError> {
+        if let ValueEncoding::Primitive(primitive) = self.kind
             && let Some(width) = primitive.width()
         {
             self.cursor.take(width.saturating_mul(count as usize))?;
@@ -319,7 +325,7 @@ impl<'a> Values<'_, 'a> {
     }
 
     /// Returns the contents of an array with one-byte elements.
-    pub(super) fn bytes(mut self, count: u32) -> Result<&'a [u8], Unread> {
+    pub(super) fn bytes(mut self, count: u32) -> Result<&'a [u8], BodyDecodeError> {
         self.cursor.take(count as usize)
     }
 
@@ -328,40 +334,40 @@ impl<'a> Values<'_, 'a> {
         (self.nulls == 0).then_some(self.cursor.at as u32)
     }
 
-    pub(super) fn at(&self, mark: Option<u32>) -> Result<Value<'a>, Unread> {
+    pub(super) fn at(&self, mark: Option<u32>) -> Result<Value<'a>, BodyDecodeError> {
         let Some(mark) = mark else { return Ok(Value::Null) };
         Self { cursor: Cursor { body: self.cursor.body, at: mark as usize }, nulls: 0, ..self.clone() }.next()
     }
 }
 
 /// The first pass: locates all objects and checks that the records are consistent.
-struct Scan<'a> {
+struct RecordScanner<'a> {
     cursor: Cursor<'a>,
     classes: Vec<Class<'a>>,
     /// Class indexes by the id of the object that defined the class, which is how later objects refer to it.
     by_id: HashMap<i32, u32>,
-    places: Vec<Place>,
+    places: Vec<ObjectLocation>,
     /// The stack of classes and arrays whose values are being read.
-    open: Vec<Open>,
+    open: Vec<OpenContainer>,
     /// The number of classes and members declared so far.
     names: usize,
 }
 
-struct Open {
+struct OpenContainer {
     place: usize,
     read: u64,
     size: u64,
-    kind: OpenKind,
+    kind: ContainerKind,
 }
 
 #[derive(Clone, Copy)]
-enum OpenKind {
+enum ContainerKind {
     Class(u32),
-    Array(Kind),
+    Array(ValueEncoding),
 }
 
-impl Scan<'_> {
-    fn run(&mut self) -> Result<(), Unread> {
+impl RecordScanner<'_> {
+    fn run(&mut self) -> Result<(), BodyDecodeError> {
         loop {
             let Some(open) = self.open.last_mut() else {
                 if self.top_level()? {
@@ -375,21 +381,21 @@ impl Scan<'_> {
                 continue;
             }
             let kind = match open.kind {
-                OpenKind::Class(class) => self.classes[class as usize].members[open.read as usize].kind,
-                OpenKind::Array(kind) => kind,
+                ContainerKind::Class(class) => self.classes[class as usize].members[open.read as usize].kind,
+                ContainerKind::Array(kind) => kind,
             };
             match (kind, open.kind) {
-                (Kind::Record, _) => self.value()?,
-                (Kind::Primitive(primitive), OpenKind::Array(_)) if primitive.width().is_some() => {
+                (ValueEncoding::Record, _) => self.value()?,
+                (ValueEncoding::Primitive(primitive), ContainerKind::Array(_)) if primitive.width().is_some() => {
                     let size = usize::try_from(open.size).unwrap_or(usize::MAX);
                     self.cursor.take(size.saturating_mul(primitive.width().unwrap_or(1)))?;
                     open.read = open.size;
                 }
-                (Kind::Primitive(primitive), OpenKind::Array(_)) => {
+                (ValueEncoding::Primitive(primitive), ContainerKind::Array(_)) => {
                     let bytes = primitive.take(&mut self.cursor)?;
                     self.count(1 + u32::from(primitive.is_surrogate_pair(bytes)))?;
                 }
-                (Kind::Primitive(primitive), OpenKind::Class(_)) => {
+                (ValueEncoding::Primitive(primitive), ContainerKind::Class(_)) => {
                     primitive.take(&mut self.cursor)?;
                     open.read += 1;
                 }
@@ -398,7 +404,7 @@ impl Scan<'_> {
     }
 
     /// Reads one top-level record. Returns `false` at the end of the message.
-    fn top_level(&mut self) -> Result<bool, Unread> {
+    fn top_level(&mut self) -> Result<bool, BodyDecodeError> {
         match self.cursor.byte()? {
             record::END => return Ok(false),
             record::LIBRARY => self.library()?,
@@ -410,14 +416,14 @@ impl Scan<'_> {
         Ok(true)
     }
 
-    fn library(&mut self) -> Result<(), Unread> {
+    fn library(&mut self) -> Result<(), BodyDecodeError> {
         self.cursor.int()?;
         self.cursor.text_bytes()?;
         Ok(())
     }
 
     /// Reads a value that has its own record, within the current class or array.
-    fn value(&mut self) -> Result<(), Unread> {
+    fn value(&mut self) -> Result<(), BodyDecodeError> {
         let count = match self.cursor.byte()? {
             record::LIBRARY => return self.library(),
             record::NULL => 1,
@@ -439,7 +445,7 @@ impl Scan<'_> {
         self.count(count)
     }
 
-    fn count(&mut self, values: u32) -> Result<(), Unread> {
+    fn count(&mut self, values: u32) -> Result<(), BodyDecodeError> {
         let Some(open) = self.open.last_mut() else { return Ok(()) };
         open.read += u64::from(values);
         if values == 0 || open.read > open.size {
@@ -448,14 +454,14 @@ impl Scan<'_> {
         Ok(())
     }
 
-    fn object(&mut self, record: u8) -> Result<(), Unread> {
+    fn object(&mut self, record: u8) -> Result<(), BodyDecodeError> {
         let start = self.cursor.at - 1;
         match record {
             record::STRING => {
                 let id = self.cursor.int()?;
                 let start = self.cursor.at as u32;
                 self.cursor.text_bytes()?;
-                self.places.push(Place { id, start, end: self.cursor.at as u32, shape: Shape::Text });
+                self.places.push(ObjectLocation { id, start, end: self.cursor.at as u32, shape: ObjectShape::Text });
                 Ok(())
             }
             record::CLASS_WITH_ID => {
@@ -475,29 +481,36 @@ impl Scan<'_> {
             }
             record::ARRAY | record::PRIMITIVE_ARRAY | record::OBJECT_ARRAY | record::STRING_ARRAY => {
                 let (id, array) = array(record, &mut self.cursor)?;
-                self.open(id, start, Shape::Array, array.size(), OpenKind::Array(array.kind))
+                self.open(id, start, ObjectShape::Array, array.size(), ContainerKind::Array(array.kind))
             }
             record => malformed(format!("the .NET binary data has an unexpected record of type {record}")),
         }
     }
 
-    fn open_class(&mut self, id: i32, class: u32) -> Result<(), Unread> {
+    fn open_class(&mut self, id: i32, class: u32) -> Result<(), BodyDecodeError> {
         let size = self.classes[class as usize].members.len() as u64;
-        self.open(id, self.cursor.at, Shape::Class(class), size, OpenKind::Class(class))
+        self.open(id, self.cursor.at, ObjectShape::Class(class), size, ContainerKind::Class(class))
     }
 
-    fn open(&mut self, id: i32, start: usize, shape: Shape, size: u64, kind: OpenKind) -> Result<(), Unread> {
+    fn open(
+        &mut self,
+        id: i32,
+        start: usize,
+        shape: ObjectShape,
+        size: u64,
+        kind: ContainerKind,
+    ) -> Result<(), BodyDecodeError> {
         if self.open.len() == limits::DEPTH {
             return excessive(format!("objects in the .NET binary data are nested more than {} deep", limits::DEPTH));
         }
-        self.open.push(Open { place: self.places.len(), read: 0, size, kind });
-        self.places.push(Place { id, start: start as u32, end: 0, shape });
+        self.open.push(OpenContainer { place: self.places.len(), read: 0, size, kind });
+        self.places.push(ObjectLocation { id, start: start as u32, end: 0, shape });
         Ok(())
     }
 }
 
 /// Reads a class definition after its object id (MS-NRBF 2.3.1).
-fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<Class<'a>, Unread> {
+fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<Class<'a>, BodyDecodeError> {
     let name = cursor.text()?;
     let count = cursor.count()? as usize;
     if count > cursor.body.len() - cursor.at {
@@ -509,7 +522,7 @@ fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<C
     }
     let mut members = Vec::with_capacity(count);
     for _ in 0..count {
-        members.push(Member { written: cursor.text()?, ambiguous: false, kind: Kind::Record });
+        members.push(Member { written: cursor.text()?, ambiguous: false, kind: ValueEncoding::Record });
     }
     if matches!(record, record::SYSTEM_CLASS_AND_TYPES | record::CLASS_AND_TYPES) {
         let types = cursor.take(count)?;
@@ -521,14 +534,14 @@ fn class<'a>(record: u8, cursor: &mut Cursor<'a>, names: &mut usize) -> Result<C
         cursor.int()?;
     }
     mark_ambiguous(&mut members)?;
-    let role = Role::of(name, &members);
+    let role = KnownClass::of(name, &members);
     Ok(Class { name: type_name(name), members: members.into(), role })
 }
 
 /// Returns the value encoding for a binary type, and skips its additional type information (MS-NRBF 2.3.1.2).
-fn kind(binary_type: u8, cursor: &mut Cursor) -> Result<Kind, Unread> {
+fn kind(binary_type: u8, cursor: &mut Cursor) -> Result<ValueEncoding, BodyDecodeError> {
     match binary_type {
-        0 => return Primitive::read(cursor).map(Kind::Primitive),
+        0 => return Primitive::read(cursor).map(ValueEncoding::Primitive),
         // String, object, and arrays of them.
         1 | 2 | 5 | 6 => {}
         // A system class.
@@ -546,11 +559,11 @@ fn kind(binary_type: u8, cursor: &mut Cursor) -> Result<Kind, Unread> {
         }
         number => return malformed(format!("the .NET binary data has the unknown type code {number}")),
     }
-    Ok(Kind::Record)
+    Ok(ValueEncoding::Record)
 }
 
 /// Marks members whose short names collide, and rejects names that are reserved in the JSON output.
-fn mark_ambiguous(members: &mut [Member]) -> Result<(), Unread> {
+fn mark_ambiguous(members: &mut [Member]) -> Result<(), BodyDecodeError> {
     let short = |member: &Member| property(split_base(member.written).1).to_owned();
     let mut names = HashSet::with_capacity(members.len());
     let mut twice = HashSet::new();
@@ -577,13 +590,13 @@ fn mark_ambiguous(members: &mut [Member]) -> Result<(), Unread> {
 }
 
 /// Reads an array header and returns the object id and the array's layout (MS-NRBF 2.4).
-fn array(record: u8, cursor: &mut Cursor) -> Result<(i32, Array), Unread> {
+fn array(record: u8, cursor: &mut Cursor) -> Result<(i32, Array), BodyDecodeError> {
     let id = cursor.int()?;
     if record != record::ARRAY {
         let lengths = vec![cursor.count()?];
         let kind = match record {
-            record::PRIMITIVE_ARRAY => Kind::Primitive(Primitive::read(cursor)?),
-            _ => Kind::Record,
+            record::PRIMITIVE_ARRAY => ValueEncoding::Primitive(Primitive::read(cursor)?),
+            _ => ValueEncoding::Record,
         };
         return Ok((id, Array { lengths, kind }));
     }

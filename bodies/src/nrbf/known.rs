@@ -4,7 +4,7 @@ use super::graph::Member;
 
 /// The JSON representation of a .NET class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum KnownClass {
     /// An object with its members.
     Object,
     /// An array of the list's items, up to its size.
@@ -27,7 +27,7 @@ pub(super) enum Role {
     Unity,
 }
 
-impl Role {
+impl KnownClass {
     pub(super) fn of(name: &str, members: &[Member]) -> Self {
         if let [only] = members
             && matches!(only.written, "value__" | "m_value")

@@ -8,7 +8,7 @@ mod known;
 mod primitive;
 mod render;
 
-use crate::unread::Unread;
+use crate::decode_error::BodyDecodeError;
 
 /// Returns whether the body starts with a serialization header of version 1.0.
 pub(crate) fn is_binary(body: &[u8]) -> bool {
@@ -16,6 +16,6 @@ pub(crate) fn is_binary(body: &[u8]) -> bool {
 }
 
 /// Converts the serialized object to JSON.
-pub(crate) fn json(body: &[u8]) -> Result<Vec<u8>, Unread> {
-    render::json(&graph::Graph::read(body)?)
+pub(crate) fn json(body: &[u8]) -> Result<Vec<u8>, BodyDecodeError> {
+    render::json(&graph::ObjectGraph::read(body)?)
 }

@@ -1,5 +1,5 @@
 use crate::cursor::Cursor;
-use crate::unread::{Unread, malformed};
+use crate::decode_error::{BodyDecodeError, malformed};
 
 /// A .NET primitive type, whose values have no record of their own (MS-NRBF 2.1.2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum Primitive {
 }
 
 impl Primitive {
-    pub(super) fn read(cursor: &mut Cursor) -> Result<Self, Unread> {
+    pub(super) fn read(cursor: &mut Cursor) -> Result<Self, BodyDecodeError> {
         Ok(match cursor.byte()? {
             1 => Self::Boolean,
             2 => Self::Byte,
@@ -60,7 +60,7 @@ impl Primitive {
     }
 
     /// Reads the bytes of the value at the cursor.
-    pub(super) fn take<'a>(self, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unread> {
+    pub(super) fn take<'a>(self, cursor: &mut Cursor<'a>) -> Result<&'a [u8], BodyDecodeError> {
         match (self, self.width()) {
             (_, Some(width)) => cursor.take(width),
             (Self::Decimal, _) => cursor.text_bytes(),

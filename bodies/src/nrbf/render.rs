@@ -1,17 +1,17 @@
-use super::graph::{Array, Graph, Kind, Value, Values};
-use super::known::Role;
+use super::graph::{Array, ObjectGraph, Value, ValueEncoding, Values};
+use super::known::KnownClass;
 use super::primitive::Primitive;
 use crate::cursor::utf8;
-use crate::json::Json;
+use crate::decode_error::{BodyDecodeError, excessive, malformed};
+use crate::json::JsonWriter;
 use crate::limits;
-use crate::unread::{Unread, excessive, malformed};
-use crate::values::{self, Zone};
+use crate::values::{self, UtcOffset};
 
-pub(super) fn json(graph: &Graph) -> Result<Vec<u8>, Unread> {
-    let mut render = Render {
+pub(super) fn json(graph: &ObjectGraph) -> Result<Vec<u8>, BodyDecodeError> {
+    let mut render = JsonRenderer {
         graph,
-        json: Json::new(limits::result_size(graph.body_size())),
-        standing: vec![Standing::default(); graph.objects()],
+        json: JsonWriter::new(limits::result_size(graph.body_size())),
+        standing: vec![ObjectRenderState::default(); graph.objects()],
         ids: 0,
         shared: false,
     };
@@ -21,7 +21,7 @@ pub(super) fn json(graph: &Graph) -> Result<Vec<u8>, Unread> {
         render.json.clear();
         render.standing.iter_mut().for_each(|standing| standing.id = 0);
         render.ids = 0;
-        graph.allow_work();
+        graph.reset_budget();
         render.value(graph.root()?)?;
     }
     Ok(render.json.into_text())
@@ -29,31 +29,31 @@ pub(super) fn json(graph: &Graph) -> Result<Vec<u8>, Unread> {
 
 /// The rendering state of one object.
 #[derive(Clone, Copy, Default)]
-struct Standing {
+struct ObjectRenderState {
     /// Whether the object is referenced more than once.
     shared: bool,
     /// The object's `$id`; zero until it has been written.
     id: u32,
 }
 
-struct Render<'g, 'a> {
-    graph: &'g Graph<'a>,
-    json: Json,
-    standing: Vec<Standing>,
+struct JsonRenderer<'g, 'a> {
+    graph: &'g ObjectGraph<'a>,
+    json: JsonWriter,
+    standing: Vec<ObjectRenderState>,
     ids: u32,
     shared: bool,
 }
 
 /// Whether an object is being written for the first time.
-enum First {
+enum Occurrence {
     /// Already written; only a `$ref` is needed.
     No,
     /// The first occurrence, with the `$id` to write if the object is shared.
     Yes(Option<u32>),
 }
 
-impl<'a> Render<'_, 'a> {
-    fn value(&mut self, value: Value<'a>) -> Result<(), Unread> {
+impl<'a> JsonRenderer<'_, 'a> {
+    fn value(&mut self, value: Value<'a>) -> Result<(), BodyDecodeError> {
         match value {
             Value::Null => self.json.raw("null"),
             Value::Text(text) => self.json.string(text),
@@ -62,20 +62,22 @@ impl<'a> Render<'_, 'a> {
         }
     }
 
-    fn object(&mut self, object: usize) -> Result<(), Unread> {
+    fn object(&mut self, object: usize) -> Result<(), BodyDecodeError> {
         let Some(class) = self.graph.class(object) else { return self.array(object) };
         let known = match class.role {
-            Role::Object => false,
-            Role::List | Role::Set | Role::Queue | Role::Stack => self.sequence(class.role, object)?,
-            Role::Dictionary | Role::Hashtable => self.dictionary(class.role, object)?,
+            KnownClass::Object => false,
+            KnownClass::List | KnownClass::Set | KnownClass::Queue | KnownClass::Stack => {
+                self.sequence(class.role, object)?
+            }
+            KnownClass::Dictionary | KnownClass::Hashtable => self.dictionary(class.role, object)?,
             _ => self.simple(class.role, object)?,
         };
         if known { Ok(()) } else { self.members(object) }
     }
 
     /// Writes an ordinary class instance: its type, then its members by name.
-    fn members(&mut self, object: usize) -> Result<(), Unread> {
-        let (First::Yes(id), Some(class)) = (self.first(object)?, self.graph.class(object)) else { return Ok(()) };
+    fn members(&mut self, object: usize) -> Result<(), BodyDecodeError> {
+        let (Occurrence::Yes(id), Some(class)) = (self.first(object)?, self.graph.class(object)) else { return Ok(()) };
         self.json.open('{')?;
         self.id(id)?;
         self.json.key(&["$type"])?;
@@ -93,7 +95,7 @@ impl<'a> Render<'_, 'a> {
     }
 
     /// Records an occurrence of the object, and writes a `$ref` if it is not the first.
-    fn first(&mut self, object: usize) -> Result<First, Unread> {
+    fn first(&mut self, object: usize) -> Result<Occurrence, BodyDecodeError> {
         let standing = &mut self.standing[object];
         if standing.id > 0 {
             let id = standing.id;
@@ -103,18 +105,18 @@ impl<'a> Render<'_, 'a> {
             self.json.key(&["$ref"])?;
             self.json.number(id)?;
             self.json.close('}')?;
-            return Ok(First::No);
+            return Ok(Occurrence::No);
         }
         if standing.shared {
             self.ids += 1;
             standing.id = self.ids;
-            return Ok(First::Yes(Some(self.ids)));
+            return Ok(Occurrence::Yes(Some(self.ids)));
         }
         standing.id = u32::MAX;
-        Ok(First::Yes(None))
+        Ok(Occurrence::Yes(None))
     }
 
-    fn id(&mut self, id: Option<u32>) -> Result<(), Unread> {
+    fn id(&mut self, id: Option<u32>) -> Result<(), BodyDecodeError> {
         let Some(id) = id else { return Ok(()) };
         self.json.key(&["$id"])?;
         self.json.number(id)
@@ -124,9 +126,9 @@ impl<'a> Render<'_, 'a> {
     fn in_brackets(
         &mut self,
         object: usize,
-        write: impl FnOnce(&mut Self) -> Result<(), Unread>,
-    ) -> Result<(), Unread> {
-        let First::Yes(id) = self.first(object)? else { return Ok(()) };
+        write: impl FnOnce(&mut Self) -> Result<(), BodyDecodeError>,
+    ) -> Result<(), BodyDecodeError> {
+        let Occurrence::Yes(id) = self.first(object)? else { return Ok(()) };
         if id.is_some() {
             self.json.open('{')?;
             self.id(id)?;
@@ -141,18 +143,23 @@ impl<'a> Render<'_, 'a> {
         Ok(())
     }
 
-    fn array(&mut self, object: usize) -> Result<(), Unread> {
+    fn array(&mut self, object: usize) -> Result<(), BodyDecodeError> {
         let Some((array, mut values)) = self.graph.array(object)? else {
             return malformed("an object in the .NET binary data is neither a class instance nor an array");
         };
-        if let ([length], Kind::Primitive(Primitive::Byte)) = (&array.lengths[..], array.kind) {
+        if let ([length], ValueEncoding::Primitive(Primitive::Byte)) = (&array.lengths[..], array.kind) {
             return self.json.base64(values.bytes(*length)?);
         }
         self.in_brackets(object, |render| render.dimension(&array, 0, &mut values))
     }
 
     /// Writes one dimension of an array as nested JSON arrays.
-    fn dimension(&mut self, array: &Array, dimension: usize, values: &mut Values<'_, 'a>) -> Result<(), Unread> {
+    fn dimension(
+        &mut self,
+        array: &Array,
+        dimension: usize,
+        values: &mut Values<'_, 'a>,
+    ) -> Result<(), BodyDecodeError> {
         let innermost = dimension + 1 == array.lengths.len();
         for _ in 0..array.lengths[dimension] {
             if innermost {
@@ -168,19 +175,19 @@ impl<'a> Render<'_, 'a> {
     }
 
     /// Writes a list, set, queue or stack in `foreach` order. Returns `false` if the expected members are missing.
-    fn sequence(&mut self, role: Role, object: usize) -> Result<bool, Unread> {
+    fn sequence(&mut self, role: KnownClass, object: usize) -> Result<bool, BodyDecodeError> {
         let [items, size, head] = self.pick(
             object,
             match role {
-                Role::List => ["_items", "_size", ""],
-                Role::Set => ["Elements", "", ""],
-                Role::Queue => ["_array", "_size", "_head"],
+                KnownClass::List => ["_items", "_size", ""],
+                KnownClass::Set => ["Elements", "", ""],
+                KnownClass::Queue => ["_array", "_size", "_head"],
                 _ => ["_array", "_size", ""],
             },
         )?;
         let items = match items {
             // An empty set has no `Elements` array.
-            None | Some(Value::Null) if role == Role::Set => {
+            None | Some(Value::Null) if role == KnownClass::Set => {
                 self.in_brackets(object, |_| Ok(()))?;
                 return Ok(true);
             }
@@ -190,7 +197,7 @@ impl<'a> Render<'_, 'a> {
         let Some((array, mut values)) = items else { return Ok(false) };
         let &[length] = &array.lengths[..] else { return Ok(false) };
         let size = match (role, length_of(size)) {
-            (Role::Set, _) => length,
+            (KnownClass::Set, _) => length,
             (_, Some(size)) => size,
             _ => return Ok(false),
         };
@@ -199,7 +206,7 @@ impl<'a> Render<'_, 'a> {
             return malformed("a collection in the .NET binary data declares more items than it has");
         }
         self.in_brackets(object, |render| {
-            if role == Role::Stack {
+            if role == KnownClass::Stack {
                 return render.backwards(size, values);
             }
             // A queue is a ring buffer: its items wrap around to the start of the array.
@@ -218,12 +225,12 @@ impl<'a> Render<'_, 'a> {
     }
 
     /// Writes the items in reverse order.
-    fn backwards(&mut self, size: u32, mut values: Values<'_, 'a>) -> Result<(), Unread> {
+    fn backwards(&mut self, size: u32, mut values: Values<'_, 'a>) -> Result<(), BodyDecodeError> {
         if size as usize > self.graph.body_size() {
             return excessive("a stack in the .NET binary data declares more items than there are bytes");
         }
         // Charge the budget for the offsets, because nested stacks each keep their own.
-        self.graph.worked(size as usize * size_of::<Option<u32>>())?;
+        self.graph.charge_budget(size as usize * size_of::<Option<u32>>())?;
         let mut marks = Vec::with_capacity(size as usize);
         for _ in 0..size {
             marks.push(values.mark());
@@ -236,24 +243,26 @@ impl<'a> Render<'_, 'a> {
         Ok(())
     }
 
-    fn dictionary(&mut self, role: Role, object: usize) -> Result<bool, Unread> {
-        let names = if role == Role::Dictionary { ["KeyValuePairs", "Version"] } else { ["Keys", "Values"] };
+    fn dictionary(&mut self, role: KnownClass, object: usize) -> Result<bool, BodyDecodeError> {
+        let names = if role == KnownClass::Dictionary { ["KeyValuePairs", "Version"] } else { ["Keys", "Values"] };
         let [first, second] = self.pick(object, names)?;
         let array = |value: Option<Value<'a>>| match value {
             Some(Value::Object(object)) => self.graph.array(object),
             _ => Ok(None),
         };
         let pairs = match (role, array(first)?, array(second)?) {
-            (Role::Dictionary, Some((pairs, values)), _) => Some((pairs.size(), Pairs::Together(values))),
+            (KnownClass::Dictionary, Some((pairs, values)), _) => {
+                Some((pairs.size(), DictionaryEntries::Together(values)))
+            }
             // An empty dictionary has no `KeyValuePairs` array.
-            (Role::Dictionary, None, _) if second.is_some() => None,
-            (Role::Hashtable, Some((keys, first)), Some((values, second))) if keys.size() == values.size() => {
-                Some((keys.size(), Pairs::Apart(first, second)))
+            (KnownClass::Dictionary, None, _) if second.is_some() => None,
+            (KnownClass::Hashtable, Some((keys, first)), Some((values, second))) if keys.size() == values.size() => {
+                Some((keys.size(), DictionaryEntries::Apart(first, second)))
             }
             _ => return Ok(false),
         };
         let Some((count, pairs)) = pairs else {
-            if let First::Yes(id) = self.first(object)? {
+            if let Occurrence::Yes(id) = self.first(object)? {
                 self.json.open('{')?;
                 self.id(id)?;
                 self.json.close('}')?;
@@ -274,8 +283,13 @@ impl<'a> Render<'_, 'a> {
         Ok(true)
     }
 
-    fn by_name(&mut self, object: usize, count: u64, mut pairs: Pairs<'_, 'a>) -> Result<(), Unread> {
-        let First::Yes(id) = self.first(object)? else { return Ok(()) };
+    fn by_name(
+        &mut self,
+        object: usize,
+        count: u64,
+        mut pairs: DictionaryEntries<'_, 'a>,
+    ) -> Result<(), BodyDecodeError> {
+        let Occurrence::Yes(id) = self.first(object)? else { return Ok(()) };
         self.json.open('{')?;
         self.id(id)?;
         for _ in 0..count {
@@ -287,7 +301,7 @@ impl<'a> Render<'_, 'a> {
         self.json.close('}')
     }
 
-    fn pairs(&mut self, count: u64, mut pairs: Pairs<'_, 'a>) -> Result<(), Unread> {
+    fn pairs(&mut self, count: u64, mut pairs: DictionaryEntries<'_, 'a>) -> Result<(), BodyDecodeError> {
         for _ in 0..count {
             if let Some((key, value)) = pairs.next(self)? {
                 self.json.open('{')?;
@@ -302,7 +316,7 @@ impl<'a> Render<'_, 'a> {
     }
 
     /// Returns the values of the members with these serialized names. An empty name is a placeholder.
-    fn pick<const N: usize>(&self, object: usize, names: [&str; N]) -> Result<[Option<Value<'a>>; N], Unread> {
+    fn pick<const N: usize>(&self, object: usize, names: [&str; N]) -> Result<[Option<Value<'a>>; N], BodyDecodeError> {
         let mut picked = [None; N];
         let Some(class) = self.graph.class(object) else { return Ok(picked) };
         let mut values = self.graph.members(object);
@@ -316,15 +330,15 @@ impl<'a> Render<'_, 'a> {
     }
 
     /// Writes a scalar that .NET serializes as an object. Returns `false` if the expected members are missing.
-    fn simple(&mut self, role: Role, object: usize) -> Result<bool, Unread> {
+    fn simple(&mut self, role: KnownClass, object: usize) -> Result<bool, BodyDecodeError> {
         let text = match role {
-            Role::Boxed => {
+            KnownClass::Boxed => {
                 let [enumeration, value, pointer] = self.pick(object, ["value__", "m_value", "value"])?;
                 let Some(value @ Value::Primitive(..)) = enumeration.or(value).or(pointer) else { return Ok(false) };
                 self.value(value)?;
                 return Ok(true);
             }
-            Role::Decimal => {
+            KnownClass::Decimal => {
                 let [flags, high, low, middle] = self.pick(object, ["flags", "hi", "lo", "mid"])?.map(integer);
                 let (Some(flags), Some(high), Some(low), Some(middle)) = (flags, high, low, middle) else {
                     return Ok(false);
@@ -338,29 +352,29 @@ impl<'a> Render<'_, 'a> {
                 self.json.raw(&values::decimal(number, flags < 0, scale))?;
                 return Ok(true);
             }
-            Role::DateTime => {
+            KnownClass::DateTime => {
                 let [bits, ticks] = self.pick(object, ["dateData", "ticks"])?;
                 match (bits, ticks) {
                     (Some(Value::Primitive(Primitive::UInt64, bits)), _) => values::date_with_kind(unsigned(bits)),
                     (_, Some(Value::Primitive(Primitive::Int64, ticks))) => {
-                        values::date(unsigned(ticks).cast_signed(), Zone::Unknown)
+                        values::date(unsigned(ticks).cast_signed(), UtcOffset::Unknown)
                     }
                     _ => return Ok(false),
                 }
             }
-            Role::DateTimeOffset => {
+            KnownClass::DateTimeOffset => {
                 let [date, offset] = self.pick(object, ["DateTime", "OffsetMinutes"])?;
                 let (Some(Value::Primitive(Primitive::DateTime, date)), Some(minutes)) = (date, integer(offset)) else {
                     return Ok(false);
                 };
                 let ticks = (unsigned(date) << 2 >> 2).cast_signed();
-                i16::try_from(minutes).ok().and_then(|minutes| values::date(ticks, Zone::Minutes(minutes)))
+                i16::try_from(minutes).ok().and_then(|minutes| values::date(ticks, UtcOffset::Minutes(minutes)))
             }
-            Role::TimeSpan => match self.pick(object, ["_ticks"])?.map(integer) {
+            KnownClass::TimeSpan => match self.pick(object, ["_ticks"])?.map(integer) {
                 [Some(ticks)] => Some(values::time_span(ticks)),
                 _ => return Ok(false),
             },
-            Role::Guid => {
+            KnownClass::Guid => {
                 const NAMES: [&str; 11] = ["_a", "_b", "_c", "_d", "_e", "_f", "_g", "_h", "_i", "_j", "_k"];
                 let parts = self.pick(object, NAMES)?.map(integer);
                 if parts.contains(&None) {
@@ -369,7 +383,7 @@ impl<'a> Render<'_, 'a> {
                 let [a, b, c, rest @ ..] = parts.map(|part| part.unwrap_or_default().cast_unsigned());
                 Some(uuid::Uuid::from_fields(a as u32, b as u16, c as u16, &rest.map(|part| part as u8)).to_string())
             }
-            Role::Unity => {
+            KnownClass::Unity => {
                 const NULL: i64 = 2;
                 if self.pick(object, ["UnityType"])?.map(integer) != [Some(NULL)] {
                     return Ok(false);
@@ -389,7 +403,7 @@ impl<'a> Render<'_, 'a> {
         Ok(true)
     }
 
-    fn primitive(&mut self, primitive: Primitive, bytes: &[u8]) -> Result<(), Unread> {
+    fn primitive(&mut self, primitive: Primitive, bytes: &[u8]) -> Result<(), BodyDecodeError> {
         let bits = unsigned(bytes);
         let text = match primitive {
             Primitive::Boolean => return self.json.raw(if bits == 0 { "false" } else { "true" }),
@@ -421,15 +435,15 @@ impl<'a> Render<'_, 'a> {
 
 /// The keys and values of a dictionary.
 #[derive(Clone)]
-enum Pairs<'g, 'a> {
+enum DictionaryEntries<'g, 'a> {
     /// An array of pairs.
     Together(Values<'g, 'a>),
     /// Two arrays of equal length.
     Apart(Values<'g, 'a>, Values<'g, 'a>),
 }
 
-impl<'a> Pairs<'_, 'a> {
-    fn next(&mut self, render: &Render<'_, 'a>) -> Result<Option<(Value<'a>, Value<'a>)>, Unread> {
+impl<'a> DictionaryEntries<'_, 'a> {
+    fn next(&mut self, render: &JsonRenderer<'_, 'a>) -> Result<Option<(Value<'a>, Value<'a>)>, BodyDecodeError> {
         match self {
             Self::Together(pairs) => {
                 let Value::Object(pair) = pairs.next()? else { return Ok(None) };

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::dictionary::Dictionary;
 use super::text::{self, prefix};
 use crate::cursor::Cursor;
-use crate::unread::{Unread, excessive, malformed};
+use crate::decode_error::{BodyDecodeError, excessive, malformed};
 use crate::{limits, xml};
 
 const END_ELEMENT: u8 = 0x01;
@@ -19,11 +19,15 @@ const WITH_END: u8 = 1;
 /// The text records that an array can hold (2.3.3).
 const ARRAY_ITEMS: [u8; 10] = [0x8b, 0x8d, 0x8f, 0x91, 0x93, 0x95, 0x97, 0xaf, 0xb1, 0xb5];
 
-pub(super) fn decode<'a>(cursor: Cursor<'a>, dictionary: &Dictionary<'a>, limit: usize) -> Result<String, Unread> {
+pub(super) fn decode<'a>(
+    cursor: Cursor<'a>,
+    dictionary: &Dictionary<'a>,
+    limit: usize,
+) -> Result<String, BodyDecodeError> {
     let mut decoder = Decoder { cursor, dictionary, xml: String::new(), open: Vec::new(), limit };
     while decoder.cursor.peek().is_some() {
         decoder.record()?;
-        decoder.check_room(0)?;
+        decoder.check_output_limit(0)?;
     }
     if !decoder.open.is_empty() {
         return malformed("its binary XML ends in the middle of an element");
@@ -41,7 +45,7 @@ struct Decoder<'d, 'a> {
 }
 
 impl<'a> Decoder<'_, 'a> {
-    fn record(&mut self) -> Result<(), Unread> {
+    fn record(&mut self) -> Result<(), BodyDecodeError> {
         match self.cursor.byte()? {
             END_ELEMENT => self.end_element(),
             COMMENT => self.comment(),
@@ -63,7 +67,7 @@ impl<'a> Decoder<'_, 'a> {
     }
 
     /// Writes a start tag with its attributes, and returns the range of its name.
-    fn start_tag(&mut self, record: u8) -> Result<Range<usize>, Unread> {
+    fn start_tag(&mut self, record: u8) -> Result<Range<usize>, BodyDecodeError> {
         let name = match record {
             0x40 => ("", self.cursor.text()?),
             0x41 => (self.cursor.text()?, self.cursor.text()?),
@@ -79,13 +83,13 @@ impl<'a> Decoder<'_, 'a> {
         let name = start..self.xml.len();
         while let Some(0x04..=0x3f) = self.cursor.peek() {
             self.attribute()?;
-            self.check_room(0)?;
+            self.check_output_limit(0)?;
         }
         self.xml.push('>');
         Ok(name)
     }
 
-    fn attribute(&mut self) -> Result<(), Unread> {
+    fn attribute(&mut self) -> Result<(), BodyDecodeError> {
         let record = self.cursor.byte()?;
         let name = match record {
             0x04 => ("", self.cursor.text()?),
@@ -106,7 +110,7 @@ impl<'a> Decoder<'_, 'a> {
         Ok(())
     }
 
-    fn end_element(&mut self) -> Result<(), Unread> {
+    fn end_element(&mut self) -> Result<(), BodyDecodeError> {
         let Some(name) = self.open.pop() else { return malformed("its binary XML closes an element that is not open") };
         self.xml.push_str("</");
         self.xml.extend_from_within(name);
@@ -114,7 +118,7 @@ impl<'a> Decoder<'_, 'a> {
         Ok(())
     }
 
-    fn comment(&mut self) -> Result<(), Unread> {
+    fn comment(&mut self) -> Result<(), BodyDecodeError> {
         let comment = self.cursor.text()?;
         if comment.contains("--") || comment.ends_with('-') {
             return malformed("its binary XML has a comment that XML does not allow");
@@ -124,7 +128,7 @@ impl<'a> Decoder<'_, 'a> {
     }
 
     /// Decodes an array record: one element, repeated for each value.
-    fn array(&mut self) -> Result<(), Unread> {
+    fn array(&mut self) -> Result<(), BodyDecodeError> {
         let (start, record) = (self.xml.len(), self.cursor.byte()?);
         let name = self.start_tag(record)?;
         let tag = start..self.xml.len();
@@ -140,13 +144,13 @@ impl<'a> Decoder<'_, 'a> {
             self.xml.push_str(&text);
             self.open.push(name.clone());
             self.end_element()?;
-            self.check_room(0)?;
+            self.check_output_limit(0)?;
         }
         Ok(())
     }
 
     /// Reads a text record, or a list of them joined by spaces.
-    fn text(&mut self, record: u8) -> Result<Cow<'a, str>, Unread> {
+    fn text(&mut self, record: u8) -> Result<Cow<'a, str>, BodyDecodeError> {
         if record != START_LIST {
             return text::read(record, &mut self.cursor, self.dictionary);
         }
@@ -160,16 +164,16 @@ impl<'a> Decoder<'_, 'a> {
             let item = text::read(record, &mut self.cursor, self.dictionary)?;
             // No character expands to more than `&quot;` when escaped.
             escaped += 6 * item.len() + 1;
-            self.check_room(escaped)?;
+            self.check_output_limit(escaped)?;
             list.extend([item.as_ref(), " "]);
         }
     }
 
-    fn numbered(&mut self) -> Result<&'a str, Unread> {
+    fn numbered(&mut self) -> Result<&'a str, BodyDecodeError> {
         self.dictionary.string(&mut self.cursor)
     }
 
-    fn check_room(&self, more: usize) -> Result<(), Unread> {
+    fn check_output_limit(&self, more: usize) -> Result<(), BodyDecodeError> {
         if self.xml.len() + more > self.limit {
             return excessive(format!("its XML would be larger than {} bytes", self.limit));
         }
@@ -178,7 +182,7 @@ impl<'a> Decoder<'_, 'a> {
 }
 
 /// Joins and validates a qualified name. Names cannot be escaped, so one that contains markup would inject elements.
-fn qualified<'a>((prefix, local): (&str, &'a str)) -> Result<Cow<'a, str>, Unread> {
+fn qualified<'a>((prefix, local): (&str, &'a str)) -> Result<Cow<'a, str>, BodyDecodeError> {
     let name = if prefix.is_empty() { Cow::Borrowed(local) } else { [prefix, ":", local].concat().into() };
     if xml::is_name(&name) { Ok(name) } else { malformed("its binary XML has a name that XML does not allow") }
 }

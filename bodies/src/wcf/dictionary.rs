@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use crate::cursor::Cursor;
+use crate::decode_error::{BodyDecodeError, excessive, malformed};
 use crate::limits;
-use crate::unread::{Unread, excessive, malformed};
 
 /// The static dictionary, which has the even numbers; one string per line (MC-NBFS 2.1).
 static STATIC: LazyLock<Vec<&str>> = LazyLock::new(|| include_str!("dictionary.txt").lines().collect());
@@ -16,7 +16,7 @@ pub(super) struct Dictionary<'a> {
 }
 
 impl<'a> Dictionary<'a> {
-    pub(super) fn read_table(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Unread> {
+    pub(super) fn read_table(&mut self, cursor: &mut Cursor<'a>) -> Result<(), BodyDecodeError> {
         let mut table = Cursor { body: cursor.text_bytes()?, at: 0 };
         while table.peek().is_some() {
             if self.session.len() == limits::NAMES {
@@ -28,7 +28,7 @@ impl<'a> Dictionary<'a> {
     }
 
     /// Reads a dictionary number and returns its string.
-    pub(super) fn string(&self, cursor: &mut Cursor) -> Result<&'a str, Unread> {
+    pub(super) fn string(&self, cursor: &mut Cursor) -> Result<&'a str, BodyDecodeError> {
         let number = cursor.varint()?;
         let strings = if number.is_multiple_of(2) { STATIC.as_slice() } else { self.session.as_slice() };
         match strings.get(number / 2) {

@@ -1,7 +1,7 @@
 //! .NET Message Framing (MC-NMF 2.2), in the two modes that MSMQ carries.
 
 use crate::cursor::Cursor;
-use crate::unread::{Unread, malformed, unsupported};
+use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 
 /// The version 1.0 record, followed by the type byte of the mode record.
 const START: [u8; 4] = [0, 1, 0, 1];
@@ -26,7 +26,7 @@ pub(super) enum Encoding {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum FramingMode {
     /// Everything after the preamble is one envelope.
     SingletonSized,
     /// A session: each envelope has its own record.
@@ -35,29 +35,29 @@ enum Mode {
 
 pub(super) struct Frame<'a> {
     cursor: Cursor<'a>,
-    mode: Mode,
+    mode: FramingMode,
     pub(super) encoding: Encoding,
 }
 
 impl<'a> Frame<'a> {
     /// Reads the preamble of a body for which [`is_frame`] is true.
-    pub(super) fn read(body: &'a [u8]) -> Result<Self, Unread> {
+    pub(super) fn read(body: &'a [u8]) -> Result<Self, BodyDecodeError> {
         let mut cursor = Cursor { body, at: START.len() };
         let mode = match cursor.array()? {
-            [3, VIA] => Mode::Simplex,
-            [4, VIA] => Mode::SingletonSized,
+            [3, VIA] => FramingMode::Simplex,
+            [4, VIA] => FramingMode::SingletonSized,
             [mode, _] => return unsupported(format!("its WCF frame has mode {mode}, which MSMQ does not use")),
         };
         cursor.text_bytes()?;
         let encoding = encoding(&mut cursor)?;
-        if mode == Mode::Simplex && cursor.peek() == Some(PREAMBLE_END) {
+        if mode == FramingMode::Simplex && cursor.peek() == Some(PREAMBLE_END) {
             cursor.byte()?;
         }
         Ok(Self { cursor, mode, encoding })
     }
 
-    pub(super) fn next_envelope(&mut self) -> Result<Option<&'a [u8]>, Unread> {
-        if self.mode == Mode::SingletonSized {
+    pub(super) fn next_envelope(&mut self) -> Result<Option<&'a [u8]>, BodyDecodeError> {
+        if self.mode == FramingMode::SingletonSized {
             let rest = self.cursor.take(self.cursor.body.len() - self.cursor.at)?;
             return Ok(Some(rest).filter(|rest| !rest.is_empty()));
         }
@@ -69,7 +69,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-fn encoding(cursor: &mut Cursor) -> Result<Encoding, Unread> {
+fn encoding(cursor: &mut Cursor) -> Result<Encoding, BodyDecodeError> {
     match cursor.byte()? {
         KNOWN_ENCODING => match cursor.byte()? {
             0..=5 => Ok(Encoding::Text),

@@ -8,8 +8,8 @@ mod text;
 use std::borrow::Cow;
 
 use crate::cursor::Cursor;
-use crate::unread::{Unread, excessive, malformed};
-use crate::{Wanted, limits, xml};
+use crate::decode_error::{BodyDecodeError, excessive, malformed};
+use crate::{OutputFormat, limits, xml};
 use dictionary::Dictionary;
 use frame::{Encoding, Frame};
 
@@ -17,13 +17,13 @@ pub(crate) use frame::is_frame;
 
 /// Returns the envelope as XML, or its body as JSON. Several envelopes of a session are wrapped in one element or
 /// array.
-pub(crate) fn read(body: &[u8], wanted: Wanted) -> Result<Vec<u8>, Unread> {
+pub(crate) fn read(body: &[u8], wanted: OutputFormat) -> Result<Vec<u8>, BodyDecodeError> {
     let limit = limits::result_size(body.len());
     let mut frame = Frame::read(body)?;
     let mut dictionary = Dictionary::default();
     let [open, separator, close] = match wanted {
-        Wanted::Text => ["<Session>", "", "</Session>"],
-        Wanted::Json => ["[", ",", "]"],
+        OutputFormat::Text => ["<Session>", "", "</Session>"],
+        OutputFormat::Json => ["[", ",", "]"],
     };
     let (mut result, mut count, mut room) = (Vec::new(), 0, limit);
     while let Some(envelope) = frame.next_envelope()? {
@@ -34,9 +34,9 @@ pub(crate) fn read(body: &[u8], wanted: Wanted) -> Result<Vec<u8>, Unread> {
             result.extend_from_slice(separator.as_bytes());
         }
         match wanted {
-            Wanted::Text => result.extend_from_slice(document.without_prolog().as_bytes()),
-            Wanted::Json if count == 0 => result = xml::soap_body(&document, limit)?,
-            Wanted::Json => result.append(&mut xml::soap_body(&document, limit)?),
+            OutputFormat::Text => result.extend_from_slice(document.without_prolog().as_bytes()),
+            OutputFormat::Json if count == 0 => result = xml::soap_body(&document, limit)?,
+            OutputFormat::Json => result.append(&mut xml::soap_body(&document, limit)?),
         }
         if result.len() > limit {
             return excessive(format!("its envelopes would be larger than {limit} bytes"));
@@ -59,7 +59,7 @@ fn decode<'a>(
     encoding: Encoding,
     dictionary: &mut Dictionary<'a>,
     limit: usize,
-) -> Result<Cow<'a, str>, Unread> {
+) -> Result<Cow<'a, str>, BodyDecodeError> {
     let mut cursor = Cursor { body: envelope, at: 0 };
     match encoding {
         Encoding::Text => return xml::decode(envelope),

@@ -13,15 +13,15 @@ use uuid::Uuid;
 
 use super::dictionary::Dictionary;
 use crate::cursor::{Cursor, utf8};
-use crate::unread::{Unread, malformed};
-use crate::values::{self, Zone};
+use crate::decode_error::{BodyDecodeError, malformed};
+use crate::values::{self, UtcOffset};
 
 /// Reads the text of a record whose type byte has been read.
 pub(super) fn read<'a>(
     record: u8,
     cursor: &mut Cursor<'a>,
     dictionary: &Dictionary<'a>,
-) -> Result<Cow<'a, str>, Unread> {
+) -> Result<Cow<'a, str>, BodyDecodeError> {
     Ok(match record {
         0x80 => "0".into(),
         0x82 => "1".into(),
@@ -54,7 +54,7 @@ pub(super) fn read<'a>(
 }
 
 /// Returns the one-letter prefix at this position in the alphabet.
-pub(super) fn prefix(number: u8) -> Result<&'static str, Unread> {
+pub(super) fn prefix(number: u8) -> Result<&'static str, BodyDecodeError> {
     let number = usize::from(number);
     "abcdefghijklmnopqrstuvwxyz"
         .get(number..=number)
@@ -63,7 +63,7 @@ pub(super) fn prefix(number: u8) -> Result<&'static str, Unread> {
 
 /// Reads length-prefixed bytes. Three consecutive record types have lengths of one, two and four bytes; `offset` counts
 /// from the first type.
-fn sized<'a>(offset: u8, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unread> {
+fn sized<'a>(offset: u8, cursor: &mut Cursor<'a>) -> Result<&'a [u8], BodyDecodeError> {
     let length = match offset {
         0 => cursor.byte()?.into(),
         2 => u16::from_le_bytes(cursor.array()?).into(),
@@ -83,7 +83,7 @@ fn float(number: impl Into<f64> + Copy + Display + UpperExp) -> String {
 }
 
 /// Reads a `DECIMAL` (MS-OAUT 2.2.26).
-fn decimal(cursor: &mut Cursor) -> Result<String, Unread> {
+fn decimal(cursor: &mut Cursor) -> Result<String, BodyDecodeError> {
     let [_, _, scale, sign] = cursor.array()?;
     let (high, low) = (u32::from_le_bytes(cursor.array()?), u64::from_le_bytes(cursor.array()?));
     if scale > 28 {
@@ -92,12 +92,12 @@ fn decimal(cursor: &mut Cursor) -> Result<String, Unread> {
     Ok(values::decimal(u128::from(high) << 64 | u128::from(low), sign != 0, scale.into()))
 }
 
-fn date(bits: u64) -> Result<String, Unread> {
+fn date(bits: u64) -> Result<String, BodyDecodeError> {
     let zone = match bits >> 62 {
-        0 => Zone::Unknown,
-        1 => Zone::Utc,
+        0 => UtcOffset::Unknown,
+        1 => UtcOffset::Utc,
         // The sender has converted a local time to UTC, and the reader adds its own offset.
-        _ => Zone::Minutes(0),
+        _ => UtcOffset::Minutes(0),
     };
     values::date((bits << 2 >> 2).cast_signed(), zone)
         .map_or_else(|| malformed("a date in its binary XML is out of range"), Ok)

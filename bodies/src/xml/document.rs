@@ -4,8 +4,8 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesCData, BytesRef, BytesStart, BytesText, Event};
 
+use crate::decode_error::{BodyDecodeError, excessive, malformed, unsupported};
 use crate::limits;
-use crate::unread::{Unread, excessive, malformed, unsupported};
 
 /// An XML text with an index of its elements and text nodes, for reading them in any order.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct Document<'a> {
 
 #[derive(Debug, Clone, Copy)]
 struct Node {
-    kind: Kind,
+    kind: NodeKind,
     start: u32,
     end: u32,
     /// The index of the first node after this one and its descendants.
@@ -25,7 +25,7 @@ struct Node {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum NodeKind {
     Element,
     Text,
     CData,
@@ -33,7 +33,7 @@ enum Kind {
 }
 
 impl<'a> Document<'a> {
-    pub(crate) fn read(text: &'a str) -> Result<Self, Unread> {
+    pub(crate) fn read(text: &'a str) -> Result<Self, BodyDecodeError> {
         if u32::try_from(text.len()).is_err() {
             return excessive("its XML is larger than 4 GiB");
         }
@@ -56,7 +56,7 @@ impl<'a> Document<'a> {
             match event {
                 Event::Start(_) | Event::Empty(_) => {
                     roots += u32::from(open.is_empty());
-                    add(Kind::Element);
+                    add(NodeKind::Element);
                     if matches!(event, Event::Start(_)) {
                         open.push(number);
                     }
@@ -69,9 +69,9 @@ impl<'a> Document<'a> {
                         nodes[element as usize].next = number;
                     }
                 }
-                Event::Text(_) if !open.is_empty() => add(Kind::Text),
-                Event::CData(_) if !open.is_empty() => add(Kind::CData),
-                Event::GeneralRef(_) if !open.is_empty() => add(Kind::Reference),
+                Event::Text(_) if !open.is_empty() => add(NodeKind::Text),
+                Event::CData(_) if !open.is_empty() => add(NodeKind::CData),
+                Event::GeneralRef(_) if !open.is_empty() => add(NodeKind::Reference),
                 Event::Text(text) if text.trim().is_empty() => {}
                 Event::Text(_) | Event::CData(_) | Event::GeneralRef(_) => {
                     return malformed("its XML has text outside the root element");
@@ -102,7 +102,7 @@ impl<'a> Document<'a> {
     }
 
     pub(super) fn elements(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
-        self.children(parent).filter(|child| self.nodes[*child].kind == Kind::Element)
+        self.children(parent).filter(|child| self.nodes[*child].kind == NodeKind::Element)
     }
 
     fn children(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
@@ -122,19 +122,19 @@ impl<'a> Document<'a> {
 
     /// Returns the text directly inside an element. Line endings are normalized as XML specifies, unless
     /// `own_line_ends` is set.
-    pub(super) fn text(&self, element: usize, own_line_ends: bool) -> Result<Cow<'a, str>, Unread> {
+    pub(super) fn text(&self, element: usize, own_line_ends: bool) -> Result<Cow<'a, str>, BodyDecodeError> {
         let mut text = Cow::Borrowed("");
         for child in self.children(element) {
             let piece = self.piece(child);
             let piece = match self.nodes[child].kind {
-                Kind::Element => continue,
-                Kind::Text if own_line_ends => piece.into(),
-                Kind::Text => BytesText::from_escaped(piece).xml10_content(),
-                Kind::CData => {
+                NodeKind::Element => continue,
+                NodeKind::Text if own_line_ends => piece.into(),
+                NodeKind::Text => BytesText::from_escaped(piece).xml10_content(),
+                NodeKind::CData => {
                     let piece = &piece["<![CDATA[".len()..piece.len() - "]]>".len()];
                     if own_line_ends { piece.into() } else { BytesCData::new(piece).xml10_content() }
                 }
-                Kind::Reference => referenced(&piece[1..piece.len() - 1])?,
+                NodeKind::Reference => referenced(&piece[1..piece.len() - 1])?,
             };
             if text.is_empty() {
                 text = piece;
@@ -151,7 +151,7 @@ fn name_length(tag: &str) -> usize {
 }
 
 /// Resolves a reference such as `amp` or `#xD`.
-fn referenced(name: &str) -> Result<Cow<'static, str>, Unread> {
+fn referenced(name: &str) -> Result<Cow<'static, str>, BodyDecodeError> {
     match BytesRef::new(name).resolve_char_ref() {
         Ok(Some(letter)) => Ok(letter.to_string().into()),
         Ok(None) => match resolve_predefined_entity(name) {

@@ -3,7 +3,7 @@ use std::ops::Range;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-use crate::unread::{Unread, malformed, unsupported};
+use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 
 /// Returns whether a body starts like XML, in an ASCII-compatible encoding or UTF-16.
 pub(crate) fn is_xml(body: &[u8]) -> bool {
@@ -14,7 +14,7 @@ pub(crate) fn is_xml(body: &[u8]) -> bool {
 }
 
 /// Decodes XML to text, using the encoding indicated by its byte order mark, first bytes or declaration.
-pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Unread> {
+pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, BodyDecodeError> {
     let (encoding, body) = match (Encoding::for_bom(body), body) {
         (Some((encoding, length)), _) => (encoding, &body[length..]),
         (None, [b'<', 0, ..]) => (UTF_16LE, body),
@@ -29,7 +29,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Unread> {
     }
 }
 
-fn declared(body: &[u8]) -> Result<&'static Encoding, Unread> {
+fn declared(body: &[u8]) -> Result<&'static Encoding, BodyDecodeError> {
     // The declaration is short, and ASCII in all remaining encodings.
     let head: String = body.iter().take(200).map(|byte| char::from(*byte)).collect();
     let Some(name) = encoding_name(&head).map(|range| &head[range]) else { return Ok(UTF_8) };

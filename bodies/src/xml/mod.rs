@@ -8,8 +8,8 @@ mod write;
 
 use std::borrow::Cow;
 
-use crate::unread::Unread;
-use crate::{Wanted, limits};
+use crate::decode_error::BodyDecodeError;
+use crate::{OutputFormat, limits};
 
 pub(crate) use document::Document;
 pub(crate) use encoding::{declared_as_utf8, decode, is_xml};
@@ -17,32 +17,32 @@ pub(crate) use render::soap_body;
 pub(crate) use write::{is_name, push_attribute, push_text, write, write_text};
 
 /// The result of converting an XML body.
-pub(crate) enum Converted {
+pub(crate) enum ConvertedXml {
     /// The text of a simple value.
     Text(String),
     Xml(String),
     Json(Vec<u8>),
 }
 
-pub(crate) fn read(body: &[u8], wanted: Wanted) -> Result<Converted, Unread> {
+pub(crate) fn read(body: &[u8], wanted: OutputFormat) -> Result<ConvertedXml, BodyDecodeError> {
     let text = decode(body)?;
     let document = Document::read(&text)?;
     let simple = simple::read(&document);
     match wanted {
-        Wanted::Text => match simple {
-            Some(value) => Ok(Converted::Text(value.into_text())),
-            None => Ok(Converted::Xml(match declared_as_utf8(&text) {
+        OutputFormat::Text => match simple {
+            Some(value) => Ok(ConvertedXml::Text(value.into_text())),
+            None => Ok(ConvertedXml::Xml(match declared_as_utf8(&text) {
                 Cow::Owned(text) => text,
                 Cow::Borrowed(_) => text.into_owned(),
             })),
         },
-        Wanted::Json => {
+        OutputFormat::Json => {
             let limit = limits::result_size(body.len());
             match simple {
                 Some(value) => value.json(limit),
                 None => render::json(&document, limit),
             }
-            .map(Converted::Json)
+            .map(ConvertedXml::Json)
         }
     }
 }

@@ -7,21 +7,21 @@ use quick_xml::events::BytesStart;
 use quick_xml::name::NamespaceResolver;
 
 use super::document::Document;
-use crate::json::Json;
-use crate::unread::{Unread, malformed};
+use crate::decode_error::{BodyDecodeError, malformed};
+use crate::json::JsonWriter;
 
-pub(super) fn json(document: &Document, limit: usize) -> Result<Vec<u8>, Unread> {
-    Render::new(document, limit).document(Document::ROOT)
+pub(super) fn json(document: &Document, limit: usize) -> Result<Vec<u8>, BodyDecodeError> {
+    JsonRenderer::new(document, limit).document(Document::ROOT)
 }
 
 /// Converts the elements in a SOAP envelope's body to JSON; `null` if it has none.
-pub(crate) fn soap_body(document: &Document, limit: usize) -> Result<Vec<u8>, Unread> {
+pub(crate) fn soap_body(document: &Document, limit: usize) -> Result<Vec<u8>, BodyDecodeError> {
     let local = |element: usize| document.name(element).rsplit(':').next();
     let body = document.elements(Document::ROOT).find(|element| local(*element) == Some("Body"));
     let (Some("Envelope"), Some(body)) = (local(Document::ROOT), body) else {
         return malformed("its XML is not a SOAP envelope with a body");
     };
-    let mut render = Render::new(document, limit);
+    let mut render = JsonRenderer::new(document, limit);
     // Namespaces declared on the envelope and the body apply to the elements inside.
     render.declare(&document.tag(Document::ROOT))?;
     render.declare(&document.tag(body))?;
@@ -30,24 +30,24 @@ pub(crate) fn soap_body(document: &Document, limit: usize) -> Result<Vec<u8>, Un
     Ok(render.json.into_text())
 }
 
-struct Render<'d, 'a> {
+struct JsonRenderer<'d, 'a> {
     document: &'d Document<'a>,
     namespaces: NamespaceResolver,
-    json: Json,
+    json: JsonWriter,
 }
 
-impl<'d, 'a> Render<'d, 'a> {
+impl<'d, 'a> JsonRenderer<'d, 'a> {
     fn new(document: &'d Document<'a>, limit: usize) -> Self {
-        Self { document, namespaces: NamespaceResolver::default(), json: Json::new(limit) }
+        Self { document, namespaces: NamespaceResolver::default(), json: JsonWriter::new(limit) }
     }
 
-    fn declare(&mut self, tag: &BytesStart) -> Result<(), Unread> {
+    fn declare(&mut self, tag: &BytesStart) -> Result<(), BodyDecodeError> {
         self.namespaces
             .push(tag)
             .or_else(|_| malformed("its XML declares a reserved namespace, or too many namespaces"))
     }
 
-    fn document(mut self, root: usize) -> Result<Vec<u8>, Unread> {
+    fn document(mut self, root: usize) -> Result<Vec<u8>, BodyDecodeError> {
         self.json.open('{')?;
         self.json.key(&[self.document.name(root)])?;
         self.element(root)?;
@@ -55,7 +55,7 @@ impl<'d, 'a> Render<'d, 'a> {
         Ok(self.json.into_text())
     }
 
-    fn element(&mut self, element: usize) -> Result<(), Unread> {
+    fn element(&mut self, element: usize) -> Result<(), BodyDecodeError> {
         let tag = self.document.tag(element);
         let declares = tag.attributes_raw().contains("xmlns");
         if declares {
@@ -68,7 +68,7 @@ impl<'d, 'a> Render<'d, 'a> {
         Ok(())
     }
 
-    fn value(&mut self, element: usize, tag: &BytesStart) -> Result<(), Unread> {
+    fn value(&mut self, element: usize, tag: &BytesStart) -> Result<(), BodyDecodeError> {
         let text = self.document.text(element, false)?;
         let text = text.trim();
         let has_attributes = !tag.attributes_raw().trim().is_empty();
@@ -103,7 +103,7 @@ impl<'d, 'a> Render<'d, 'a> {
             })
     }
 
-    fn attributes(&mut self, tag: &BytesStart) -> Result<(), Unread> {
+    fn attributes(&mut self, tag: &BytesStart) -> Result<(), BodyDecodeError> {
         let mut names = HashSet::new();
         // The library's own duplicate check is quadratic.
         for attribute in tag.attributes().with_checks(false) {
@@ -122,7 +122,7 @@ impl<'d, 'a> Render<'d, 'a> {
 
     /// Writes the child elements grouped by name, in order of first occurrence. Elements that share a name become an
     /// array.
-    fn elements(&mut self, parent: usize) -> Result<(), Unread> {
+    fn elements(&mut self, parent: usize) -> Result<(), BodyDecodeError> {
         let mut first = HashMap::new();
         let mut elements = Vec::new();
         for element in self.document.elements(parent) {

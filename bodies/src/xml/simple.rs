@@ -1,10 +1,10 @@
 use super::document::Document;
-use crate::json::{Json, not_finite};
-use crate::unread::Unread;
+use crate::decode_error::BodyDecodeError;
+use crate::json::{JsonWriter, not_finite};
 use crate::values;
 
 /// A scalar as `XmlSerializer` writes it, such as `<int>5</int>`.
-pub(super) enum Simple {
+pub(super) enum XmlScalar {
     Null,
     Text(String),
     /// A number or boolean, as XML text and as JSON.
@@ -19,7 +19,7 @@ pub(super) enum Simple {
     },
 }
 
-impl Simple {
+impl XmlScalar {
     pub(super) fn into_text(self) -> String {
         match self {
             Self::Null => String::new(),
@@ -27,8 +27,8 @@ impl Simple {
         }
     }
 
-    pub(super) fn json(self, limit: usize) -> Result<Vec<u8>, Unread> {
-        let mut json = Json::new(limit);
+    pub(super) fn json(self, limit: usize) -> Result<Vec<u8>, BodyDecodeError> {
+        let mut json = JsonWriter::new(limit);
         match self {
             Self::Null => json.raw("null")?,
             Self::Text(text) => json.string(&text)?,
@@ -41,7 +41,7 @@ impl Simple {
 
 /// Reads a document that is a single scalar. Returns `None` for other XML, or if the value does not match the element's
 /// type.
-pub(super) fn read(document: &Document) -> Option<Simple> {
+pub(super) fn read(document: &Document) -> Option<XmlScalar> {
     let root = Document::ROOT;
     let name = document.name(root);
     let is_text = matches!(name, "string" | "guid" | "dateTime" | "base64Binary" | "TimeSpan" | "QName" | "char");
@@ -57,7 +57,7 @@ pub(super) fn read(document: &Document) -> Option<Simple> {
     let mut resolver = quick_xml::name::NamespaceResolver::default();
     resolver.push(&tag).ok()?;
     if tag.attributes().with_checks(false).has_nil(&resolver) {
-        return Some(Simple::Null);
+        return Some(XmlScalar::Null);
     }
     if tag.attributes().any(|attribute| !attribute.is_ok_and(|attribute| attribute.key.0.starts_with("xmlns:"))) {
         return None;
@@ -65,10 +65,10 @@ pub(super) fn read(document: &Document) -> Option<Simple> {
     let text = document.text(root, true).ok()?.into_owned();
     if name == "char" {
         let letter = char::from_u32(text.trim().parse().ok()?)?;
-        return Some(Simple::Text(letter.into()));
+        return Some(XmlScalar::Text(letter.into()));
     }
     if is_text {
-        return Some(Simple::Text(text));
+        return Some(XmlScalar::Text(text));
     }
     let text = text.trim().to_owned();
     let json = match name {
@@ -84,16 +84,16 @@ pub(super) fn read(document: &Document) -> Option<Simple> {
                 "NaN" => f64::NAN,
                 _ => return number(text),
             };
-            return Some(Simple::NotFinite { text, number });
+            return Some(XmlScalar::NotFinite { text, number });
         }
         "decimal" => return number(text),
         _ => text.parse::<i128>().ok()?.to_string(),
     };
-    Some(Simple::Plain { text, json })
+    Some(XmlScalar::Plain { text, json })
 }
 
 /// Normalizes a number for JSON. XML also allows `+1`, `01`, `.5` and `1.`.
-fn number(text: String) -> Option<Simple> {
+fn number(text: String) -> Option<XmlScalar> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),
         None => ("", text.strip_prefix('+').unwrap_or(&text)),
@@ -109,5 +109,5 @@ fn number(text: String) -> Option<Simple> {
     };
     let point = if fraction.is_empty() { "" } else { "." };
     let json = [sign, whole, point, fraction, exponent].concat();
-    values::is_json_number(&json).then_some(Simple::Plain { text, json })
+    values::is_json_number(&json).then_some(XmlScalar::Plain { text, json })
 }

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::fmt::Write as _;
 
+use crate::encode_error::BodyEncodeError;
+use crate::json_index::{JsonIndex, Value, unescaped};
 use crate::limits;
-use crate::tape::{Tape, Value, unescaped};
-use crate::unwritten::Unwritten;
 
 const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
 const NIL: &str = " xsi:nil=\"true\" xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\"/>";
@@ -17,36 +17,38 @@ pub(crate) fn write_text(text: &str) -> String {
     xml + "</string>"
 }
 
-pub(crate) fn write(json: &str) -> Result<String, Unwritten> {
-    let tape = Tape::read(json)?;
+pub(crate) fn write(json: &str) -> Result<String, BodyEncodeError> {
+    let tape = JsonIndex::read(json)?;
     let mut write = Write { tape: &tape, xml: DECLARATION.to_owned(), limit: limits::result_size(json.len()) };
     match tape.value(0) {
         Value::Object => {
             let members = tape.members(0)?;
             let [(name, value)] = &members[..] else {
                 let count = members.len();
-                return Err(Unwritten::new(format!(
+                return Err(BodyEncodeError::new(format!(
                     "XML needs exactly one root element, but the JSON object has {count} members"
                 )));
             };
             if name.starts_with(['@', '#']) || tape.value(*value) == Value::Array {
-                return Err(Unwritten::new(
+                return Err(BodyEncodeError::new(
                     "XML needs exactly one root element, but the JSON object's member is an attribute, text or \
                      array",
                 ));
             }
             write.element(name, *value)?;
         }
-        Value::Array => return Err(Unwritten::new("XML needs exactly one root element, but the JSON is an array")),
+        Value::Array => {
+            return Err(BodyEncodeError::new("XML needs exactly one root element, but the JSON is an array"));
+        }
         value => write.element(simple_name(value)?, 0)?,
     }
     Ok(write.xml)
 }
 
 /// Returns the element name that `XmlSerializer` uses for a scalar.
-fn simple_name(value: Value) -> Result<&'static str, Unwritten> {
+fn simple_name(value: Value) -> Result<&'static str, BodyEncodeError> {
     Ok(match value {
-        Value::Word("null") => return Err(Unwritten::new("a top-level null can't be converted to XML")),
+        Value::Word("null") => return Err(BodyEncodeError::new("a top-level null can't be converted to XML")),
         Value::Word("true" | "false") => "boolean",
         Value::Word(number) if number.parse::<i32>().is_ok() => "int",
         Value::Word(number) if number.parse::<i64>().is_ok() => "long",
@@ -56,30 +58,30 @@ fn simple_name(value: Value) -> Result<&'static str, Unwritten> {
 }
 
 struct Write<'t, 'a> {
-    tape: &'t Tape<'a>,
+    tape: &'t JsonIndex<'a>,
     xml: String,
     limit: usize,
 }
 
 impl Write<'_, '_> {
     /// Writes an object member. An array becomes repeated elements of the same name.
-    fn member(&mut self, name: &str, value: usize) -> Result<(), Unwritten> {
+    fn member(&mut self, name: &str, value: usize) -> Result<(), BodyEncodeError> {
         if self.tape.value(value) != Value::Array {
             return self.element(name, value);
         }
         for value in self.tape.children(value) {
             if self.tape.value(value) == Value::Array {
-                return Err(Unwritten::new(format!("{name} has a nested array, which XML can't represent")));
+                return Err(BodyEncodeError::new(format!("{name} has a nested array, which XML can't represent")));
             }
             self.element(name, value)?;
         }
         Ok(())
     }
 
-    fn element(&mut self, name: &str, value: usize) -> Result<(), Unwritten> {
+    fn element(&mut self, name: &str, value: usize) -> Result<(), BodyEncodeError> {
         check_name(name)?;
         if self.xml.len() > self.limit {
-            return Err(Unwritten::new(format!("its XML would be larger than {} bytes", self.limit)));
+            return Err(BodyEncodeError::new(format!("its XML would be larger than {} bytes", self.limit)));
         }
         self.xml.push('<');
         self.xml.push_str(name);
@@ -105,14 +107,14 @@ impl Write<'_, '_> {
         Ok(())
     }
 
-    fn content(&mut self, object: usize) -> Result<(), Unwritten> {
+    fn content(&mut self, object: usize) -> Result<(), BodyEncodeError> {
         let members = self.tape.members(object)?;
         let mut names = HashSet::new();
         for (name, value) in &members {
             if let Some(attribute) = name.strip_prefix('@') {
                 check_name(attribute)?;
                 if !names.insert(attribute) {
-                    return Err(Unwritten::new(format!("the attribute {name} occurs twice")));
+                    return Err(BodyEncodeError::new(format!("the attribute {name} occurs twice")));
                 }
                 let text = self.word(name, *value)?;
                 push_attribute(&mut self.xml, attribute, &text);
@@ -131,12 +133,12 @@ impl Write<'_, '_> {
     }
 
     /// Returns a scalar as the text of an attribute or element.
-    fn word(&self, name: &str, value: usize) -> Result<String, Unwritten> {
+    fn word(&self, name: &str, value: usize) -> Result<String, BodyEncodeError> {
         match self.tape.value(value) {
             Value::String(text) => unescaped(text),
             Value::Word("null") => Ok(String::new()),
             Value::Word(word) => Ok(word.to_owned()),
-            _ => Err(Unwritten::new(format!("{name} must be a string, number, boolean or null"))),
+            _ => Err(BodyEncodeError::new(format!("{name} must be a string, number, boolean or null"))),
         }
     }
 }
@@ -156,11 +158,11 @@ pub(crate) fn is_name(name: &str) -> bool {
     name.starts_with(begins) && name.chars().all(goes_on)
 }
 
-fn check_name(name: &str) -> Result<(), Unwritten> {
+fn check_name(name: &str) -> Result<(), BodyEncodeError> {
     if is_name(name) {
         return Ok(());
     }
-    Err(Unwritten::new(format!("{name:?} is not a valid XML name")))
+    Err(BodyEncodeError::new(format!("{name:?} is not a valid XML name")))
 }
 
 /// Appends escaped text. Characters that XML would normalize or forbid become numeric references, as in .NET.

@@ -1,6 +1,6 @@
 //! Bodies whose type says what they are (MS-MQMQ 2.2.12), and bodies that need no conversion.
 
-use msmq_bodies::{Target, Wanted, read, write, write_declared};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write, write_declared};
 use test_support::body_encoders::utf16;
 
 use crate::{assert_unread, converted};
@@ -24,7 +24,10 @@ fn numbers_and_booleans_are_the_same_as_text_and_as_json() {
         (21, &[0xff; 8], "18446744073709551615"),
     ];
     for (body_type, body, expected) in cases {
-        assert_eq!([Wanted::Text, Wanted::Json].map(|wanted| converted(body, body_type, wanted)), [expected; 2]);
+        assert_eq!(
+            [OutputFormat::Text, OutputFormat::Json].map(|wanted| converted(body, body_type, wanted)),
+            [expected; 2]
+        );
     }
 }
 
@@ -40,8 +43,8 @@ fn texts_dates_and_guids_are_strings() {
         (72, b"0123456789abcdef", "33323130-3534-3736-3839-616263646566"),
     ];
     for (body_type, body, expected) in cases {
-        assert_eq!(converted(body, body_type, Wanted::Text), expected);
-        assert_eq!(converted(body, body_type, Wanted::Json), format!("\"{expected}\""));
+        assert_eq!(converted(body, body_type, OutputFormat::Text), expected);
+        assert_eq!(converted(body, body_type, OutputFormat::Json), format!("\"{expected}\""));
     }
 }
 
@@ -58,7 +61,7 @@ fn a_body_that_contradicts_its_type_is_unread() {
 fn json_plain_text_and_nothing_stay_as_they_are() {
     let (json, text) = ("application/json", "text/plain");
     for (body, content_type) in [("{ \"a\": 1.0 }", json), ("\u{feff}[]\r\n", json), ("{Zoë\r\n", text), ("", text)] {
-        for wanted in [Wanted::Text, Wanted::Json] {
+        for wanted in [OutputFormat::Text, OutputFormat::Json] {
             let read = read(body.as_bytes(), 0, wanted).unwrap();
             assert_eq!((&read.body[..], read.content_type, read.form), (body.as_bytes(), content_type, None));
         }
@@ -74,9 +77,9 @@ fn text_is_written_from_the_charset_that_it_declares() {
         (b"Zo\xeb", "text/plain;Charset=\"ISO-8859-1\""),
     ];
     for (body, content_type) in cases {
-        let written = write_declared(body, content_type, Target::ActiveXString).unwrap();
+        let written = write_declared(body, content_type, TargetFormat::ActiveXString).unwrap();
         assert_eq!((written.body.as_slice(), written.body_type), (b"Z\0o\0\xeb\0".as_slice(), 8));
     }
-    assert_eq!(write(b"Zo\xeb", Target::XmlString).unwrap_err().to_string(), "it is not valid UTF-8 text");
-    assert!(write_declared(b"a", "text/plain; charset=klingon", Target::XmlString).is_err());
+    assert_eq!(write(b"Zo\xeb", TargetFormat::XmlString).unwrap_err().to_string(), "it is not valid UTF-8 text");
+    assert!(write_declared(b"a", "text/plain; charset=klingon", TargetFormat::XmlString).is_err());
 }

@@ -1,6 +1,6 @@
 //! Sizes that lie, cycles, depth, and small bodies that stand for much.
 
-use msmq_bodies::{Wanted, read};
+use msmq_bodies::{OutputFormat, read};
 use test_support::body_encoders::{boxed, class, datagram, nrbf, record, sized};
 
 use crate::mono::fixtures;
@@ -31,7 +31,11 @@ fn sizes_that_lie_are_refused() {
 fn no_part_of_a_body_passes_for_the_whole() {
     for fixture in fixtures().filter(|fixture| fixture.body.len() < 1000) {
         for end in 2..fixture.body.len() {
-            assert!(read(&fixture.body[..end], fixture.body_type, Wanted::Json).is_err(), "{} at {end}", fixture.name);
+            assert!(
+                read(&fixture.body[..end], fixture.body_type, OutputFormat::Json).is_err(),
+                "{} at {end}",
+                fixture.name
+            );
         }
     }
 }
@@ -51,8 +55,8 @@ fn ring(length: u32, width: u32) -> Vec<u8> {
 
 #[test]
 fn cycles_and_shared_objects_are_written_once() {
-    assert_eq!(converted(&ring(2, 1), 768, Wanted::Json), r#"{"$id":1,"$values":[[{"$ref":1}]]}"#);
-    assert_eq!(converted(&ring(40, 2), 768, Wanted::Json).matches("$values").count(), 40);
+    assert_eq!(converted(&ring(2, 1), 768, OutputFormat::Json), r#"{"$id":1,"$values":[[{"$ref":1}]]}"#);
+    assert_eq!(converted(&ring(40, 2), 768, OutputFormat::Json).matches("$values").count(), 40);
     assert_unread(&ring(50_000, 1), 768, "100 deep");
 }
 

@@ -10,14 +10,14 @@ mod mono;
 mod wcf;
 mod xml;
 
-use msmq_bodies::{Wanted, read};
+use msmq_bodies::{OutputFormat, read};
 
-fn converted(body: &[u8], body_type: u32, wanted: Wanted) -> String {
+fn converted(body: &[u8], body_type: u32, wanted: OutputFormat) -> String {
     String::from_utf8(read(body, body_type, wanted).unwrap().body.into_owned()).unwrap()
 }
 
 #[track_caller]
 fn assert_unread(body: &[u8], body_type: u32, because: &str) {
-    let why = read(body, body_type, Wanted::Json).map(|read| read.body.len()).expect_err(because).to_string();
+    let why = read(body, body_type, OutputFormat::Json).map(|read| read.body.len()).expect_err(because).to_string();
     assert!(why.contains(because), "{why:?} lacks {because:?}");
 }

@@ -1,6 +1,6 @@
 //! The tables of examples in the manual say what the code does.
 
-use msmq_bodies::{Target, Wanted, read, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
 use crate::mono::fixtures;
@@ -32,13 +32,13 @@ fn the_examples_towards_amqp_are_true() {
     for row in rows {
         let [_, example, form, text, json] = row.try_into().unwrap();
         let (body, body_type) = sent(example);
-        for (wanted, expected) in [(Wanted::Text, text), (Wanted::Json, json)] {
+        for (wanted, expected) in [(OutputFormat::Text, text), (OutputFormat::Json, json)] {
             let Ok(read) = read(&body, body_type, wanted) else {
                 assert_eq!(expected, "unread", "{example}");
                 continue;
             };
             assert_eq!(String::from_utf8_lossy(&read.body), expected);
-            assert_eq!(read.form.map_or("none", msmq_bodies::Form::name), form);
+            assert_eq!(read.form.map_or("none", msmq_bodies::BodyFormat::name), form);
         }
     }
 }
@@ -47,10 +47,11 @@ fn the_examples_towards_amqp_are_true() {
 fn the_examples_towards_msmq_are_true() {
     let rows = table("| `to.body` |");
     assert_eq!(rows.len(), 3);
-    for (row, target) in rows.into_iter().zip([Target::ActiveXString, Target::XmlString, Target::Xml]) {
+    for (row, target) in rows.into_iter().zip([TargetFormat::ActiveXString, TargetFormat::XmlString, TargetFormat::Xml])
+    {
         let [_, published, sent, body_type, _] = row.try_into().unwrap();
         let expected = match target {
-            Target::ActiveXString => utf16(sent),
+            TargetFormat::ActiveXString => utf16(sent),
             _ => format!("<?xml version=\"1.0\"?>\n{sent}").into_bytes(),
         };
         let written = write(published.as_bytes(), target).unwrap();

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use msmq_bodies::{Unread, Wanted, read};
+use msmq_bodies::{BodyDecodeError, OutputFormat, read};
 use test_support::body_encoders::{datagram, envelope, nrbf, orders, record};
 
 const SIZE: usize = 4 << 20;
@@ -41,9 +41,9 @@ fn measure(case: &str) {
     let [body_type, times, file] = case.splitn(3, ' ').collect::<Vec<_>>().try_into().unwrap();
     let (body, times) = (fs::read(file).unwrap(), times.parse::<usize>().unwrap());
     let before = peak();
-    match read(&body, body_type.parse().unwrap(), Wanted::Json) {
+    match read(&body, body_type.parse().unwrap(), OutputFormat::Json) {
         Ok(read) => assert!(read.form.is_some()),
-        Err(why) => assert!(matches!(why, Unread::Excessive(_)) && times > 6, "{why}"),
+        Err(why) => assert!(matches!(why, BodyDecodeError::Excessive(_)) && times > 6, "{why}"),
     }
     let cost = peak().saturating_sub(before);
     assert!(cost <= times * SIZE, "{} MiB", cost >> 20);

@@ -1,6 +1,6 @@
 //! Frames and binary XML by MC-NMF, MC-NBFX, MC-NBFS and MC-NBFSE. Mono's fixtures have the other types of values.
 
-use msmq_bodies::Wanted;
+use msmq_bodies::OutputFormat;
 use test_support::body_encoders::{datagram, envelope, frame, sized, utf16};
 
 use crate::{assert_unread, converted};
@@ -36,7 +36,7 @@ fn every_record_has_its_characters() {
         (b"\xaa\x0e\xbc\x01\x0c", "Bodyb:To"),
     ];
     for (records, xml) in cases {
-        let text = converted(&datagram(7, &envelope(records)), 0, Wanted::Text);
+        let text = converted(&datagram(7, &envelope(records)), 0, OutputFormat::Text);
         assert!(text.ends_with(&format!("<s:Body>{xml}</s:Body></s:Envelope>")), "{text}");
     }
 }
@@ -52,17 +52,17 @@ fn soap_as_text_is_read_in_every_encoding() {
         datagram(5, &utf16(&format!("\u{feff}<?xml version='1.0' encoding='utf-16'?>{soap}"))),
         frame(4, &[vec![4], sized("text/xml; charset=utf-8"), soap.into()].concat()),
     ] {
-        assert_eq!(converted(&body, 0, Wanted::Text), soap);
-        assert_eq!(converted(&body, 0, Wanted::Json), r#"{"a":"Zoë","b":null}"#);
+        assert_eq!(converted(&body, 0, OutputFormat::Text), soap);
+        assert_eq!(converted(&body, 0, OutputFormat::Json), r#"{"a":"Zoë","b":null}"#);
     }
 }
 
 #[test]
 fn a_session_keeps_its_strings_and_loses_no_envelope() {
     let calls: [(&str, &[u8]); 3] = [("Open", b"\x42\x01\x83"), ("Add", b"\x42\x03\xab\x01"), ("Close", b"")];
-    assert_eq!(converted(&session(&calls[..1]), 0, Wanted::Json), r#"{"Open":"1"}"#);
-    assert_eq!(converted(&session(&calls), 0, Wanted::Json), r#"[{"Open":"1"},{"Add":"Open"},null]"#);
-    let text = converted(&session(&calls), 0, Wanted::Text);
+    assert_eq!(converted(&session(&calls[..1]), 0, OutputFormat::Json), r#"{"Open":"1"}"#);
+    assert_eq!(converted(&session(&calls), 0, OutputFormat::Json), r#"[{"Open":"1"},{"Add":"Open"},null]"#);
+    let text = converted(&session(&calls), 0, OutputFormat::Text);
     assert!(text.starts_with("<Session><s:Envelope") && text.matches("</s:Envelope>").count() == 3, "{text}");
 }
 

@@ -1,6 +1,6 @@
 //! The rule between XML and JSON, both ways.
 
-use msmq_bodies::{Target, Wanted, read, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::utf16;
 
 use crate::{assert_unread, converted};
@@ -15,8 +15,8 @@ fn the_rule_gives_the_same_json_after_the_way_back() {
         ("<a xmlns:xsi='urn:x' xsi:nil='true'/>", r#"{"a":{"@xmlns:xsi":"urn:x","@xsi:nil":"true"}}"#),
         ("<int>five</int>", r#"{"int":"five"}"#),
     ] {
-        assert_eq!(converted(xml.as_bytes(), 0, Wanted::Json), json);
-        assert_eq!(converted(&write(json.as_bytes(), Target::Xml).unwrap().body, 0, Wanted::Json), json);
+        assert_eq!(converted(xml.as_bytes(), 0, OutputFormat::Json), json);
+        assert_eq!(converted(&write(json.as_bytes(), TargetFormat::Xml).unwrap().body, 0, OutputFormat::Json), json);
     }
 }
 
@@ -24,7 +24,7 @@ fn the_rule_gives_the_same_json_after_the_way_back() {
 fn xml_as_text_declares_the_encoding_that_it_has_now() {
     let xml = |encoding| format!("<?xml version='1.0' encoding='{encoding}'?><a>Zoë</a>");
     for body_type in [0, 8, 0x1011] {
-        assert_eq!(converted(&utf16(&xml("utf-16")), body_type, Wanted::Text), xml("utf-8"));
+        assert_eq!(converted(&utf16(&xml("utf-16")), body_type, OutputFormat::Text), xml("utf-8"));
     }
 }
 
@@ -37,7 +37,7 @@ fn entities_are_not_expanded() {
 fn reasons_quote_nothing_of_the_body() {
     for xml in ["<a>&secret;</a>", "<a></secret>", "<a b='&secret;'/>", "<a secret='' secret=''/>", "<a>&#secret;</a>"]
     {
-        let why = read(xml.as_bytes(), 0, Wanted::Json).expect_err(xml).to_string();
+        let why = read(xml.as_bytes(), 0, OutputFormat::Json).expect_err(xml).to_string();
         assert!(!why.contains("secret"), "{why}");
     }
 }
@@ -54,7 +54,7 @@ fn json_without_a_form_in_xml_is_refused_briefly() {
         (&("[".repeat(100_000) + &"]".repeat(100_000)), "deep"),
         (&format!("{{\"a\":{{\"{}\":[{}1]}}}}", "b".repeat(10_000), "1,".repeat(10_000)), "larger than"),
     ] {
-        let why = write(json.as_bytes(), Target::Xml).expect_err(because).to_string();
+        let why = write(json.as_bytes(), TargetFormat::Xml).expect_err(because).to_string();
         assert!(why.contains(because) && why.len() < 300, "{why}");
     }
 }

@@ -13,7 +13,7 @@
 //! * A confirm with another message's return says nothing about returns queued behind that one. Those have all been
 //!   taken once a later confirm finds none pending, or when no message is outstanding.
 //!
-//! Confirms are polled in *rounds* (see [`Flight::round`](crate::flight::Flight::round)). If a confirm is seen in one
+//! Confirms are polled in *rounds* (see [`Flight::round`](crate::in_flight::InFlight::round)). If a confirm is seen in one
 //! round, every confirm that lapin resolved before it is seen by the end of the next round.
 
 use std::collections::{HashMap, VecDeque};
@@ -21,10 +21,10 @@ use std::collections::{HashMap, VecDeque};
 /// Determines the outcome of each published message. `T` is the handle that settles a message and provides its
 /// message-id.
 #[derive(Debug)]
-pub(crate) struct Attribution<T> {
+pub(crate) struct ReturnMatcher<T> {
     round: u64,
     /// Positive confirms that are still undecided, in the order they were seen.
-    held: VecDeque<Held<T>>,
+    held: VecDeque<HeldConfirm<T>>,
     /// Return reasons by message-id, for messages whose own confirm is still undecided. An id has several reasons only
     /// if the sender reuses ids.
     returned: HashMap<String, Vec<String>>,
@@ -33,7 +33,7 @@ pub(crate) struct Attribution<T> {
 }
 
 #[derive(Debug)]
-struct Held<T> {
+struct HeldConfirm<T> {
     round: u64,
     /// Whether the confirm carried another message's return.
     took_another: bool,
@@ -45,12 +45,12 @@ struct Held<T> {
 pub(crate) struct Confirm {
     pub(crate) positive: bool,
     /// The return that lapin attached to this confirm. It may belong to another message.
-    pub(crate) returned: Option<Returned>,
+    pub(crate) returned: Option<ReturnedMessage>,
 }
 
 /// A message that the broker returned with `basic.return`.
 #[derive(Debug)]
-pub(crate) struct Returned {
+pub(crate) struct ReturnedMessage {
     pub(crate) message_id: String,
     /// Reply code and text.
     pub(crate) reason: String,
@@ -58,53 +58,53 @@ pub(crate) struct Returned {
 
 /// The outcome of publishing one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum PublishOutcome {
     /// The broker confirmed the message and is now responsible for it.
-    Taken,
+    Confirmed,
     /// The broker returned the message because no queue matched.
     Unroutable(String),
     /// The broker sent a negative confirm; a retry may succeed.
-    NotTaken,
+    Nacked,
 }
 
-impl<T: AsRef<str>> Attribution<T> {
+impl<T: AsRef<str>> ReturnMatcher<T> {
     pub(crate) fn new() -> Self {
         Self { round: 0, held: VecDeque::new(), returned: HashMap::new(), found_none: [None; 2] }
     }
 
     /// Records a confirm seen in the current round. A negative confirm is decided immediately.
-    pub(crate) fn observe(&mut self, subject: T, confirm: Confirm, decide: &mut impl FnMut(T, Verdict)) {
+    pub(crate) fn observe(&mut self, subject: T, confirm: Confirm, decide: &mut impl FnMut(T, PublishOutcome)) {
         let mut took_another = false;
         match confirm.returned {
             None => self.note_none(),
             Some(returned) if returned.message_id == subject.as_ref() => {
-                decide(subject, Verdict::Unroutable(returned.reason));
+                decide(subject, PublishOutcome::Unroutable(returned.reason));
                 return;
             }
-            Some(Returned { message_id, reason }) => {
+            Some(ReturnedMessage { message_id, reason }) => {
                 took_another = true;
                 self.returned.entry(message_id).or_default().push(reason);
             }
         }
         if confirm.positive {
-            self.held.push_back(Held { round: self.round, took_another, subject });
+            self.held.push_back(HeldConfirm { round: self.round, took_another, subject });
         } else {
-            decide(subject, Verdict::NotTaken);
+            decide(subject, PublishOutcome::Nacked);
         }
     }
 
     /// Ends the current round and decides every confirm that it can. `outstanding` is the number of unconfirmed
     /// messages.
-    pub(crate) fn close_round(&mut self, outstanding: usize, decide: &mut impl FnMut(T, Verdict)) {
+    pub(crate) fn close_round(&mut self, outstanding: usize, decide: &mut impl FnMut(T, PublishOutcome)) {
         let closed = self.round;
         self.round += 1;
         let all_answered = outstanding == 0;
         let mut undecided = VecDeque::new();
         while let Some(held) = self.held.pop_front_if(|held| held.round < closed || all_answered) {
             if let Some(reason) = self.take_return(held.subject.as_ref()) {
-                decide(held.subject, Verdict::Unroutable(reason));
+                decide(held.subject, PublishOutcome::Unroutable(reason));
             } else if !held.took_another || all_answered || self.found_none_since(held.round, closed) {
-                decide(held.subject, Verdict::Taken);
+                decide(held.subject, PublishOutcome::Confirmed);
             } else {
                 undecided.push_back(held);
             }
@@ -162,22 +162,22 @@ mod tests {
         Confirm { positive: true, returned: returned.map(message) }
     }
 
-    fn message(id: &str) -> Returned {
-        Returned { message_id: id.to_owned(), reason: "312 NO_ROUTE".to_owned() }
+    fn message(id: &str) -> ReturnedMessage {
+        ReturnedMessage { message_id: id.to_owned(), reason: "312 NO_ROUTE".to_owned() }
     }
 
     /// Runs rounds of observations; the subject is the message's id.
-    struct Rounds {
-        attribution: Attribution<String>,
-        decided: Vec<(String, Verdict)>,
+    struct RoundRunner {
+        attribution: ReturnMatcher<String>,
+        decided: Vec<(String, PublishOutcome)>,
     }
 
-    impl Rounds {
+    impl RoundRunner {
         fn new() -> Self {
-            Self { attribution: Attribution::new(), decided: Vec::new() }
+            Self { attribution: ReturnMatcher::new(), decided: Vec::new() }
         }
 
-        fn round(&mut self, seen: &[(&str, Confirm)], outstanding: usize) -> Vec<(String, Verdict)> {
+        fn round(&mut self, seen: &[(&str, Confirm)], outstanding: usize) -> Vec<(String, PublishOutcome)> {
             let mut decide = |subject, verdict| self.decided.push((subject, verdict));
             for (id, confirm) in seen {
                 let returned = confirm.returned.as_ref().map(|one| message(&one.message_id));
@@ -189,17 +189,17 @@ mod tests {
         }
     }
 
-    fn taken(id: &str) -> (String, Verdict) {
-        (id.to_owned(), Verdict::Taken)
+    fn taken(id: &str) -> (String, PublishOutcome) {
+        (id.to_owned(), PublishOutcome::Confirmed)
     }
 
-    fn unroutable(id: &str) -> (String, Verdict) {
-        (id.to_owned(), Verdict::Unroutable("312 NO_ROUTE".to_owned()))
+    fn unroutable(id: &str) -> (String, PublishOutcome) {
+        (id.to_owned(), PublishOutcome::Unroutable("312 NO_ROUTE".to_owned()))
     }
 
     #[test]
     fn a_plain_confirm_is_decided_after_the_round_in_which_earlier_ones_may_still_show() {
-        let mut rounds = Rounds::new();
+        let mut rounds = RoundRunner::new();
         assert_eq!(rounds.round(&[("a", positive(None))], 1), []);
         assert_eq!(rounds.round(&[], 1), [taken("a")]);
         assert_eq!(rounds.round(&[("b", positive(None))], 0), [taken("b")], "nothing can show any more");
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_return_that_came_with_a_neighbour_finds_its_message() {
         // The broker sent: return of b, confirm of a, confirm of b.
-        let mut rounds = Rounds::new();
+        let mut rounds = RoundRunner::new();
         assert_eq!(rounds.round(&[("b", positive(None)), ("a", positive(Some("b")))], 1), []);
         assert_eq!(rounds.round(&[], 1), [unroutable("b")], "a may still have been returned, b has been");
         assert_eq!(rounds.round(&[("c", positive(None))], 1), [], "c has just been seen");
@@ -217,9 +217,9 @@ mod tests {
 
     #[test]
     fn a_negative_confirm_is_not_taken_and_its_foreign_return_is_kept() {
-        let mut rounds = Rounds::new();
+        let mut rounds = RoundRunner::new();
         let nack = Confirm { positive: false, returned: Some(message("b")) };
-        assert_eq!(rounds.round(&[("a", nack)], 1), [("a".to_owned(), Verdict::NotTaken)]);
+        assert_eq!(rounds.round(&[("a", nack)], 1), [("a".to_owned(), PublishOutcome::Nacked)]);
         assert_eq!(rounds.round(&[("b", positive(None))], 0), [unroutable("b")]);
     }
 
@@ -232,7 +232,7 @@ mod tests {
 
     /// The return that lapin attached to a confirm, if any.
     #[derive(Clone, Copy)]
-    struct Carried(Option<usize>);
+    struct AttachedReturn(Option<usize>);
 
     /// Models the broker, lapin's thread and the polling task, which step in random order.
     struct Model {
@@ -244,7 +244,7 @@ mod tests {
         // lapin: pending returns, resolved confirms with their returns, and the confirm whose waker has not been called
         // yet.
         waiting: VecDeque<usize>,
-        confirmed: Vec<Option<Carried>>,
+        confirmed: Vec<Option<AttachedReturn>>,
         to_wake: Option<usize>,
         // The list of woken slots.
         queued: Vec<bool>,
@@ -252,8 +252,8 @@ mod tests {
         // The polling task.
         batch: VecDeque<usize>,
         seen: Vec<bool>,
-        attribution: Attribution<String>,
-        verdicts: Vec<Option<Verdict>>,
+        attribution: ReturnMatcher<String>,
+        verdicts: Vec<Option<PublishOutcome>>,
     }
 
     impl Model {
@@ -270,7 +270,7 @@ mod tests {
                 woken: Vec::new(),
                 batch: VecDeque::new(),
                 seen: Vec::new(),
-                attribution: Attribution::new(),
+                attribution: ReturnMatcher::new(),
                 verdicts: Vec::new(),
             };
             let total = 1 + model.below(12);
@@ -309,8 +309,8 @@ mod tests {
             }
             for (number, verdict) in self.verdicts.iter().enumerate() {
                 match verdict {
-                    Some(Verdict::Unroutable(_)) if self.unroutable[number] => {}
-                    Some(Verdict::Taken) if !self.unroutable[number] => {}
+                    Some(PublishOutcome::Unroutable(_)) if self.unroutable[number] => {}
+                    Some(PublishOutcome::Confirmed) if !self.unroutable[number] => {}
                     other => panic!("message {number} of {:?}: {other:?}", self.unroutable),
                 }
             }
@@ -331,7 +331,7 @@ mod tests {
                 self.to_confirm.push(number);
             } else {
                 let number = self.to_confirm.swap_remove(choice - self.to_return.len());
-                self.confirmed[number] = Some(Carried(self.waiting.pop_front()));
+                self.confirmed[number] = Some(AttachedReturn(self.waiting.pop_front()));
                 self.to_wake = Some(number);
             }
         }
@@ -350,7 +350,7 @@ mod tests {
             };
             if let Some(number) = self.batch.pop_front() {
                 self.queued[number] = false;
-                if let (Some(Carried(carried)), false) = (self.confirmed[number], self.seen[number]) {
+                if let (Some(AttachedReturn(carried)), false) = (self.confirmed[number], self.seen[number]) {
                     self.seen[number] = true;
                     let returned = carried.map(|other| message(&other.to_string()));
                     let confirm = Confirm { positive: true, returned };

@@ -20,11 +20,11 @@ const MAX_PAUSE_TICKS: u32 = 80;
 
 /// Byte count of a connection's buffered deliveries, shared by its stream and its inlets.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Backlog(Arc<Mutex<State>>);
+pub(crate) struct Backlog(Arc<Mutex<BacklogState>>);
 
 #[derive(Debug, Default)]
-struct State {
-    channels: HashMap<u16, Entry>,
+struct BacklogState {
+    channels: HashMap<u16, ChannelEntry>,
     last_serial: u64,
     bytes: u64,
     /// Size of the latest message. It may be incomplete, so it must not cause a pause.
@@ -39,19 +39,19 @@ struct State {
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct ChannelEntry {
     /// Distinguishes channels that reuse a channel number.
     serial: u64,
     sizes: VecDeque<u32>,
     delivered: u64,
 }
 
-impl State {
+impl BacklogState {
     const fn is_paused(&self) -> bool {
         self.bytes.saturating_sub(self.latest) >= LIMIT && !self.is_overridden && !self.is_disabled
     }
 
-    fn entry(&mut self, account: &Account) -> Option<&mut Entry> {
+    fn entry(&mut self, account: &ChannelBacklog) -> Option<&mut ChannelEntry> {
         self.channels.get_mut(&account.channel).filter(|entry| entry.serial == account.serial)
     }
 
@@ -71,13 +71,13 @@ impl State {
 
 impl Backlog {
     /// Starts counting the deliveries of a channel.
-    pub(crate) fn account(&self, channel: u16) -> Account {
+    pub(crate) fn account(&self, channel: u16) -> ChannelBacklog {
         let mut state = self.state();
         state.remove(channel);
         state.last_serial += 1;
         let serial = state.last_serial;
-        state.channels.insert(channel, Entry { serial, ..Entry::default() });
-        Account { backlog: self.clone(), channel, serial }
+        state.channels.insert(channel, ChannelEntry { serial, ..ChannelEntry::default() });
+        ChannelBacklog { backlog: self.clone(), channel, serial }
     }
 
     /// Counts a delivery whose content header was read.
@@ -134,20 +134,20 @@ impl Backlog {
         state.wake();
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, BacklogState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One channel's part of the backlog; released when dropped.
 #[derive(Debug)]
-pub(crate) struct Account {
+pub(crate) struct ChannelBacklog {
     pub(crate) backlog: Backlog,
     channel: u16,
     serial: u64,
 }
 
-impl Account {
+impl ChannelBacklog {
     pub(crate) fn release_oldest(&self) {
         let mut state = self.backlog.state();
         if let Some(size) = state.entry(self).and_then(|entry| entry.sizes.pop_front()) {
@@ -163,7 +163,7 @@ impl Account {
     }
 }
 
-impl Drop for Account {
+impl Drop for ChannelBacklog {
     fn drop(&mut self) {
         let mut state = self.backlog.state();
         if state.entry(self).is_some() {

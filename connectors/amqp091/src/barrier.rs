@@ -11,8 +11,8 @@ use lapin::options::{BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use tokio::time::{sleep, timeout};
 
-use crate::deliveries::Deliveries;
-use crate::places;
+use crate::deliveries::ChannelDeliveries;
+use crate::entity_checks;
 
 /// RabbitMQ's default for `quorum_commands_soft_limit`.
 pub(crate) const SOFT_LIMIT: u64 = 32;
@@ -23,7 +23,7 @@ const PROBE_TAG: &str = "mqbridge-closing";
 
 /// Waits until the queue has applied the channel's settlements. Keep the returned consumer until the channel is closed,
 /// because lapin cancels a consumer that is dropped.
-pub(crate) async fn wait(deliveries: &Deliveries) -> Option<Consumer> {
+pub(crate) async fn wait(deliveries: &ChannelDeliveries) -> Option<Consumer> {
     let mut probe = None;
     // An inner error means that the channel is closed already; the broker redelivers.
     if timeout(TIMEOUT, observe(deliveries, &mut probe)).await.is_err() {
@@ -33,13 +33,13 @@ pub(crate) async fn wait(deliveries: &Deliveries) -> Option<Consumer> {
     probe
 }
 
-async fn observe(deliveries: &Deliveries, probe: &mut Option<Consumer>) -> lapin::Result<()> {
-    let Deliveries { channel, source, .. } = deliveries;
+async fn observe(deliveries: &ChannelDeliveries, probe: &mut Option<Consumer>) -> lapin::Result<()> {
+    let ChannelDeliveries { channel, source, .. } = deliveries;
     let mut was_empty = false;
     // While the queue has messages, it sends one for each settlement that it has applied.
     while channel.status().connected() && !deliveries.is_refilled() {
         let is_empty = source.may_inspect && {
-            let queue = places::inspect(channel, &source.queue).await?;
+            let queue = entity_checks::inspect(channel, &source.queue).await?;
             // A quorum queue that is too busy to answer reports no messages and no consumers.
             queue.message_count() == 0 && queue.consumer_count() > 0
         };
@@ -52,7 +52,7 @@ async fn observe(deliveries: &Deliveries, probe: &mut Option<Consumer>) -> lapin
             let options = BasicConsumeOptions::default();
             *probe = Some(channel.basic_consume(source.queue.clone(), PROBE_TAG.into(), options, arguments).await?);
             // `consume-ok` is sent before the queue has answered.
-            return places::inspect(channel, &source.queue).await.map(drop);
+            return entity_checks::inspect(channel, &source.queue).await.map(drop);
         }
         was_empty = is_empty;
         sleep(POLL).await;

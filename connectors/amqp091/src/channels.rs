@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::lanes::NotOpened;
+use crate::pool::OpenError;
 
 /// The channel count and limit of one connection.
 ///
@@ -10,9 +10,9 @@ use crate::lanes::NotOpened;
 /// routes on it. After that, the connection is reopened with the number of channels it had, and further channels are
 /// requested on a separate connection, where a refusal affects no running route.
 #[derive(Debug, Default)]
-pub(crate) struct Channels {
+pub(crate) struct ChannelLimiter {
     limit: Option<ChannelLimit>,
-    count: Arc<Mutex<Count>>,
+    count: Arc<Mutex<ChannelCounts>>,
 }
 
 /// A channel limit of the broker, learned when it closed a connection.
@@ -25,7 +25,7 @@ pub(crate) struct ChannelLimit {
 }
 
 #[derive(Debug, Default)]
-struct Count {
+struct ChannelCounts {
     /// Reserved slots, including channels that are still being opened.
     taken: usize,
     /// Open channels.
@@ -51,7 +51,7 @@ impl ChannelLimit {
     }
 }
 
-impl Channels {
+impl ChannelLimiter {
     pub(crate) fn within(limit: Option<ChannelLimit>) -> Self {
         Self { limit, count: Arc::default() }
     }
@@ -66,28 +66,28 @@ impl Channels {
     }
 
     /// Reserves a slot for a channel that is about to be opened.
-    pub(crate) fn place(&self) -> Result<Place, NotOpened> {
+    pub(crate) fn place(&self) -> Result<ChannelPermit, OpenError> {
         let mut count = lock(&self.count);
         match &self.limit {
             Some(limit) if limit.most == 0 && count.taken > 0 && count.peak == 0 => {
-                return Err(NotOpened::Other(limit.sentence()));
+                return Err(OpenError::Other(limit.sentence()));
             }
-            Some(limit) if limit.most > 0 && count.taken >= limit.most => return Err(NotOpened::Limited),
+            Some(limit) if limit.most > 0 && count.taken >= limit.most => return Err(OpenError::Limited),
             _ => {}
         }
         count.taken += 1;
-        Ok(Place { count: Arc::clone(&self.count), is_open: false })
+        Ok(ChannelPermit { count: Arc::clone(&self.count), is_open: false })
     }
 }
 
 /// A reserved channel slot; released when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
-    count: Arc<Mutex<Count>>,
+pub(crate) struct ChannelPermit {
+    count: Arc<Mutex<ChannelCounts>>,
     is_open: bool,
 }
 
-impl Place {
+impl ChannelPermit {
     /// Records that the broker has opened the channel.
     pub(crate) fn opened(mut self) -> Self {
         self.is_open = true;
@@ -99,7 +99,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ChannelPermit {
     fn drop(&mut self) {
         let mut count = lock(&self.count);
         count.taken -= 1;
@@ -107,7 +107,7 @@ impl Drop for Place {
     }
 }
 
-fn lock(count: &Mutex<Count>) -> MutexGuard<'_, Count> {
+fn lock(count: &Mutex<ChannelCounts>) -> MutexGuard<'_, ChannelCounts> {
     count.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_met_a_limit_comes_again_with_the_channels_it_had() {
-        let first = Channels::default();
+        let first = ChannelLimiter::default();
         let (one, two) = (first.place().unwrap().opened(), first.place().unwrap().opened());
         let refused = first.place().unwrap();
         drop((one, two, refused));
@@ -130,18 +130,18 @@ mod tests {
         let limit = ChannelLimit::of(SAID, first.peak()).unwrap();
         assert_eq!(limit.most, 2, "also when those who had them have gone");
 
-        let again = Channels::within(Some(limit));
+        let again = ChannelLimiter::within(Some(limit));
         let (one, _two) = (again.place().unwrap().opened(), again.place().unwrap());
-        assert!(matches!(again.place(), Err(NotOpened::Limited)));
+        assert!(matches!(again.place(), Err(OpenError::Limited)));
         drop(one);
         drop(again.place().unwrap());
     }
 
     #[test]
     fn where_no_channel_was_allowed_one_asks_for_all() {
-        let channels = Channels::within(ChannelLimit::of(SAID, 0));
+        let channels = ChannelLimiter::within(ChannelLimit::of(SAID, 0));
         let first = channels.place().unwrap();
-        let Err(NotOpened::Other(reason)) = channels.place() else { panic!("two ask") };
+        let Err(OpenError::Other(reason)) = channels.place() else { panic!("two ask") };
         assert!(reason.contains("limit of (2)") && reason.contains("set_user_limits"), "{reason}");
         let _first = first.opened();
         let _second = channels.place().unwrap();

@@ -13,9 +13,9 @@ use futures_util::{AsyncRead, AsyncWrite};
 
 /// Holds back socket writes during a burst. Shared by a connection's stream and its outlets.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cork(Arc<RwLock<()>>);
+pub(crate) struct WriteCork(Arc<RwLock<()>>);
 
-impl Cork {
+impl WriteCork {
     /// Holds back writes while `hand_over` runs; it must not block. It always runs immediately: if the I/O thread is
     /// already waiting for another burst, that wait is not extended.
     pub(crate) fn around<T>(&self, hand_over: impl FnOnce() -> T) -> T {
@@ -23,25 +23,25 @@ impl Cork {
         hand_over()
     }
 
-    pub(crate) fn on<S>(&self, stream: S) -> Corked<S> {
-        Corked { stream, cork: self.clone() }
+    pub(crate) fn on<S>(&self, stream: S) -> CorkedStream<S> {
+        CorkedStream { stream, cork: self.clone() }
     }
 }
 
 /// A stream whose flush blocks during a burst. Must be polled only by lapin's I/O thread.
 #[derive(Debug)]
-pub(crate) struct Corked<S> {
+pub(crate) struct CorkedStream<S> {
     stream: S,
-    cork: Cork,
+    cork: WriteCork,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CorkedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, out: &mut [u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_read(context, out)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CorkedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_flush_waits_for_the_burst_and_another_burst_waits_for_nothing() {
-        let cork = Cork::default();
+        let cork = WriteCork::default();
         let mut stream = cork.on(Vec::<u8>::new());
         let flush = cork.around(|| {
             let flush = thread::spawn(move || stream.flush().now_or_never());

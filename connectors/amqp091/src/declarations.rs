@@ -12,10 +12,10 @@ use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 
-use crate::lane::Purpose;
-use crate::lanes::NotOpened;
-use crate::link::Link;
+use crate::connection::BrokerConnection;
+use crate::pool::OpenError;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::supervised::ConnectionPurpose;
 use crate::topology::{DeclareError, Declarer};
 use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT};
 
@@ -37,13 +37,13 @@ pub(crate) struct Declarations {
 
 struct Topology {
     queues: Vec<QueueDeclaration>,
-    problem: Mutex<Option<Problem>>,
+    problem: Mutex<Option<DeclareFailure>>,
     /// Set when a message was unroutable, so that the next outlet counts as a repair.
     needs_repair: AtomicBool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-struct Problem {
+struct DeclareFailure {
     reason: String,
     stops_route: bool,
 }
@@ -75,20 +75,24 @@ impl Declarations {
     }
 
     /// Creates the route's missing exchanges, queues and bindings on the node that `link` is connected to.
-    pub(crate) async fn declare(&self, route: &str, link: &Link) -> Result<(), NotOpened> {
+    pub(crate) async fn declare(&self, route: &str, link: &BrokerConnection) -> Result<(), OpenError> {
         let Some(topology) = self.of(route) else { return Ok(()) };
         let _turn = self.turns.acquire().await;
         let outcome = self.attempt(route, &topology.queues, link).await;
         if link.lost.borrow().is_some() {
             // The connector reports this itself.
-            return Err(NotOpened::Other(CONNECTION_LOST.to_owned()));
+            return Err(OpenError::Other(CONNECTION_LOST.to_owned()));
         }
         let problem = match &outcome {
             Ok(None) => None,
-            Ok(Some(error)) | Err(error) => Some(Problem { reason: error.to_string(), stops_route: outcome.is_err() }),
+            Ok(Some(error)) | Err(error) => {
+                Some(DeclareFailure { reason: error.to_string(), stops_route: outcome.is_err() })
+            }
         };
         let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
-        if let Some(Problem { reason, stops_route }) = problem.filter(|problem| previous.as_ref() != Some(problem)) {
+        if let Some(DeclareFailure { reason, stops_route }) =
+            problem.filter(|problem| previous.as_ref() != Some(problem))
+        {
             let consequence = if stops_route {
                 "cannot declare the topology; the route waits"
             } else {
@@ -96,7 +100,7 @@ impl Declarations {
             };
             tracing::warn!(event = "declare_failed", route, reason, "{consequence}");
         }
-        outcome.map(drop).map_err(|error| NotOpened::Other(error.to_string()))
+        outcome.map(drop).map_err(|error| OpenError::Other(error.to_string()))
     }
 
     /// Declares on a separate connection: a failed declaration can close the connection, and other routes share `link`.
@@ -104,14 +108,16 @@ impl Declarations {
         &self,
         route: &str,
         queues: &[QueueDeclaration],
-        link: &Link,
+        link: &BrokerConnection,
     ) -> Result<Option<DeclareError>, DeclareError> {
         let uris = &self.settings.broker.uris.current().uris;
         let uri = uris.iter().find(|uri| uri.to_string() == link.peer).or(uris.first());
         let uri = uri.ok_or_else(|| DeclareError::Connection("the connector has no URI".to_owned()))?;
-        let own = Link::open(uri, &self.settings, Purpose::Probing, CONNECT_TIMEOUT).await.map_err(|error| {
-            DeclareError::Connection(format!("cannot connect to declare the topology (declare = true): {error}"))
-        })?;
+        let own = BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, CONNECT_TIMEOUT)
+            .await
+            .map_err(|error| {
+                DeclareError::Connection(format!("cannot connect to declare the topology (declare = true): {error}"))
+            })?;
         // Must outlive the connection: lapin cannot close a connection cleanly while a dropped channel is closing.
         let mut declarer = Declarer::new(&own.connection, route, &self.creating);
         let all = async {

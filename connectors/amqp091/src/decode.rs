@@ -1,21 +1,21 @@
 //! Converts an AMQP 0-9-1 delivery to the connector API's message type.
 
 use bytes::Bytes;
-use connector_api::{Address, Headers, Incoming, Value};
+use connector_api::{Address, Headers, IncomingMessage, Value};
 use lapin::message::Delivery;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 
-use crate::large;
+use crate::large_properties;
 
 const PERSISTENT: u8 = 2;
 
-/// Converts a delivery. Recursion into tables is safe: [`Screened`](crate::screen::Screened) has limited their depth
+/// Converts a delivery. Recursion into tables is safe: [`SanitizedStream`](crate::sanitize::SanitizedStream) has limited their depth
 /// and number of values.
-pub(crate) fn incoming(delivery: Delivery) -> Incoming {
+pub(crate) fn incoming(delivery: Delivery) -> IncomingMessage {
     let Delivery { exchange, routing_key, redelivered, properties, data, .. } = delivery;
-    let (properties, body) = large::unpack(properties, Bytes::from(data));
+    let (properties, body) = large_properties::unpack(properties, Bytes::from(data));
     let address = Address { exchange: exchange.to_string(), routing_key: routing_key.to_string() };
-    Incoming {
+    IncomingMessage {
         message_id: text(properties.message_id().as_ref()),
         correlation_id: text(properties.correlation_id().as_ref()),
         reply_to: text(properties.reply_to().as_ref()),
@@ -30,7 +30,7 @@ pub(crate) fn incoming(delivery: Delivery) -> Incoming {
         user_id: text(properties.user_id().as_ref()),
         headers: properties.headers().as_ref().map(table).unwrap_or_default(),
         redelivered,
-        ..Incoming::new(address, body)
+        ..IncomingMessage::new(address, body)
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    fn with(properties: BasicProperties) -> Incoming {
+    fn with(properties: BasicProperties) -> IncomingMessage {
         let delivery = Delivery::mock(1, "exchange".into(), "key".into(), true, b"body".to_vec());
         incoming(Delivery { properties, ..delivery })
     }
@@ -100,8 +100,11 @@ mod tests {
     #[test]
     fn what_nobody_set_is_absent() {
         let address = Address { exchange: "exchange".to_owned(), routing_key: "key".to_owned() };
-        let bare =
-            Incoming { durable: false, redelivered: true, ..Incoming::new(address, Bytes::from_static(b"body")) };
+        let bare = IncomingMessage {
+            durable: false,
+            redelivered: true,
+            ..IncomingMessage::new(address, Bytes::from_static(b"body"))
+        };
         assert_eq!(with(BasicProperties::default()), bare);
     }
 }

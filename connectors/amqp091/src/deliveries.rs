@@ -11,13 +11,13 @@ use lapin::{Channel, Consumer};
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::sleep;
 
-use crate::backlog::{Account, Backlog};
+use crate::backlog::{Backlog, ChannelBacklog};
 use crate::barrier;
-use crate::channels::Place;
+use crate::channels::ChannelPermit;
 
 /// The queue that a channel consumes from.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
+pub(crate) struct ConsumedQueue {
     pub(crate) queue: ShortString,
     pub(crate) prefetch: u16,
     /// Whether the broker allows a passive declaration.
@@ -29,13 +29,13 @@ pub(crate) struct Source {
 /// Requeued deliveries are returned when the inlet receives the next one, or all together when the channel closes.
 /// Closing keeps their order: a quorum queue without a delivery limit moves individually requeued messages to the back.
 #[derive(Debug)]
-pub(crate) struct Deliveries {
+pub(crate) struct ChannelDeliveries {
     pub(crate) channel: Channel,
-    pub(crate) source: Source,
-    pub(crate) account: Account,
+    pub(crate) source: ConsumedQueue,
+    pub(crate) account: ChannelBacklog,
     /// Released together with the channel.
-    _place: Place,
-    state: Mutex<State>,
+    _place: ChannelPermit,
+    state: Mutex<SettlementState>,
     /// Notified when a delivery is requeued or the last open one is settled.
     moved: Notify,
     /// Wakes the task that sends acknowledgments.
@@ -44,7 +44,7 @@ pub(crate) struct Deliveries {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct SettlementState {
     /// The number of receipts that have no disposition yet.
     open: usize,
     /// Tags waiting to be requeued.
@@ -61,7 +61,7 @@ struct State {
     settled: u64,
 }
 
-impl State {
+impl SettlementState {
     fn hold(&mut self, tag: u64) {
         // A skipped tag went to the barrier's consumer, and is never settled.
         if tag.saturating_sub(self.last_tag) > 1 {
@@ -80,8 +80,12 @@ impl State {
     }
 }
 
-impl Deliveries {
-    pub(crate) fn new((channel, place): (Channel, Place), source: Source, backlog: &Backlog) -> Arc<Self> {
+impl ChannelDeliveries {
+    pub(crate) fn new(
+        (channel, place): (Channel, ChannelPermit),
+        source: ConsumedQueue,
+        backlog: &Backlog,
+    ) -> Arc<Self> {
         let this = Arc::new(Self {
             account: backlog.account(channel.id()),
             channel,
@@ -116,7 +120,7 @@ impl Deliveries {
     }
 
     /// Requeues the marked deliveries, in delivery order.
-    pub(crate) fn give_back(&self) {
+    pub(crate) fn requeue_pending(&self) {
         let mut state = self.state();
         let mut tags = std::mem::take(&mut state.put_back);
         tags.sort_unstable();
@@ -131,7 +135,7 @@ impl Deliveries {
     /// Requeues the marked deliveries, and from now on requeues each further one immediately.
     pub(crate) fn leave(&self) {
         self.state().is_left = true;
-        self.give_back();
+        self.requeue_pending();
     }
 
     /// Waits until a delivery is marked for requeueing or the last open one is settled.
@@ -183,7 +187,7 @@ impl Deliveries {
         let (is_left, is_news) = (state.is_left, disposition == Disposition::Requeue || state.open == 0);
         drop(state);
         if is_left {
-            self.give_back();
+            self.requeue_pending();
         }
         if is_news {
             self.moved.notify_one();
@@ -205,12 +209,12 @@ impl Deliveries {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SettlementState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Deliveries {
+impl Drop for ChannelDeliveries {
     fn drop(&mut self) {
         self.flush();
         self.accepted.notify_one();
@@ -218,7 +222,7 @@ impl Drop for Deliveries {
 }
 
 /// Sends acknowledgments in batches. There is no timer: a batch is whatever was accepted before this task got to run.
-async fn send_acks(deliveries: Weak<Deliveries>, accepted: Arc<Notify>) {
+async fn send_acks(deliveries: Weak<ChannelDeliveries>, accepted: Arc<Notify>) {
     loop {
         accepted.notified().await;
         let Some(deliveries) = deliveries.upgrade() else { return };

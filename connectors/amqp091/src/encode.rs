@@ -36,8 +36,8 @@ impl Publish {
     /// properties and headers must fit into `frame_max` bytes; otherwise the broker closes the whole connection.
     pub(crate) fn encode(message: Message, frame_max: usize) -> Result<Self, DeliveryError> {
         let Message { address, message_id, correlation_id, reply_to, mut headers, .. } = message;
-        let correlation_id = fit_or_head(correlation_id, CORRELATION_ID, &mut headers);
-        let reply_to = fit_or_head(reply_to, REPLY_TO, &mut headers);
+        let correlation_id = property_or_header(correlation_id, CORRELATION_ID, &mut headers);
+        let reply_to = property_or_header(reply_to, REPLY_TO, &mut headers);
         let expiration = message.expiration.filter(|time| *time <= EXPIRATION_MAX).map(|time| time.to_string());
 
         let strings = [Some(&message.content_type), correlation_id.as_ref(), reply_to.as_ref(), expiration.as_ref()];
@@ -89,7 +89,7 @@ impl Publish {
 }
 
 /// Returns the text if it fits a short string; otherwise moves it into the header `header`.
-fn fit_or_head(text: Option<String>, header: &'static str, headers: &mut Headers) -> Option<String> {
+fn property_or_header(text: Option<String>, header: &'static str, headers: &mut Headers) -> Option<String> {
     match text {
         Some(text) if text.len() > SHORT_STRING_MAX => {
             headers.set(header, Value::Text(text));

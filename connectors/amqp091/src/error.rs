@@ -36,7 +36,7 @@ pub(crate) enum ConnectError {
     Unreachable { peer: String, source: io::Error },
     #[error("{peer}: no answer to {stage} within {} s; the broker may be overloaded, or another service may be \
          listening on this port", limit.as_secs_f32())]
-    Silent { peer: String, stage: Stage, limit: Duration },
+    Silent { peer: String, stage: ConnectStage, limit: Duration },
     #[error("{path} can't be read: {source}", path = path.display())]
     File { path: PathBuf, source: io::Error },
     #[error("{path} contains no usable {what}: {reason}", path = path.display())]
@@ -70,14 +70,14 @@ pub(crate) enum ConnectError {
 
 /// The stage that a connection attempt had reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum ConnectStage {
     Resolving,
     Connecting,
     Tls,
     Handshake,
 }
 
-impl std::fmt::Display for Stage {
+impl std::fmt::Display for ConnectStage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Resolving => "the host name lookup",
@@ -206,7 +206,7 @@ pub(crate) fn is_about_message(error: &lapin::Error) -> bool {
 }
 
 /// Returns whether the error is only a consequence of an earlier failure.
-pub(crate) fn is_aftermath(error: &lapin::Error) -> bool {
+pub(crate) fn is_follow_on_error(error: &lapin::Error) -> bool {
     use ErrorKind::{InvalidChannel, InvalidChannelState, InvalidConnectionState};
     matches!(error.kind(), InvalidChannel(_) | InvalidChannelState(..) | InvalidConnectionState(_))
 }

@@ -16,15 +16,15 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Sleep, sleep, timeout};
 
-use crate::channels::Place;
+use crate::channels::ChannelPermit;
+use crate::closing_inlets::ClosingInlets;
+use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::deliveries::{Deliveries, Source};
-use crate::departures::Departures;
+use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
 use crate::error::describe;
-use crate::lanes::NotOpened;
-use crate::link::{Link, loss};
-use crate::routes::Routes;
-use crate::{CONNECTION_LOST, large, places};
+use crate::pool::OpenError;
+use crate::route_failures::RouteFailures;
+use crate::{CONNECTION_LOST, entity_checks, large_properties};
 
 /// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
@@ -32,15 +32,15 @@ const LOSS_LIMIT: Duration = Duration::from_secs(3);
 /// Starts consuming. Problems with the queue are reported through the returned inlet; an `Err` means that the caller
 /// should retry.
 pub(crate) async fn inlet(
-    link: Arc<Link>,
+    link: Arc<BrokerConnection>,
     options: InletOptions,
-    routes: Arc<Routes>,
-    departures: Arc<Departures>,
-) -> Result<Box<dyn Inlet>, NotOpened> {
+    routes: Arc<RouteFailures>,
+    departures: Arc<ClosingInlets>,
+) -> Result<Box<dyn Inlet>, OpenError> {
     let mut lost = link.lost.subscribe();
     let subscribed = tokio::select! {
         subscribed = subscribe(&link, &options) => subscribed,
-        _ = lost.wait_for(Option::is_some) => return Err(NotOpened::Other(CONNECTION_LOST.to_owned())),
+        _ = lost.wait_for(Option::is_some) => return Err(OpenError::Other(CONNECTION_LOST.to_owned())),
     };
     let InletOptions { route, address: queue, .. } = options;
     let mut inlet = AmqpInlet {
@@ -49,11 +49,11 @@ pub(crate) async fn inlet(
         routes,
         steady: Box::pin(sleep(reconnect::STEADY)),
         took: false,
-        state: State::Opening,
+        state: InletState::Opening,
     };
     match subscribed {
         Ok((deliveries, consumer)) => {
-            inlet.state = State::Open(Subscription {
+            inlet.state = InletState::Open(Subscription {
                 runtime: Handle::current(),
                 deliveries,
                 consumer: Some(Box::new(consumer)),
@@ -61,48 +61,48 @@ pub(crate) async fn inlet(
                 departures,
             });
         }
-        Err(NoConsumer::Refused(reason)) => drop(inlet.fail(reason)),
-        Err(NoConsumer::NotOpened(reason)) => return Err(reason),
+        Err(SubscribeError::Refused(reason)) => drop(inlet.fail(reason)),
+        Err(SubscribeError::NotOpened(reason)) => return Err(reason),
     }
     Ok(Box::new(inlet))
 }
 
 /// The reason why `basic.consume` did not succeed.
-enum NoConsumer {
+enum SubscribeError {
     /// The broker refused the consumer, or the queue is unsuitable.
     Refused(String),
-    NotOpened(NotOpened),
+    NotOpened(OpenError),
 }
 
-impl From<lapin::Error> for NoConsumer {
+impl From<lapin::Error> for SubscribeError {
     fn from(error: lapin::Error) -> Self {
         if error.is_amqp_soft_error() { Self::Refused(describe(&error)) } else { Self::NotOpened(error.into()) }
     }
 }
 
-impl From<NotOpened> for NoConsumer {
-    fn from(reason: NotOpened) -> Self {
+impl From<OpenError> for SubscribeError {
+    fn from(reason: OpenError) -> Self {
         Self::NotOpened(reason)
     }
 }
 
-type Subscribed = (Arc<Deliveries>, Peekable<Consumer>);
+type Subscribed = (Arc<ChannelDeliveries>, Peekable<Consumer>);
 
-async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, NoConsumer> {
+async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<Subscribed, SubscribeError> {
     let InletOptions { route, address, prefetch } = options;
     let queue = ShortString::try_new(address.as_str()).map_err(|_| {
-        NoConsumer::Refused(format!("the queue name has {} bytes, but AMQP allows at most 255", address.len()))
+        SubscribeError::Refused(format!("the queue name has {} bytes, but AMQP allows at most 255", address.len()))
     })?;
     let _request = link.backlog().request();
     let (channel, place) = link.channel().await?;
-    let may_inspect = match places::inspect(&channel, &queue).await {
+    let may_inspect = match entity_checks::inspect(&channel, &queue).await {
         Ok(_) => true,
         // Some RabbitMQ releases require the configure permission for this. The refusal has closed the channel.
-        Err(error) if places::refuses_access(&error) => false,
+        Err(error) if entity_checks::refuses_access(&error) => false,
         Err(error) => return Err(error.into()),
     };
     // A prefetch of 0 would mean unlimited.
-    let source = Source { queue, prefetch: (*prefetch).max(1), may_inspect };
+    let source = ConsumedQueue { queue, prefetch: (*prefetch).max(1), may_inspect };
     if may_inspect {
         let (deliveries, mut consumer) = consume(link, (channel, place), &source, route).await?;
         if !may_be_stream(&deliveries, &mut consumer).await? {
@@ -112,8 +112,8 @@ async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, No
     } else {
         drop((channel, place));
     }
-    if places::is_stream(link, &source.queue).await? {
-        return Err(NoConsumer::Refused(places::stream(address)));
+    if entity_checks::is_stream(link, &source.queue).await? {
+        return Err(SubscribeError::Refused(entity_checks::stream(address)));
     }
     consume(link, link.channel().await?, &source, route).await
 }
@@ -121,26 +121,26 @@ async fn subscribe(link: &Link, options: &InletOptions) -> Result<Subscribed, No
 /// Returns whether the queue may be a stream. A stream reports zero consumers, but so does a quorum queue that has just
 /// lost its leader. The reply may be queued behind more deliveries than the backlog holds, so a first delivery without
 /// a stream offset also rules out a stream.
-async fn may_be_stream(deliveries: &Deliveries, consumer: &mut Peekable<Consumer>) -> lapin::Result<bool> {
+async fn may_be_stream(deliveries: &ChannelDeliveries, consumer: &mut Peekable<Consumer>) -> lapin::Result<bool> {
     let has_offset = async {
         let first = Pin::new(consumer).peek().await?.as_ref().ok()?;
-        let (properties, _) = large::unpack(first.properties.clone(), first.data.clone().into());
+        let (properties, _) = large_properties::unpack(first.properties.clone(), first.data.clone().into());
         Some(properties.headers().as_ref().is_some_and(|headers| headers.contains_key("x-stream-offset")))
     };
     tokio::select! {
         biased;
         Some(false) = has_offset => Ok(false),
-        queue = places::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
+        queue = entity_checks::inspect(&deliveries.channel, &deliveries.source.queue) => Ok(queue?.consumer_count() == 0),
     }
 }
 
 async fn consume(
-    link: &Link,
-    channel: (Channel, Place),
-    source: &Source,
+    link: &BrokerConnection,
+    channel: (Channel, ChannelPermit),
+    source: &ConsumedQueue,
     route: &str,
-) -> Result<Subscribed, NoConsumer> {
-    let deliveries = Deliveries::new(channel, source.clone(), link.backlog());
+) -> Result<Subscribed, SubscribeError> {
+    let deliveries = ChannelDeliveries::new(channel, source.clone(), link.backlog());
     link.register(&deliveries);
     let channel = &deliveries.channel;
     channel.basic_qos(source.prefetch, BasicQosOptions::default()).await?;
@@ -159,15 +159,15 @@ fn consumer_tag(route: &str) -> ShortString {
 struct AmqpInlet {
     route: String,
     queue: String,
-    routes: Arc<Routes>,
+    routes: Arc<RouteFailures>,
     /// Elapses once the inlet has been open long enough for a failure to reset the route's backoff.
     steady: Pin<Box<Sleep>>,
     /// Whether a delivery was received, which also resets the backoff.
     took: bool,
-    state: State,
+    state: InletState,
 }
 
-enum State {
+enum InletState {
     Opening,
     Open(Subscription),
     Failed(InletError),
@@ -177,20 +177,20 @@ impl Inlet for AmqpInlet {
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>> {
         async move {
             let subscription = match &mut self.state {
-                State::Open(subscription) => subscription,
-                State::Failed(error) => return Err(error.clone()),
-                State::Opening => return Err(InletError::new("the inlet was never opened")),
+                InletState::Open(subscription) => subscription,
+                InletState::Failed(error) => return Err(error.clone()),
+                InletState::Opening => return Err(InletError::new("the inlet was never opened")),
             };
             match subscription.next().await {
                 Ok(delivery) => {
                     let receipt = subscription.deliveries.receipt(delivery.delivery_tag);
                     if !std::mem::replace(&mut self.took, true) {
-                        self.routes.forgive(&self.route);
+                        self.routes.reset_backoff(&self.route);
                     }
                     Ok(Delivery { message: incoming(delivery), receipt })
                 }
-                Err(End::Channel(reason)) => Err(self.fail(reason)),
-                Err(End::Cancelled) => {
+                Err(SubscriptionEnd::Channel(reason)) => Err(self.fail(reason)),
+                Err(SubscriptionEnd::Cancelled) => {
                     // Since RabbitMQ 4.3 a consumer timeout also cancels the consumer. It can only occur with an
                     // unsettled delivery.
                     let or = if subscription.deliveries.are_settled() {
@@ -205,16 +205,16 @@ impl Inlet for AmqpInlet {
                     );
                     Err(self.fail(reason))
                 }
-                Err(End::Connection(reason)) => Err(self.end(reason)),
+                Err(SubscriptionEnd::Connection(reason)) => Err(self.end(reason)),
             }
         }
         .boxed()
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
-        let state = std::mem::replace(&mut self.state, State::Opening);
+        let state = std::mem::replace(&mut self.state, InletState::Opening);
         async move {
-            let State::Open(mut subscription) = state else { return };
+            let InletState::Open(mut subscription) = state else { return };
             if let Some(told) = subscription.depart() {
                 // Completion is signaled by dropping the sender, so the error is expected.
                 let _ = told.await;
@@ -228,7 +228,7 @@ impl AmqpInlet {
     /// Records and logs a failure of the queue or its consumer while the connection is up.
     fn fail(&mut self, reason: String) -> InletError {
         if self.steady.as_mut().now_or_never().is_some() {
-            self.routes.forgive(&self.route);
+            self.routes.reset_backoff(&self.route);
         }
         self.routes.failed(&self.route);
         let (route, queue) = (self.route.as_str(), self.queue.as_str());
@@ -238,7 +238,7 @@ impl AmqpInlet {
 
     fn end(&mut self, reason: String) -> InletError {
         let error = InletError { reason };
-        self.state = State::Failed(error.clone());
+        self.state = InletState::Failed(error.clone());
         error
     }
 }
@@ -250,7 +250,7 @@ impl fmt::Debug for AmqpInlet {
 }
 
 /// The reason why a subscription ended.
-enum End {
+enum SubscriptionEnd {
     /// The broker closed the channel.
     Channel(String),
     /// The broker cancelled the consumer.
@@ -263,22 +263,22 @@ struct Subscription {
     runtime: Handle,
     /// Shared with the open receipts, which keep the channel alive: the broker requeues unsettled deliveries when it
     /// closes.
-    deliveries: Arc<Deliveries>,
+    deliveries: Arc<ChannelDeliveries>,
     /// `None` once the shutdown has begun.
     consumer: Option<Box<Peekable<Consumer>>>,
     lost: watch::Receiver<Option<String>>,
-    departures: Arc<Departures>,
+    departures: Arc<ClosingInlets>,
 }
 
 impl Subscription {
     /// Returns the next delivery. Cancel safe: a later call detects the same end condition.
-    async fn next(&mut self) -> Result<lapin::message::Delivery, End> {
+    async fn next(&mut self) -> Result<lapin::message::Delivery, SubscriptionEnd> {
         loop {
-            let Some(consumer) = &mut self.consumer else { return Err(End::Cancelled) };
-            self.deliveries.give_back();
+            let Some(consumer) = &mut self.consumer else { return Err(SubscriptionEnd::Cancelled) };
+            self.deliveries.requeue_pending();
             let item = tokio::select! {
                 biased;
-                reason = loss(&mut self.lost) => return Err(End::Connection(reason)),
+                reason = loss(&mut self.lost) => return Err(SubscriptionEnd::Connection(reason)),
                 item = consumer.next() => item,
                 () = self.deliveries.moved() => continue,
             };
@@ -287,11 +287,15 @@ impl Subscription {
                 // A delivery on a closed channel cannot be settled; the broker redelivers it.
                 Some(Ok(_)) if !is_open => self.deliveries.account.release_oldest(),
                 Some(Ok(delivery)) => return Ok(delivery),
-                Some(Err(error)) if error.is_amqp_soft_error() => return Err(End::Channel(describe(&error))),
-                None if is_open => return Err(End::Cancelled),
+                Some(Err(error)) if error.is_amqp_soft_error() => {
+                    return Err(SubscriptionEnd::Channel(describe(&error)));
+                }
+                None if is_open => return Err(SubscriptionEnd::Cancelled),
                 Some(Err(_)) | None => {
                     let reason = timeout(LOSS_LIMIT, loss(&mut self.lost)).await;
-                    return Err(End::Connection(reason.unwrap_or_else(|_| "the channel is closed".to_owned())));
+                    return Err(SubscriptionEnd::Connection(
+                        reason.unwrap_or_else(|_| "the channel is closed".to_owned()),
+                    ));
                 }
             }
         }

@@ -24,29 +24,29 @@ mod backlog;
 mod barrier;
 mod burst;
 mod channels;
+mod closing_inlets;
 mod config;
+mod connection;
 mod cork;
 mod declarations;
 mod decode;
 mod deliveries;
-mod departures;
 mod encode;
+mod entity_checks;
 mod error;
-mod flight;
+mod in_flight;
 mod inlet;
-mod lane;
-mod lanes;
-mod large;
-mod link;
+mod large_properties;
 mod login;
 mod outlet;
-mod places;
+mod pool;
 mod pool_status;
 mod publisher;
-mod routes;
+mod route_failures;
 mod runtime;
-mod screen;
+mod sanitize;
 mod settings;
+mod supervised;
 mod supervisor;
 mod tls;
 mod topology;
@@ -56,8 +56,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerConfig, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, QueueDeclaration,
-    Status,
+    BrokerConfig, BrokerEntity, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions,
+    QueueDeclaration, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
@@ -68,12 +68,12 @@ pub use config::{Amqp091Config, TlsFiles};
 pub use connector_api::{BrokerUri, UriError};
 pub use error::ConfigError;
 
+use crate::closing_inlets::ClosingInlets;
+use crate::connection::BrokerConnection;
 use crate::declarations::Declarations;
-use crate::departures::Departures;
-use crate::lane::Purpose;
-use crate::lanes::Lanes;
-use crate::link::Link;
+use crate::pool::ConnectionPool;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::supervised::ConnectionPurpose;
 
 /// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
@@ -87,9 +87,9 @@ const CONNECTION_LOST: &str = "connection lost";
 /// The connector for one configured RabbitMQ broker or cluster.
 pub struct Amqp091Connector {
     settings: Arc<Settings>,
-    publishing: Lanes,
-    consuming: Lanes,
-    departures: Arc<Departures>,
+    publishing: ConnectionPool,
+    consuming: ConnectionPool,
+    departures: Arc<ClosingInlets>,
     declarations: Declarations,
 }
 
@@ -108,19 +108,19 @@ impl Amqp091Connector {
     fn checked(settings: Settings) -> Result<Self, ConfigError> {
         check_uris(&settings.broker.uris.current().uris, &settings.broker.tls)?;
         let settings = Arc::new(settings);
-        let [publishing, consuming] =
-            [Purpose::Publishing, Purpose::Consuming].map(|purpose| Lanes::new(purpose, &settings));
+        let [publishing, consuming] = [ConnectionPurpose::Publishing, ConnectionPurpose::Consuming]
+            .map(|purpose| ConnectionPool::new(purpose, &settings));
         let declarations = Declarations::new(Arc::clone(&settings));
         Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations })
     }
 
     /// Opens a probe connection to the first URI that accepts the login.
-    async fn visit(&self, limit: Duration) -> Result<Link, String> {
+    async fn visit(&self, limit: Duration) -> Result<BrokerConnection, String> {
         let uris = &self.settings.broker.uris.current().uris;
         let share = limit / u32::try_from(uris.len()).unwrap_or(u32::MAX);
         let mut reasons = Vec::new();
         for uri in uris {
-            match Link::open(uri, &self.settings, Purpose::Probing, share).await {
+            match BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, share).await {
                 Ok(link) => return Ok(link),
                 Err(error) => reasons.push(error.to_string()),
             }
@@ -129,7 +129,12 @@ impl Amqp091Connector {
     }
 
     /// Runs a query on a temporary connection. `what` names the query in the timeout error.
-    async fn ask<T, A>(&self, limit: Duration, what: &str, question: impl FnOnce(Arc<Link>) -> A) -> Result<T, String>
+    async fn ask<T, A>(
+        &self,
+        limit: Duration,
+        what: &str,
+        question: impl FnOnce(Arc<BrokerConnection>) -> A,
+    ) -> Result<T, String>
     where
         A: Future<Output = Result<T, String>>,
     {
@@ -202,7 +207,7 @@ impl Connector for Amqp091Connector {
         lane.start();
         async move {
             let (route, limit) = (&options.route, self.settings.broker.confirm_timeout);
-            let open = |link: Arc<Link>, permit| async move {
+            let open = |link: Arc<BrokerConnection>, permit| async move {
                 self.declarations.declare(route, &link).await?;
                 outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit, permit).await
             };
@@ -217,7 +222,7 @@ impl Connector for Amqp091Connector {
         async move {
             self.departures.finish(&options.address).await;
             let options = &options;
-            let open = |link: Arc<Link>, _| async move {
+            let open = |link: Arc<BrokerConnection>, _| async move {
                 self.declarations.declare(&options.route, &link).await?;
                 inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures)).await
             };
@@ -227,7 +232,7 @@ impl Connector for Amqp091Connector {
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "which queues are streams", |link| places::streams(link, sources)).boxed()
+        self.ask(limit, "which queues are streams", |link| entity_checks::streams(link, sources)).boxed()
     }
 
     fn probe(&self, limit: Duration) -> BoxFuture<'_, Result<(), String>> {
@@ -239,8 +244,12 @@ impl Connector for Amqp091Connector {
         .boxed()
     }
 
-    fn missing<'a>(&'a self, wanted: &'a [Place], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "whether the exchanges and queues exist", |link| places::missing(link, wanted)).boxed()
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+        self.ask(limit, "whether the exchanges and queues exist", |link| entity_checks::missing(link, wanted)).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

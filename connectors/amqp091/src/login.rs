@@ -6,7 +6,7 @@ use connector_api::{BrokerUri, Mechanism, Secret};
 use lapin::uri::{AMQPAuthority, AMQPQueryString, AMQPScheme, AMQPUri, AMQPUserInfo, SASLMechanism};
 
 /// RabbitMQ's default user name and password, used when the URI has none.
-const USUAL: &str = "guest";
+const DEFAULT_LOGIN: &str = "guest";
 
 /// Returns whether the URI selects login by client certificate (SASL EXTERNAL).
 pub(crate) fn is_by_certificate(uri: &BrokerUri) -> bool {
@@ -26,8 +26,8 @@ pub(crate) fn told(uri: &BrokerUri, heartbeat: Duration) -> AMQPUri {
         scheme: AMQPScheme::AMQP,
         authority: AMQPAuthority {
             userinfo: AMQPUserInfo {
-                username: uri.user().unwrap_or(USUAL).to_owned(),
-                password: uri.password().map_or(USUAL, Secret::expose).to_owned(),
+                username: uri.user().unwrap_or(DEFAULT_LOGIN).to_owned(),
+                password: uri.password().map_or(DEFAULT_LOGIN, Secret::expose).to_owned(),
             },
             host: uri.host().to_owned(),
             port: uri.port(),

@@ -11,28 +11,28 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::CONNECTION_LOST;
 use crate::burst::Burst;
-use crate::channels::Place;
-use crate::cork::Cork;
+use crate::channels::ChannelPermit;
+use crate::connection::BrokerConnection;
+use crate::cork::WriteCork;
 use crate::encode::Publish;
-use crate::lanes::NotOpened;
-use crate::link::Link;
-use crate::publisher::{Patience, Publisher, write};
-use crate::routes::Routes;
+use crate::pool::OpenError;
+use crate::publisher::{ConfirmTimeout, Publisher, write};
+use crate::route_failures::RouteFailures;
 
 /// Opens an outlet on a channel in confirm mode. An error means that the caller should retry.
 pub(crate) async fn outlet(
-    link: Arc<Link>,
+    link: Arc<BrokerConnection>,
     route: String,
-    routes: Arc<Routes>,
+    routes: Arc<RouteFailures>,
     confirm_timeout: Duration,
     permit: Option<OwnedSemaphorePermit>,
-) -> Result<Box<dyn Outlet>, NotOpened> {
+) -> Result<Box<dyn Outlet>, OpenError> {
     let (channel, place) = open_channel(&link).await?;
     let publisher = Arc::new(Publisher::new(channel, write, route, routes));
     // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a confirm
     // timeout.
-    let patience = Patience { limit: confirm_timeout, blocked: link.blocked.subscribe() };
-    let settling = Arc::clone(&publisher).run(link.lost.subscribe(), patience);
+    let confirm_wait = ConfirmTimeout { limit: confirm_timeout, blocked: link.blocked.subscribe() };
+    let settling = Arc::clone(&publisher).run(link.lost.subscribe(), confirm_wait);
     tokio::spawn(async move {
         settling.await;
         drop((place, permit));
@@ -40,7 +40,7 @@ pub(crate) async fn outlet(
     Ok(Box::new(AmqpOutlet { publisher, frame_max: link.frame_max, cork: link.cork.clone() }))
 }
 
-async fn open_channel(link: &Link) -> Result<(Channel, Place), NotOpened> {
+async fn open_channel(link: &BrokerConnection) -> Result<(Channel, ChannelPermit), OpenError> {
     let mut lost = link.lost.subscribe();
     let opened = async {
         let (channel, place) = link.channel().await?;
@@ -49,7 +49,7 @@ async fn open_channel(link: &Link) -> Result<(Channel, Place), NotOpened> {
     };
     tokio::select! {
         opened = opened => opened,
-        _ = lost.wait_for(Option::is_some) => Err(NotOpened::Other(CONNECTION_LOST.to_owned())),
+        _ = lost.wait_for(Option::is_some) => Err(OpenError::Other(CONNECTION_LOST.to_owned())),
     }
 }
 
@@ -59,7 +59,7 @@ where
 {
     publisher: Arc<Publisher<W>>,
     frame_max: usize,
-    cork: Cork,
+    cork: WriteCork,
 }
 
 impl<W> Outlet for AmqpOutlet<W>

@@ -13,20 +13,20 @@ use lapin::{Channel, Confirmation, PublisherConfirm};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::attribution::{Attribution, Confirm, Returned, Verdict};
+use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher, ReturnedMessage};
 use crate::burst::Settler;
+use crate::connection::loss;
 use crate::encode::Publish;
-use crate::error::{describe, is_about_message, is_aftermath};
-use crate::flight::Flight;
-use crate::link::loss;
-use crate::routes::Routes;
+use crate::error::{describe, is_about_message, is_follow_on_error};
+use crate::in_flight::InFlight;
+use crate::route_failures::RouteFailures;
 
 /// Makes the broker return an unroutable message instead of dropping it.
 const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, immediate: false };
 
 /// The handle through which one published message is settled.
 #[derive(Debug)]
-struct Ticket {
+struct PendingPublish {
     settler: Settler,
     address: Arc<Address>,
 }
@@ -38,7 +38,7 @@ struct Address {
     routing_key: ShortString,
 }
 
-impl Ticket {
+impl PendingPublish {
     fn settle(self, outcome: Result<(), DeliveryError>) {
         self.settler.settle(outcome);
     }
@@ -46,10 +46,10 @@ impl Ticket {
 
 /// Publishes on one channel. Shared by the outlet, which starts messages, and a task, which settles them. Messages are
 /// handed to lapin on the caller's thread, because moving them to another thread costs more than everything else here.
-pub(crate) struct Publisher<W>(Mutex<Work<W>>);
+pub(crate) struct Publisher<W>(Mutex<PublisherState<W>>);
 
 /// The confirm timeout of a publisher.
-pub(crate) struct Patience {
+pub(crate) struct ConfirmTimeout {
     /// The longest time without any confirm.
     pub(crate) limit: Duration,
     /// Whether the broker has blocked publishing. The timeout is suspended meanwhile.
@@ -57,7 +57,7 @@ pub(crate) struct Patience {
 }
 
 /// The number of progress checks per confirm timeout.
-const LOOKS: u32 = 8;
+const PROGRESS_CHECKS: u32 = 8;
 
 /// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
 pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<PublisherConfirm> {
@@ -70,21 +70,21 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
         channel: Channel,
         write: fn(Arc<Channel>, Publish) -> W,
         route: String,
-        routes: Arc<Routes>,
+        routes: Arc<RouteFailures>,
     ) -> Self {
         let cautious = routes.cautious(&route);
-        Self(Mutex::new(Work {
+        Self(Mutex::new(PublisherState {
             write,
-            flight: Flight::new(channel),
-            behind_scout: VecDeque::new(),
-            attribution: Attribution::new(),
-            ledger: Ledger {
+            flight: InFlight::new(channel),
+            held_back: VecDeque::new(),
+            attribution: ReturnMatcher::new(),
+            ledger: ConfirmHandler {
                 route,
                 routes,
                 answered: false,
                 cautious,
                 succeeded: false,
-                epitaph: None,
+                close_reason: None,
                 unexplained: Vec::new(),
             },
             last_address: None,
@@ -97,7 +97,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
     pub(crate) fn start(&self, publish: Publish, settler: Settler) {
         let mut work = self.work();
         let address = work.address_of(&publish);
-        work.take(publish, Ticket { settler, address });
+        work.take(publish, PendingPublish { settler, address });
     }
 
     /// Signals that no more messages will be started.
@@ -109,10 +109,10 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
 
     /// Settles messages until the outlet is dropped and everything is settled. On a lost connection or a confirm
     /// timeout, fails the remaining messages with that reason.
-    pub(crate) async fn run(self: Arc<Self>, mut lost: watch::Receiver<Option<String>>, patience: Patience) {
+    pub(crate) async fn run(self: Arc<Self>, mut lost: watch::Receiver<Option<String>>, confirm_wait: ConfirmTimeout) {
         let mut moved = 0;
-        let limit = patience.limit;
-        let no_confirm = self.no_confirm(patience);
+        let limit = confirm_wait.limit;
+        let no_confirm = self.no_confirm(confirm_wait);
         tokio::pin!(no_confirm);
         loop {
             // Yield to other tasks even when confirms arrive continuously.
@@ -123,7 +123,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
                     biased;
                     reason = loss(&mut lost) => return self.work().give_up(reason),
                     () = poll_fn(|context| self.work().flight.poll_moved(context)) => {}
-                    () = &mut no_confirm => return self.work().give_up_silent(limit),
+                    () = &mut no_confirm => return self.work().abandon_after_timeout(limit),
                 }
             }
             let mut work = self.work();
@@ -136,10 +136,10 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
 
     /// Resolves when messages have been in flight for `limit` without progress. The timeout restarts when the broker
     /// unblocks the connection.
-    async fn no_confirm(&self, Patience { limit, mut blocked }: Patience) {
+    async fn no_confirm(&self, ConfirmTimeout { limit, mut blocked }: ConfirmTimeout) {
         let mut seen = self.work().moves;
         let mut quiet = 0;
-        while quiet < LOOKS {
+        while quiet < PROGRESS_CHECKS {
             if *blocked.borrow_and_update() {
                 // If the connection is gone, never resolve: `run` detects the loss itself.
                 if blocked.wait_for(|blocked| !blocked).await.is_err() {
@@ -151,7 +151,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
                 changed = blocked.changed() => if changed.is_err() {
                     return std::future::pending().await;
                 },
-                () = sleep(limit / LOOKS) => {
+                () = sleep(limit / PROGRESS_CHECKS) => {
                     let work = self.work();
                     quiet = if work.is_idle() || work.moves != seen { 0 } else { quiet + 1 };
                     seen = work.moves;
@@ -160,22 +160,22 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
         }
     }
 
-    fn work(&self) -> MutexGuard<'_, Work<W>> {
+    fn work(&self) -> MutexGuard<'_, PublisherState<W>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The mutable state of a publisher.
-struct Work<W> {
+struct PublisherState<W> {
     write: fn(Arc<Channel>, Publish) -> W,
-    flight: Flight<Channel, W, PublisherConfirm, Ticket>,
+    flight: InFlight<Channel, W, PublisherConfirm, PendingPublish>,
     /// Messages held back until the channel's first message is answered. If the broker closes the channel over that
     /// one, for example because the exchange is missing, lapin would keep writing to the closed channel, and the broker
     /// would then close the connection and fail all routes. While `ledger.cautious` is above zero, every message is
     /// published alone like this.
-    behind_scout: VecDeque<(Publish, Ticket)>,
-    attribution: Attribution<Ticket>,
-    ledger: Ledger,
+    held_back: VecDeque<(Publish, PendingPublish)>,
+    attribution: ReturnMatcher<PendingPublish>,
+    ledger: ConfirmHandler,
     last_address: Option<Arc<Address>>,
     outlet_lives: bool,
     /// A progress counter for the confirm timeout. Incremented when a message is written, confirmed, or started while
@@ -183,7 +183,7 @@ struct Work<W> {
     moves: usize,
 }
 
-impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
+impl<W: Future<Output = lapin::Result<PublisherConfirm>>> PublisherState<W> {
     /// Returns the message's address, reusing the previous allocation if it is the same, as it is for most routes.
     fn address_of(&mut self, publish: &Publish) -> Arc<Address> {
         let Publish { exchange, routing_key, .. } = publish;
@@ -196,20 +196,20 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
         address
     }
 
-    fn take(&mut self, publish: Publish, ticket: Ticket) {
+    fn take(&mut self, publish: Publish, ticket: PendingPublish) {
         if self.is_idle() {
             self.moves = self.moves.wrapping_add(1);
         }
-        if let Some(epitaph) = &self.ledger.epitaph {
-            ticket.settle(Err(DeliveryError::retry(epitaph)));
-        } else if self.behind_scout.is_empty() && (self.ledger.is_confident() || self.flight.is_empty()) {
+        if let Some(close_reason) = &self.ledger.close_reason {
+            ticket.settle(Err(DeliveryError::retry(close_reason)));
+        } else if self.held_back.is_empty() && (self.ledger.may_pipeline() || self.flight.is_empty()) {
             self.start(publish, ticket);
         } else {
-            self.behind_scout.push_back((publish, ticket));
+            self.held_back.push_back((publish, ticket));
         }
     }
 
-    fn start(&mut self, publish: Publish, ticket: Ticket) {
+    fn start(&mut self, publish: Publish, ticket: PendingPublish) {
         let Self { write, flight, attribution, ledger, .. } = self;
         if let Some((ticket, answer)) = flight.start(|channel| write(channel, publish), ticket) {
             // The channel was already closed.
@@ -226,30 +226,30 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
         self.moves = self.moves.wrapping_add(moved);
         attribution.close_round(flight.len(), &mut |ticket, verdict| ledger.settle(ticket, verdict));
         while self.ledger.answered
-            && self.ledger.epitaph.is_none()
-            && (self.ledger.is_confident() || self.flight.is_empty())
-            && let Some((publish, ticket)) = self.behind_scout.pop_front()
+            && self.ledger.close_reason.is_none()
+            && (self.ledger.may_pipeline() || self.flight.is_empty())
+            && let Some((publish, ticket)) = self.held_back.pop_front()
         {
             self.start(publish, ticket);
         }
         // With nothing in flight, no more specific close reason will arrive.
-        if self.ledger.epitaph.is_some() || self.flight.is_empty() {
-            self.ledger.explain(self.behind_scout.drain(..).map(|(_, ticket)| ticket));
+        if self.ledger.close_reason.is_some() || self.flight.is_empty() {
+            self.ledger.explain(self.held_back.drain(..).map(|(_, ticket)| ticket));
         }
         moved
     }
 
     fn is_idle(&self) -> bool {
-        self.flight.is_empty() && self.behind_scout.is_empty()
+        self.flight.is_empty() && self.held_back.is_empty()
     }
 
     /// Abandons the channel after a confirm timeout.
-    fn give_up_silent(&mut self, limit: Duration) {
+    fn abandon_after_timeout(&mut self, limit: Duration) {
         let reason = format!(
             "the broker has neither confirmed nor refused anything for {} s; a quorum queue may have no leader",
             limit.as_secs()
         );
-        if self.ledger.epitaph.is_none() {
+        if self.ledger.close_reason.is_none() {
             let route = self.ledger.route.as_str();
             self.ledger.routes.failed(route);
             tracing::warn!(event = "outlet_failed", route, reason, "confirm timeout; abandoning the channel");
@@ -260,7 +260,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
     fn give_up(&mut self, reason: String) {
         // The broker may have closed the channel over a message before it closed the connection; prefer that reason.
         self.round();
-        self.ledger.epitaph.get_or_insert(reason);
+        self.ledger.close_reason.get_or_insert(reason);
         // Process the confirms that have already arrived.
         self.round();
         self.round();
@@ -270,9 +270,9 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Work<W> {
 }
 
 /// Turns the broker's answers into settlements.
-struct Ledger {
+struct ConfirmHandler {
     route: String,
-    routes: Arc<Routes>,
+    routes: Arc<RouteFailures>,
     /// Whether the broker has confirmed any message, positively or negatively. That shows that this user may publish to
     /// the exchange.
     answered: bool,
@@ -281,14 +281,14 @@ struct Ledger {
     /// Whether a message was confirmed on this channel, which resets the route's backoff.
     succeeded: bool,
     /// The reason why the channel is unusable; `None` while it is open.
-    epitaph: Option<String>,
+    close_reason: Option<String>,
     /// Messages that failed on a closed channel before the close reason was known.
-    unexplained: Vec<Ticket>,
+    unexplained: Vec<PendingPublish>,
 }
 
-impl Ledger {
+impl ConfirmHandler {
     /// Returns whether messages may be pipelined without waiting for each confirm.
-    const fn is_confident(&self) -> bool {
+    const fn may_pipeline(&self) -> bool {
         self.answered && self.cautious == 0
     }
 
@@ -296,8 +296,8 @@ impl Ledger {
     /// arrived.
     fn observe(
         &mut self,
-        attribution: &mut Attribution<Ticket>,
-        ticket: Ticket,
+        attribution: &mut ReturnMatcher<PendingPublish>,
+        ticket: PendingPublish,
         answer: lapin::Result<Confirmation>,
         in_flight: usize,
     ) {
@@ -315,16 +315,16 @@ impl Ledger {
         attribution.observe(ticket, confirm, &mut |ticket, verdict| self.settle(ticket, verdict));
     }
 
-    fn settle(&mut self, ticket: Ticket, verdict: Verdict) {
+    fn settle(&mut self, ticket: PendingPublish, verdict: PublishOutcome) {
         let outcome = match verdict {
-            Verdict::Taken => {
+            PublishOutcome::Confirmed => {
                 if !std::mem::replace(&mut self.succeeded, true) {
-                    self.routes.forgive(&self.route);
+                    self.routes.reset_backoff(&self.route);
                 }
                 Ok(())
             }
-            Verdict::Unroutable(reason) => Err(DeliveryError::Unroutable { reason }),
-            Verdict::NotTaken => {
+            PublishOutcome::Unroutable(reason) => Err(DeliveryError::Unroutable { reason }),
+            PublishOutcome::Nacked => {
                 let (exchange, routing_key) = (ticket.address.exchange.as_str(), ticket.address.routing_key.as_str());
                 Err(DeliveryError::retry(format!(
                     "negative confirm: the broker did not accept the message, exchange {exchange:?}, routing \
@@ -337,43 +337,45 @@ impl Ledger {
 
     /// Handles the loss of the channel or connection. All in-flight messages fail with the same error, which is logged
     /// and counted once. A message identified as the cause is refused instead of retried.
-    fn fail(&mut self, ticket: Ticket, error: &lapin::Error, in_flight: usize) {
-        if self.epitaph.is_none() && !is_aftermath(error) {
+    fn fail(&mut self, ticket: PendingPublish, error: &lapin::Error, in_flight: usize) {
+        if self.close_reason.is_none() && !is_follow_on_error(error) {
             let reason = describe(error);
             if error.is_amqp_soft_error() {
                 self.routes.failed(&self.route);
                 tracing::warn!(event = "outlet_failed", route = self.route, reason, "the broker closed the channel");
             }
-            self.epitaph = Some(reason.clone());
-            if is_about_message(error) && self.routes.is_guilty(&self.route, in_flight, ticket.settler.message_id()) {
+            self.close_reason = Some(reason.clone());
+            if is_about_message(error)
+                && self.routes.is_poison_message(&self.route, in_flight, ticket.settler.message_id())
+            {
                 return ticket.settle(Err(DeliveryError::Refused { reason }));
             }
         }
-        match &self.epitaph {
+        match &self.close_reason {
             Some(reason) => ticket.settle(Err(DeliveryError::retry(reason))),
             None => self.unexplained.push(ticket),
         }
     }
 
-    fn explain(&mut self, others: impl Iterator<Item = Ticket>) {
-        let reason = self.epitaph.as_deref().unwrap_or("the channel is closed");
+    fn explain(&mut self, others: impl Iterator<Item = PendingPublish>) {
+        let reason = self.close_reason.as_deref().unwrap_or("the channel is closed");
         for ticket in self.unexplained.drain(..).chain(others) {
             ticket.settle(Err(DeliveryError::retry(reason)));
         }
     }
 }
 
-impl AsRef<str> for Ticket {
+impl AsRef<str> for PendingPublish {
     fn as_ref(&self) -> &str {
         self.settler.message_id()
     }
 }
 
-fn returned_message(message: BasicReturnMessage) -> Returned {
+fn returned_message(message: BasicReturnMessage) -> ReturnedMessage {
     let BasicReturnMessage { delivery, reply_code, reply_text } = message;
     let message_id = delivery.properties.message_id().as_ref().map_or_else(String::new, ToString::to_string);
     let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
-    Returned {
+    ReturnedMessage {
         message_id,
         reason: format!("{reply_code} {reply_text}, exchange {exchange:?}, routing key {routing_key:?}"),
     }

@@ -1,4 +1,4 @@
-//! The async runtime given to lapin: tokio, with streams that are [`Screened`] and [`Corked`].
+//! The async runtime given to lapin: tokio, with streams that are [`SanitizedStream`] and [`CorkedStream`].
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use futures_util::{AsyncRead, AsyncWrite, Stream};
 use lapin::tcp::AsyncTcpStream;
 
 use crate::backlog::Backlog;
-use crate::cork::{Cork, Corked};
-use crate::screen::Screened;
+use crate::cork::{CorkedStream, WriteCork};
+use crate::sanitize::SanitizedStream;
 
 /// The underlying TCP or TLS stream.
 pub(crate) type BareStream = AsyncTcpStream<<Tokio as Reactor>::TcpStream>;
 
 /// An adapter for the tokio runtime in which it was created.
 #[derive(Clone, Debug)]
-pub(crate) struct ScreeningTokio(Tokio);
+pub(crate) struct SanitizingRuntime(Tokio);
 
-impl ScreeningTokio {
+impl SanitizingRuntime {
     pub(crate) fn current() -> Self {
         Self(Tokio::current())
     }
@@ -32,9 +32,9 @@ impl ScreeningTokio {
     }
 }
 
-impl RuntimeKit for ScreeningTokio {}
+impl RuntimeKit for SanitizingRuntime {}
 
-impl Executor for ScreeningTokio {
+impl Executor for SanitizingRuntime {
     type Task<T: Send + 'static> = <Tokio as Executor>::Task<T>;
 
     fn block_on<T, F: Future<Output = T>>(&self, future: F) -> T {
@@ -50,8 +50,8 @@ impl Executor for ScreeningTokio {
     }
 }
 
-impl Reactor for ScreeningTokio {
-    type TcpStream = Screened<Corked<BareStream>>;
+impl Reactor for SanitizingRuntime {
+    type TcpStream = SanitizedStream<CorkedStream<BareStream>>;
     type Sleep = <Tokio as Reactor>::Sleep;
 
     /// Unsupported: only needed for externally created sockets, which lapin does not use.
@@ -75,6 +75,11 @@ impl Reactor for ScreeningTokio {
         address: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::TcpStream>> + Send + 'static {
         let connecting = self.0.tcp_connect_addr(address);
-        async { Ok(Screened::new(Cork::default().on(AsyncTcpStream::Plain(connecting.await?)), Backlog::default())) }
+        async {
+            Ok(SanitizedStream::new(
+                WriteCork::default().on(AsyncTcpStream::Plain(connecting.await?)),
+                Backlog::default(),
+            ))
+        }
     }
 }

@@ -4,33 +4,33 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::Status;
-use connector_api::reconnect::{self, Attempt};
+use connector_api::reconnect::{self, FailedAttempt};
 use futures_util::StreamExt;
 use lapin::Event;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::backlog;
-use crate::channels::{ChannelLimit, Channels};
+use crate::channels::{ChannelLimit, ChannelLimiter};
+use crate::connection::BrokerConnection;
 use crate::error::describe;
-use crate::lane::Purpose;
-use crate::link::Link;
 use crate::pool_status::PoolStatus;
 use crate::settings::Settings;
+use crate::supervised::ConnectionPurpose;
 
 /// Timeout for closing a connection gracefully.
 pub(crate) const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The interval for polling the connection state: lapin sends no event when the broker closes a connection without an
 /// error.
-const LOOK_AFTER: Duration = Duration::from_secs(1);
+const STATE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The connection state that the supervisor shares with the connection's users.
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct SharedStatus {
     pub(crate) status: watch::Sender<Status>,
     /// The current connection; `None` while disconnected.
-    pub(crate) link: watch::Sender<Option<Arc<Link>>>,
+    pub(crate) link: watch::Sender<Option<Arc<BrokerConnection>>>,
     /// The channel limit over which the broker closed the previous connection, if any.
     pub(crate) limit: Mutex<Option<ChannelLimit>>,
     /// The connection's zero-based index in its pool.
@@ -38,7 +38,7 @@ pub(crate) struct Board {
     pub(crate) pool: Arc<PoolStatus>,
 }
 
-impl Board {
+impl SharedStatus {
     pub(crate) fn set_status(&self, status: Status) {
         self.pool.set(self.number, status.clone());
         self.status.send_replace(status);
@@ -50,15 +50,15 @@ impl Board {
 }
 
 pub(crate) struct Supervisor {
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: ConnectionPurpose,
     pub(crate) settings: Arc<Settings>,
-    pub(crate) board: Arc<Board>,
+    pub(crate) board: Arc<SharedStatus>,
     /// The supervisor stops when the sender is dropped.
     pub(crate) stop: watch::Receiver<()>,
 }
 
 /// The reason why the supervisor stopped monitoring a connection.
-enum End {
+enum ConnectionEnd {
     Lost(String),
     Stop,
 }
@@ -71,14 +71,14 @@ impl Supervisor {
             let limit = self.board.limit().clone();
             // A route that waits for a channel retries on a new connection each time; do not log those connections.
             let is_news = limit.as_ref().is_none_or(|limit| limit.most > 0);
-            link.channels = Channels::within(limit);
+            link.channels = ChannelLimiter::within(limit);
             let link = Arc::new(link);
             self.show_up(&link.peer, is_news);
             self.board.link.send_replace(Some(Arc::clone(&link)));
             let end = self.watch(&link, &mut failures).await;
             self.board.link.send_replace(None);
             match end {
-                End::Lost(why) => {
+                ConnectionEnd::Lost(why) => {
                     let limit = ChannelLimit::of(&why, link.channels.peak());
                     let is_news = is_news || limit.as_ref().is_none_or(|limit| limit.most > 0);
                     *self.board.limit() = limit;
@@ -88,7 +88,7 @@ impl Supervisor {
                     }
                     reason = Some(why);
                 }
-                End::Stop => {
+                ConnectionEnd::Stop => {
                     link.close(CLOSE_LIMIT).await;
                     link.give_up("the connector is closed");
                     break;
@@ -101,14 +101,16 @@ impl Supervisor {
     }
 
     /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
-    async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<Link> {
+    async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<BrokerConnection> {
         self.board.set_status(Status::Connecting { attempt: 0, reason });
         let settings = self.settings.as_ref();
-        let tell = |failed: Attempt| {
+        let tell = |failed: FailedAttempt| {
             self.log_retry(&failed);
             self.board.set_status(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
         };
-        let open = |uri, _| async move { Link::open(&uri, settings, self.purpose, settings.connect_timeout).await };
+        let open = |uri, _| async move {
+            BrokerConnection::open(&uri, settings, self.purpose, settings.connect_timeout).await
+        };
         let mut stop = self.stop.clone();
         tokio::select! {
             link = settings.broker.uris.connect(failures, open, tell) => Some(link),
@@ -118,10 +120,10 @@ impl Supervisor {
 
     /// Monitors the connection until it ends. A connection lost within `reconnect::STEADY` counts as a failed attempt,
     /// so that the backoff also applies to a broker that accepts connections and then drops them.
-    async fn watch(&mut self, link: &Link, failures: &mut u32) -> End {
+    async fn watch(&mut self, link: &BrokerConnection, failures: &mut u32) -> ConnectionEnd {
         let connection = &link.connection;
         let mut events = Box::pin(connection.events_listener());
-        let mut look_after = interval(LOOK_AFTER);
+        let mut state_poll = interval(STATE_POLL_INTERVAL);
         let mut backlog_tick = interval(backlog::TICK);
         backlog_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut steady = Box::pin(sleep(reconnect::STEADY));
@@ -129,16 +131,16 @@ impl Supervisor {
         *failures = failures.saturating_add(1);
         loop {
             tokio::select! {
-                _ = self.stop.changed() => return End::Stop,
+                _ = self.stop.changed() => return ConnectionEnd::Stop,
                 event = events.next() => match event {
                     Some(Event::ConnectionBlocked(why)) => self.show_blocked(link, why),
                     Some(Event::ConnectionUnblocked) => self.show_unblocked(link),
                     // Channel errors raise this event too, so check the connection's state.
-                    Some(Event::Error(error)) if !connection.status().connected() => return End::Lost(describe(&error)),
+                    Some(Event::Error(error)) if !connection.status().connected() => return ConnectionEnd::Lost(describe(&error)),
                     _ => {}
                 },
-                _ = look_after.tick() => {}
-                _ = backlog_tick.tick(), if self.purpose == Purpose::Consuming => link.backlog().tick(),
+                _ = state_poll.tick() => {}
+                _ = backlog_tick.tick(), if self.purpose == ConnectionPurpose::Consuming => link.backlog().tick(),
                 () = &mut steady, if !is_steady => {
                     is_steady = true;
                     *failures = 0;
@@ -155,8 +157,8 @@ impl Supervisor {
                         }
                     }
                 };
-                let why = timeout(LOOK_AFTER, error).await.ok().flatten();
-                return End::Lost(why.unwrap_or_else(|| "closed by the broker".to_owned()));
+                let why = timeout(STATE_POLL_INTERVAL, error).await.ok().flatten();
+                return ConnectionEnd::Lost(why.unwrap_or_else(|| "closed by the broker".to_owned()));
             }
         }
     }
@@ -169,7 +171,7 @@ impl Supervisor {
         }
     }
 
-    fn show_blocked(&self, link: &Link, reason: String) {
+    fn show_blocked(&self, link: &BrokerConnection, reason: String) {
         link.blocked.send_replace(true);
         let peer = link.peer.as_str();
         let (connector, purpose) = self.subject();
@@ -184,7 +186,7 @@ impl Supervisor {
         self.board.set_status(Status::Blocked { peer: peer.to_owned(), reason });
     }
 
-    fn show_unblocked(&self, link: &Link) {
+    fn show_unblocked(&self, link: &BrokerConnection) {
         link.blocked.send_replace(false);
         let peer = link.peer.as_str();
         let (connector, purpose) = self.subject();
@@ -198,8 +200,8 @@ impl Supervisor {
     }
 
     /// Logs a failed attempt; at debug level if the same reason was already logged.
-    fn log_retry(&self, failed: &Attempt) {
-        let Attempt { number: attempt, reason, is_news } = failed;
+    fn log_retry(&self, failed: &FailedAttempt) {
+        let FailedAttempt { number: attempt, reason, is_news } = failed;
         let (connector, purpose) = self.subject();
         if *is_news {
             tracing::warn!(event = "connector_retry", connector, purpose, attempt, reason, "can't connect");

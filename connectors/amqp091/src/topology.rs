@@ -1,15 +1,15 @@
 //! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is never declared actively, so
 //! its type and arguments do not matter, and neither does the permission to configure it.
 
-use connector_api::{Place, QueueDeclaration};
+use connector_api::{BrokerEntity, QueueDeclaration};
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
 use tokio::sync::Mutex;
 
+use crate::entity_checks::{look, refuses_access};
 use crate::error::describe;
-use crate::places::{look, refuses_access};
 
 /// An error while declaring a route's topology.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ impl<'a> Declarer<'a> {
     /// Returns `Ok(Some(_))` if access to bind an existing queue and exchange was refused: the binding may already
     /// exist.
     pub(crate) async fn declare(&mut self, queue: &QueueDeclaration) -> Result<Option<DeclareError>, DeclareError> {
-        let (place, creating) = (Place::Queue(queue.name.clone()), self.creating);
+        let (place, creating) = (BrokerEntity::Queue(queue.name.clone()), self.creating);
         let is_missing = self.is_missing(&place).await?;
         let turn = if is_missing { Some(creating.lock().await) } else { None };
         // Another route may have created it meanwhile.
@@ -76,15 +76,15 @@ impl<'a> Declarer<'a> {
     }
 
     async fn declare_dead_letters(&mut self, name: &str) -> Result<(), DeclareError> {
-        if self.is_missing(&Place::Queue(name.to_owned())).await? {
+        if self.is_missing(&BrokerEntity::Queue(name.to_owned())).await? {
             self.create_queue(name, FieldTable::default()).await?;
         }
         self.ensure_exchange(name).await?;
         self.bind(name, name, QueueDeclaration::ANY_KEY).await
     }
 
-    async fn is_missing(&mut self, place: &Place) -> Result<bool, DeclareError> {
-        let (Place::Exchange(name) | Place::Queue(name)) = place;
+    async fn is_missing(&mut self, place: &BrokerEntity) -> Result<bool, DeclareError> {
+        let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
         let (name, channel) = (short(name)?, self.channel().await?);
         match look(&channel, place, name).await {
             Ok(()) => {
@@ -111,12 +111,12 @@ impl<'a> Declarer<'a> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let channel = self.channel().await?;
         let outcome = channel.queue_declare(short(name)?, options, arguments).await.map(drop);
-        self.created(channel, &Place::Queue(name.to_owned()), outcome)
+        self.created(channel, &BrokerEntity::Queue(name.to_owned()), outcome)
     }
 
     /// Returns whether the exchange was missing.
     async fn ensure_exchange(&mut self, name: &str) -> Result<bool, DeclareError> {
-        let place = Place::Exchange(name.to_owned());
+        let place = BrokerEntity::Exchange(name.to_owned());
         if !self.is_missing(&place).await? {
             return Ok(false);
         }
@@ -140,12 +140,17 @@ impl<'a> Declarer<'a> {
         Ok(())
     }
 
-    fn created(&mut self, channel: Channel, place: &Place, outcome: lapin::Result<()>) -> Result<(), DeclareError> {
+    fn created(
+        &mut self,
+        channel: Channel,
+        place: &BrokerEntity,
+        outcome: lapin::Result<()>,
+    ) -> Result<(), DeclareError> {
         outcome.map_err(|error| DeclareError::Refused { what: place.to_string(), error })?;
         self.channel = Some(channel);
         let (exchange, queue) = match place {
-            Place::Exchange(name) => (Some(name.as_str()), None),
-            Place::Queue(name) => (None, Some(name.as_str())),
+            BrokerEntity::Exchange(name) => (Some(name.as_str()), None),
+            BrokerEntity::Queue(name) => (None, Some(name.as_str())),
         };
         tracing::info!(
             event = "declared",

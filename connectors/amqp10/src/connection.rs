@@ -15,13 +15,13 @@ use fe2o3_amqp::types::primitives::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::dialect::Dialect;
-use crate::fault::Fault;
-use crate::wire::{MAX_FRAME, Stream, Wire, malformed};
+use crate::dialect::BrokerDialect;
+use crate::error::BrokerError;
+use crate::frame_stream::{FrameStream, MAX_FRAME, Stream, malformed};
 use crate::{Settings, sasl, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const GOODBYE: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The local session windows, renewed by each flow frame. A receiver announces a smaller incoming window.
 const WINDOW: u32 = 1 << 30;
 const MOST_LINKS: u32 = 64;
@@ -30,8 +30,8 @@ const LEAST_FRAME: u32 = 512;
 const TRANSFER_OVERHEAD: u32 = 64;
 
 pub(crate) struct Connection {
-    pub(crate) wire: Wire,
-    pub(crate) dialect: Dialect,
+    pub(crate) wire: FrameStream,
+    pub(crate) dialect: BrokerDialect,
     /// The maximum number of links in the session.
     pub(crate) most_links: u32,
     /// The number of transfer frames that the broker's session window still allows.
@@ -43,13 +43,13 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects, logs in and begins the session. `purpose` becomes part of the connection name that the broker shows.
-    pub(crate) async fn open(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, Fault> {
+    pub(crate) async fn open(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, BrokerError> {
         let limit = uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT);
         let opened = within(limit, Box::pin(Self::handshake(uri, settings, purpose))).await;
-        opened.map_err(|fault| Fault::new(format!("{}: {fault}", uri.endpoint())))
+        opened.map_err(|fault| BrokerError::new(format!("{}: {fault}", uri.endpoint())))
     }
 
-    async fn handshake(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, Fault> {
+    async fn handshake(uri: &BrokerUri, settings: &Settings, purpose: &str) -> Result<Self, BrokerError> {
         let socket = TcpStream::connect((uri.host(), uri.port())).await?;
         socket.set_nodelay(true)?;
         let mut stream: Stream = if uri.is_tls() {
@@ -59,19 +59,19 @@ impl Connection {
         };
         sasl::log_in(&mut stream, uri, settings).await?;
         let heartbeat = uri.heartbeat().unwrap_or(settings.broker.heartbeat);
-        let mut wire = Wire::new(stream, heartbeat);
+        let mut wire = FrameStream::new(stream, heartbeat);
         let name = format!("{} ({purpose})", settings.broker.connection_name);
         wire.send(FrameBody::Open(our_open(uri, name, heartbeat)))?;
         // If access is denied, RabbitMQ closes the socket without an error frame.
         let answer = wire.next().await.map_err(|fault| {
             let host = uri.virtual_host();
-            Fault::new(format!(
+            BrokerError::new(format!(
                 "{fault} after the login; check that the user may use virtual host {host:?} and has not reached \
                  a connection limit"
             ))
         })?;
         let FrameBody::Open(open) = unless_ended(answer)? else { return Err(malformed("no open")) };
-        let dialect = Dialect::of(&open)?;
+        let dialect = BrokerDialect::of(&open)?;
         if let Some(time) = open.idle_time_out.filter(|time| *time > 0) {
             wire.beat_within(Duration::from_millis(time.into()));
         }
@@ -98,7 +98,7 @@ impl Connection {
     }
 
     /// Returns the next frame. The end of the session or connection is an error. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Result<FrameBody, Fault> {
+    pub(crate) async fn next(&mut self) -> Result<FrameBody, BrokerError> {
         let frame = unless_ended(self.wire.next().await?)?;
         match &frame {
             FrameBody::Flow(flow) => {
@@ -112,18 +112,18 @@ impl Connection {
     }
 
     /// Attaches a link and waits for the answer. Discards other frames, so the session must be otherwise idle.
-    pub(crate) async fn attach(&mut self, link: Attach, what: &str) -> Result<Attach, Fault> {
+    pub(crate) async fn attach(&mut self, link: Attach, what: &str) -> Result<Attach, BrokerError> {
         self.wire.send(FrameBody::Attach(link))?;
         loop {
             match self.next().await? {
                 FrameBody::Attach(answer) if has_node(&answer) => return Ok(answer),
-                FrameBody::Detach(detach) => return Err(Fault::told(what, detach.error.as_ref())),
+                FrameBody::Detach(detach) => return Err(BrokerError::told(what, detach.error.as_ref())),
                 _ => {}
             }
         }
     }
 
-    pub(crate) fn detach(&mut self, handle: u32, closed: bool) -> Result<(), Fault> {
+    pub(crate) fn detach(&mut self, handle: u32, closed: bool) -> Result<(), BrokerError> {
         self.wire.send(FrameBody::Detach(Detach { handle: Handle(handle), closed, error: None }))
     }
 
@@ -145,7 +145,13 @@ impl Connection {
     }
 
     /// Sends as much of a delivery as the session window allows, and leaves the remainder in `rest`.
-    pub(crate) fn transfer(&mut self, handle: u32, id: u32, settled: bool, rest: &mut Bytes) -> Result<(), Fault> {
+    pub(crate) fn transfer(
+        &mut self,
+        handle: u32,
+        id: u32,
+        settled: bool,
+        rest: &mut Bytes,
+    ) -> Result<(), BrokerError> {
         while self.window > 0 && !rest.is_empty() {
             let payload = rest.split_to(rest.len().min(self.most_payload));
             let performative = Transfer {
@@ -168,7 +174,13 @@ impl Connection {
         Ok(())
     }
 
-    pub(crate) fn settle(&mut self, role: Role, first: u32, last: u32, state: DeliveryState) -> Result<(), Fault> {
+    pub(crate) fn settle(
+        &mut self,
+        role: Role,
+        first: u32,
+        last: u32,
+        state: DeliveryState,
+    ) -> Result<(), BrokerError> {
         let (last, state) = (Some(last), Some(state));
         self.wire.send(FrameBody::Disposition(Disposition {
             role,
@@ -191,14 +203,17 @@ impl Connection {
             Ok(())
         };
         // The socket is dropped anyway if the broker does not answer.
-        let _ = within(GOODBYE, goodbye).await;
+        let _ = within(CLOSE_TIMEOUT, goodbye).await;
     }
 }
 
-pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+pub(crate) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, BrokerError>>,
+) -> Result<T, BrokerError> {
     timeout(limit, work).await.unwrap_or_else(|_| {
         let seconds = limit.as_secs_f32();
-        Err(Fault::new(format!(
+        Err(BrokerError::new(format!(
             "no answer within {seconds} s; the broker may be overloaded, or another service may be listening on \
              this port"
         )))
@@ -263,10 +278,10 @@ fn unique(name: &str) -> String {
     format!("{name}-{:016x}", RandomState::new().hash_one(name))
 }
 
-fn unless_ended(frame: FrameBody) -> Result<FrameBody, Fault> {
+fn unless_ended(frame: FrameBody) -> Result<FrameBody, BrokerError> {
     match frame {
-        FrameBody::End(end) => Err(Fault::told("the broker ended the session", end.error.as_ref())),
-        FrameBody::Close(close) => Err(Fault::told("the broker closed the connection", close.error.as_ref())),
+        FrameBody::End(end) => Err(BrokerError::told("the broker ended the session", end.error.as_ref())),
+        FrameBody::Close(close) => Err(BrokerError::told("the broker closed the connection", close.error.as_ref())),
         other => Ok(other),
     }
 }

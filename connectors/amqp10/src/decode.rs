@@ -4,29 +4,36 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use connector_api::{Address, Headers, Incoming, MAX_DEPTH, MAX_VALUES, Value};
+use connector_api::{Address, Headers, IncomingMessage, MAX_DEPTH, MAX_VALUES, Value};
 
-use crate::dialect::Dialect;
+use crate::dialect::BrokerDialect;
 use crate::encode::{COEFFICIENT_BITS, EXPONENT_BIAS, LABEL, NESTED, TRANSACTION, TRANSACTION_PARTS};
-use crate::item::{Item, Section, big_endian, code};
+use crate::encoded_value::{EncodedValue, Section, big_endian, code};
 
 /// The message type for a body that is left AMQP-encoded. RabbitMQ uses the same value when it converts to 0-9-1.
 const ENCODED: &str = "amqp-1.0";
 
 /// Decodes a message. Returns `None` if it is malformed or has more than [`MAX_VALUES`] headers.
-pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: fn() -> i64) -> Option<Incoming> {
+pub(crate) fn incoming(
+    payload: &Bytes,
+    source: &str,
+    dialect: BrokerDialect,
+    clock: fn() -> i64,
+) -> Option<IncomingMessage> {
     let address = Address { exchange: String::new(), routing_key: source.to_owned() };
-    let mut message = Incoming { durable: false, ..Incoming::new(address, Bytes::new()) };
+    let mut message = IncomingMessage { durable: false, ..IncomingMessage::new(address, Bytes::new()) };
     let (mut rest, mut headers, mut further) = (&payload[..], Vec::new(), Vec::new());
     // RabbitMQ's classic queues keep no delivery count. Service Bus does not use first-acquirer.
     let mut was_acquired = false;
     while !rest.is_empty() {
         let before = rest;
-        let (section, item) = Item::take_section(&mut rest)?;
+        let (section, item) = EncodedValue::take_section(&mut rest)?;
         let is_bytes = matches!(item.code, code::BINARY8 | code::BINARY32 | code::NULL);
         let mut body: &[u8] = &[];
         match section {
-            Section::Header => was_acquired = header(&mut message, &item.children()?) && dialect == Dialect::RabbitMq,
+            Section::Header => {
+                was_acquired = header(&mut message, &item.children()?) && dialect == BrokerDialect::RabbitMq
+            }
             Section::Annotations => {
                 let entries = item.entries()?;
                 // RabbitMQ clears first-acquirer on every dead-lettered message, which must not be mistaken for a
@@ -72,12 +79,12 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, dialect: Dialect, clock: f
 }
 
 /// Returns the first `N` fields, with null for missing ones.
-fn padded<'a, const N: usize>(fields: &[Item<'a>]) -> [Item<'a>; N] {
-    std::array::from_fn(|index| fields.get(index).copied().unwrap_or(Item { code: code::NULL, data: &[] }))
+fn padded<'a, const N: usize>(fields: &[EncodedValue<'a>]) -> [EncodedValue<'a>; N] {
+    std::array::from_fn(|index| fields.get(index).copied().unwrap_or(EncodedValue { code: code::NULL, data: &[] }))
 }
 
 /// Applies the header section. Returns whether another link may have acquired the message before.
-fn header(message: &mut Incoming, fields: &[Item<'_>]) -> bool {
+fn header(message: &mut IncomingMessage, fields: &[EncodedValue<'_>]) -> bool {
     let [durable, priority, ttl, first_acquirer, delivery_count] = padded(fields);
     message.durable = durable.is_true();
     message.priority = priority.unsigned().and_then(|priority| priority.try_into().ok());
@@ -88,7 +95,10 @@ fn header(message: &mut Incoming, fields: &[Item<'_>]) -> bool {
 
 /// Applies the message annotations and returns those that become headers. RabbitMQ converts 0-9-1 headers that begin
 /// with `x-` to annotations.
-fn annotations<'a>(message: &mut Incoming, entries: Vec<(&'a str, Item<'a>)>) -> Option<Vec<(&'a str, Item<'a>)>> {
+fn annotations<'a>(
+    message: &mut IncomingMessage,
+    entries: Vec<(&'a str, EncodedValue<'a>)>,
+) -> Option<Vec<(&'a str, EncodedValue<'a>)>> {
     let mut headers = Vec::new();
     for (name, item) in entries {
         match (name, item.text()) {
@@ -103,10 +113,10 @@ fn annotations<'a>(message: &mut Incoming, entries: Vec<(&'a str, Item<'a>)>) ->
     Some(headers)
 }
 
-fn properties(message: &mut Incoming, fields: &[Item<'_>], dialect: Dialect, clock: fn() -> i64) {
+fn properties(message: &mut IncomingMessage, fields: &[EncodedValue<'_>], dialect: BrokerDialect, clock: fn() -> i64) {
     let [id, user, _to, subject, reply_to, correlation, content_type, encoding, expiry, creation, group] =
         padded(fields);
-    let text = |item: Item<'_>| item.text().map(str::to_owned);
+    let text = |item: EncodedValue<'_>| item.text().map(str::to_owned);
     message.message_id = identifier(id);
     message.correlation_id = identifier(correlation);
     message.user_id = str::from_utf8(user.data).ok().filter(|user| !user.is_empty()).map(str::to_owned);
@@ -114,7 +124,7 @@ fn properties(message: &mut Incoming, fields: &[Item<'_>], dialect: Dialect, clo
     message.content_type = text(content_type);
     message.content_encoding = text(encoding);
     message.timestamp = seconds(creation);
-    message.app_id = text(group).filter(|_| dialect == Dialect::RabbitMq);
+    message.app_id = text(group).filter(|_| dialect == BrokerDialect::RabbitMq);
     // For "never", some clients write 0 and others a date far in the future.
     let left = |expiry: i64| u32::try_from(expiry.saturating_sub(clock()).max(1)).ok().map(u64::from);
     message.expiration = message.expiration.or_else(|| expiry.signed().filter(|time| *time > 0).and_then(left));
@@ -123,11 +133,11 @@ fn properties(message: &mut Incoming, fields: &[Item<'_>], dialect: Dialect, clo
     }
 }
 
-fn seconds(time: Item<'_>) -> Option<u64> {
+fn seconds(time: EncodedValue<'_>) -> Option<u64> {
     u64::try_from(time.signed()? / 1000).ok()
 }
 
-fn identifier(item: Item<'_>) -> Option<String> {
+fn identifier(item: EncodedValue<'_>) -> Option<String> {
     match item.code {
         code::UUID => Some(format!("urn:uuid:{}", uuid(item.data))),
         code::BINARY8 | code::BINARY32 => Some(hex(item.data)),
@@ -147,12 +157,12 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Converts a header value; types without an equivalent stay bytes. `room` is the remaining value budget.
-fn value(item: Item<'_>, depth: usize, room: &mut usize) -> Value {
+fn value(item: EncodedValue<'_>, depth: usize, room: &mut usize) -> Value {
     let known = if item.is_compound() { compound(item, depth, room) } else { simple(item) };
     known.unwrap_or_else(|| Value::Bytes(Bytes::copy_from_slice(item.data)))
 }
 
-fn compound(item: Item<'_>, depth: usize, room: &mut usize) -> Option<Value> {
+fn compound(item: EncodedValue<'_>, depth: usize, room: &mut usize) -> Option<Value> {
     if depth >= MAX_DEPTH {
         return None;
     }
@@ -167,7 +177,7 @@ fn compound(item: Item<'_>, depth: usize, room: &mut usize) -> Option<Value> {
     Some(Value::List(children.into_iter().map(|item| value(item, depth + 1, room)).collect()))
 }
 
-fn simple(item: Item<'_>) -> Option<Value> {
+fn simple(item: EncodedValue<'_>) -> Option<Value> {
     let bits = || big_endian(item.data);
     Some(match item.code {
         code::NULL => Value::Null,

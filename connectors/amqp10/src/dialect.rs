@@ -7,25 +7,25 @@ use fe2o3_amqp::types::performatives::Open;
 use fe2o3_amqp::types::primitives::{Symbol, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use crate::fault::{Fault, UNAUTHORIZED};
+use crate::error::{BrokerError, UNAUTHORIZED};
 
 const IN_NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_NAME.remove(b'/').remove(b'%');
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum BrokerDialect {
     Standard,
     RabbitMq,
 }
 
-impl Dialect {
-    pub(crate) fn of(open: &Open) -> Result<Self, Fault> {
+impl BrokerDialect {
+    pub(crate) fn of(open: &Open) -> Result<Self, BrokerError> {
         let property = |name: &str| match open.properties.as_ref()?.get(&Symbol::from(name))? {
             Value::String(text) => Some(text.as_str()),
             _ => None,
         };
         match (property("product"), property("version")) {
-            (Some("RabbitMQ"), Some(version)) if version.starts_with("3.") => Err(Fault::new(format!(
+            (Some("RabbitMQ"), Some(version)) if version.starts_with("3.") => Err(BrokerError::new(format!(
                 "this is RabbitMQ {version}, whose plugin rabbitmq_amqp1_0 accepts unroutable messages, so they \
                  would be lost; set type = \"amqp091\", or upgrade to RabbitMQ 4"
             ))),
@@ -80,8 +80,8 @@ impl Dialect {
             }
             DeliveryState::Rejected(rejected) => {
                 let fault =
-                    Fault::told(&format!("the broker rejected the message for {to:?}"), rejected.error.as_ref());
-                if fault.may_pass() || rejected.error.as_ref().is_some_and(is_unavailable) {
+                    BrokerError::told(&format!("the broker rejected the message for {to:?}"), rejected.error.as_ref());
+                if fault.is_transient() || rejected.error.as_ref().is_some_and(is_unavailable) {
                     DeliveryError::retry(fault.text)
                 } else {
                     DeliveryError::Refused { reason: fault.text }
@@ -102,11 +102,11 @@ fn is_path(name: &str) -> bool {
 }
 
 /// Returns whether RabbitMQ ended the session because the user has no topic permission for this address's routing key.
-pub(crate) fn forbids_topic(fault: &Fault, to: &str) -> bool {
+pub(crate) fn forbids_topic(fault: &BrokerError, to: &str) -> bool {
     let Some((exchange, key)) = to.strip_prefix("/exchanges/").and_then(|path| path.split_once('/')) else {
         return false;
     };
     let [exchange, key] = [exchange, key].map(|name| percent_decode_str(name).decode_utf8_lossy());
-    let words = Fault::new(format!("access to topic '{key}' in exchange '{exchange}'")).text;
+    let words = BrokerError::new(format!("access to topic '{key}' in exchange '{exchange}'")).text;
     fault.condition == UNAUTHORIZED && fault.text.contains(&words)
 }

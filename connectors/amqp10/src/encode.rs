@@ -6,8 +6,8 @@
 use bytes::{BufMut, Bytes};
 use connector_api::{GROUP_ID, Message, Value};
 
-use crate::dialect::Dialect;
-use crate::item::{Section, code};
+use crate::dialect::BrokerDialect;
+use crate::encoded_value::{Section, code};
 
 pub(crate) const LABEL: &str = "msmq-label";
 pub(crate) const TRANSACTION: &str = "msmq-transaction";
@@ -21,9 +21,9 @@ pub(crate) const EXPONENT_BIAS: u64 = 398;
 pub(crate) const COEFFICIENT_BITS: u32 = 53;
 const TRANSIENT: u8 = 1;
 
-type Entry<'a> = (&'a str, &'a Value);
+type HeaderEntry<'a> = (&'a str, &'a Value);
 
-pub(crate) fn sections(message: &Message, to: &str, dialect: Dialect, clock: fn() -> i64) -> Bytes {
+pub(crate) fn sections(message: &Message, to: &str, dialect: BrokerDialect, clock: fn() -> i64) -> Bytes {
     let body = message.body.bytes();
     let mut out = Writer(Vec::with_capacity(body.len() + 1024));
     out.section(Section::Header).compound(code::LIST32, 3, |out| {
@@ -36,7 +36,7 @@ pub(crate) fn sections(message: &Message, to: &str, dialect: Dialect, clock: fn(
     });
     let (simple, nested) = split_headers(message);
     // RabbitMQ does not store the header section, so 0-9-1 consumers would see no delivery mode.
-    let states_mode = dialect == Dialect::RabbitMq && !message.durable;
+    let states_mode = dialect == BrokerDialect::RabbitMq && !message.durable;
     let annotations = usize::from(states_mode) + usize::from(!nested.is_empty());
     if annotations > 0 {
         out.section(Section::Annotations).compound(code::MAP32, 2 * annotations, |out| {
@@ -88,7 +88,7 @@ pub(crate) fn get(path: &str) -> Bytes {
 }
 
 /// Splits the headers into those that can be application properties and those that cannot.
-fn split_headers(message: &Message) -> (Vec<Entry<'_>>, Vec<Entry<'_>>) {
+fn split_headers(message: &Message) -> (Vec<HeaderEntry<'_>>, Vec<HeaderEntry<'_>>) {
     // RabbitMQ cannot convert a decimal to a 0-9-1 header.
     let is_simple = |value: &Value| !matches!(value, Value::Table(_) | Value::List(_) | Value::Decimal { .. });
     let (mut simple, mut nested) = (Vec::with_capacity(message.headers.len() + 2), Vec::new());
@@ -157,7 +157,7 @@ impl Writer {
         self.0[start - 4..start].copy_from_slice(&size.to_be_bytes());
     }
 
-    fn map(&mut self, entries: &[Entry<'_>]) {
+    fn map(&mut self, entries: &[HeaderEntry<'_>]) {
         self.compound(code::MAP32, 2 * entries.len(), |out| {
             for (name, value) in entries {
                 out.text(Some(name));

@@ -8,95 +8,96 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::BytesMut;
-use connector_api::{Delivery, Disposition, Incoming, Inlet, InletError, InletOptions, Receipt, reconnect};
+use connector_api::{Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Receipt, reconnect};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use crate::connection::within;
-use crate::dialect::Dialect;
-use crate::fault::Fault;
-use crate::lane::{CLOSED, Lane, Stop};
-use crate::receiver::{Arrival, MAX_MESSAGE, Receiver};
-use crate::{decode, places};
+use crate::dialect::BrokerDialect;
+use crate::direction::{CLOSED, Direction, Stop};
+use crate::error::BrokerError;
+use crate::receiver::{MAX_MESSAGE, RawDelivery, Receiver};
+use crate::{decode, node_checks};
 
-type Commands = mpsc::UnboundedSender<Command>;
+type CommandSender = mpsc::UnboundedSender<InletCommand>;
 /// A completion signal, given by dropping the sender.
-type Done = oneshot::Sender<()>;
+type DoneSender = oneshot::Sender<()>;
 
 /// State that an inlet shares with its task.
 #[derive(Default)]
-struct Shared {
-    dialect: OnceLock<Dialect>,
+struct InletShared {
+    dialect: OnceLock<BrokerDialect>,
     /// Encoded size of the messages that wait for `receive`.
     buffered: AtomicUsize,
 }
 
 /// A request from an inlet to its task. Deliveries are numbered from 0 in arrival order.
-enum Command {
+enum InletCommand {
     Settle(u64, Disposition),
     /// The bridge is waiting for the delivery with this number.
     Want(u64),
     /// The inlet was closed after handing over this many deliveries.
-    Leave(u64, Option<Done>),
+    Leave(u64, Option<DoneSender>),
     /// Another inlet for the same address is about to open.
-    MakeWay(Done),
+    YieldToSuccessor(DoneSender),
 }
 
 /// The tasks of a connector's inlets, with their addresses.
 #[derive(Default)]
-pub(crate) struct Inlets(Mutex<Vec<(String, Commands)>>);
+pub(crate) struct InletTasks(Mutex<Vec<(String, CommandSender)>>);
 
-impl Inlets {
-    pub(crate) fn open(&self, lane: Arc<Lane>, options: InletOptions, stop: Stop) -> Box<dyn Inlet> {
+impl InletTasks {
+    pub(crate) fn open(&self, lane: Arc<Direction>, options: InletOptions, stop: Stop) -> Box<dyn Inlet> {
         let ((commands, inbox), (outbox, messages)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         self.living().push((options.address.clone(), commands.clone()));
         let (failure, shared) = (Arc::default(), Arc::default());
-        let task = Task { lane, options, inbox, outbox, shared: Arc::clone(&shared), book: Book::default() };
+        let task =
+            InletTask { lane, options, inbox, outbox, shared: Arc::clone(&shared), book: DeliveryTracker::default() };
         tokio::spawn(task.run(Arc::clone(&failure), stop));
-        Box::new(Handle { commands, messages, failure, shared, saw_dead_letter: false, handed: 0, done: None })
+        Box::new(InletHandle { commands, messages, failure, shared, saw_dead_letter: false, handed: 0, done: None })
     }
 
     /// Waits until closed inlets of the address have returned their messages to the broker.
-    pub(crate) async fn make_way(&self, address: &str) {
+    pub(crate) async fn wait_for_predecessors(&self, address: &str) {
         let mut answers = Vec::new();
         for (_, commands) in self.living().iter().filter(|(theirs, _)| theirs == address) {
             let (done, answer) = oneshot::channel();
-            tell(commands, Command::MakeWay(done));
+            tell(commands, InletCommand::YieldToSuccessor(done));
             answers.push(answer);
         }
         join_all(answers).await;
     }
 
-    fn living(&self) -> MutexGuard<'_, Vec<(String, Commands)>> {
+    fn living(&self) -> MutexGuard<'_, Vec<(String, CommandSender)>> {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.retain(|(_, commands)| !commands.is_closed());
         tasks
     }
 }
 
-fn tell(commands: &Commands, command: Command) {
+fn tell(commands: &CommandSender, command: InletCommand) {
     // If the task has ended, the broker has already requeued everything.
     let _ = commands.send(command);
 }
 
-struct Handle {
-    commands: Commands,
-    messages: mpsc::UnboundedReceiver<(Incoming, usize)>,
+struct InletHandle {
+    commands: CommandSender,
+    messages: mpsc::UnboundedReceiver<(IncomingMessage, usize)>,
     failure: Arc<OnceLock<String>>,
-    shared: Arc<Shared>,
+    shared: Arc<InletShared>,
     saw_dead_letter: bool,
     handed: u64,
-    done: Option<Done>,
+    done: Option<DoneSender>,
 }
 
-impl Inlet for Handle {
+impl Inlet for InletHandle {
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>> {
         Box::pin(async {
             let number = self.handed;
             if self.messages.is_empty() {
-                tell(&self.commands, Command::Want(number));
+                tell(&self.commands, InletCommand::Want(number));
             }
             let message = self.messages.recv().await.filter(|_| self.failure.get().is_none());
             let (message, size) =
@@ -105,7 +106,10 @@ impl Inlet for Handle {
             self.saw_dead_letter |= message.headers.get("x-first-death-reason").is_some();
             self.handed += 1;
             let commands = self.commands.clone();
-            Ok(Delivery { message, receipt: Receipt::new(move |how| tell(&commands, Command::Settle(number, how))) })
+            Ok(Delivery {
+                message,
+                receipt: Receipt::new(move |how| tell(&commands, InletCommand::Settle(number, how))),
+            })
         })
     }
 
@@ -113,7 +117,7 @@ impl Inlet for Handle {
     /// 0. RabbitMQ also clears `first-acquirer` on every dead-lettered message, whose redelivery can then look like its
     /// first delivery.
     fn marks_redeliveries(&self) -> bool {
-        self.shared.dialect.get() == Some(&Dialect::RabbitMq) && !self.saw_dead_letter
+        self.shared.dialect.get() == Some(&BrokerDialect::RabbitMq) && !self.saw_dead_letter
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
@@ -123,14 +127,14 @@ impl Inlet for Handle {
     }
 }
 
-impl Drop for Handle {
+impl Drop for InletHandle {
     fn drop(&mut self) {
-        tell(&self.commands, Command::Leave(self.handed, self.done.take()));
+        tell(&self.commands, InletCommand::Leave(self.handed, self.done.take()));
     }
 }
 
 #[derive(Default)]
-struct Book {
+struct DeliveryTracker {
     arrived: u64,
     /// The broker's delivery ids of unsettled deliveries, by local number.
     unsettled: BTreeMap<u64, u32>,
@@ -140,19 +144,19 @@ struct Book {
     /// The number of deliveries handed over, set when the inlet is closed.
     left_at: Option<u64>,
     has_successor: bool,
-    waiting: Vec<Done>,
+    waiting: Vec<DoneSender>,
 }
 
-struct Task {
-    lane: Arc<Lane>,
+struct InletTask {
+    lane: Arc<Direction>,
     options: InletOptions,
-    inbox: mpsc::UnboundedReceiver<Command>,
-    outbox: mpsc::UnboundedSender<(Incoming, usize)>,
-    shared: Arc<Shared>,
-    book: Book,
+    inbox: mpsc::UnboundedReceiver<InletCommand>,
+    outbox: mpsc::UnboundedSender<(IncomingMessage, usize)>,
+    shared: Arc<InletShared>,
+    book: DeliveryTracker,
 }
 
-impl Task {
+impl InletTask {
     async fn run(mut self, failure: Arc<OnceLock<String>>, mut stop: Stop) {
         let mut receiver = None;
         let outcome = tokio::select! {
@@ -170,35 +174,35 @@ impl Task {
         }
         failure.get_or_init(|| CLOSED.to_owned());
         if let Some(receiver) = &mut receiver
-            && self.obey_all(receiver).is_ok()
-            && (receiver.connection.dialect != Dialect::RabbitMq || receiver.begin_detach().is_ok())
+            && self.handle_pending_commands(receiver).is_ok()
+            && (receiver.connection.dialect != BrokerDialect::RabbitMq || receiver.begin_detach().is_ok())
         {
             receiver.connection.close().await;
         }
     }
 
-    async fn attach(&self) -> Result<Receiver, Fault> {
+    async fn attach(&self) -> Result<Receiver, BrokerError> {
         let InletOptions { route, address, .. } = &self.options;
         let mut connection = self.lane.connect(route).await?;
-        if connection.dialect == Dialect::RabbitMq {
-            places::refuse_stream(connection, address).await?;
+        if connection.dialect == BrokerDialect::RabbitMq {
+            node_checks::refuse_stream(connection, address).await?;
             connection = self.lane.connect(route).await?;
         }
         Receiver::attach(connection, address).await
     }
 
-    async fn work(&mut self, slot: &mut Option<Receiver>) -> Result<(), Fault> {
+    async fn work(&mut self, slot: &mut Option<Receiver>) -> Result<(), BrokerError> {
         let limit = self.lane.settings.broker.confirm_timeout;
         let receiver = slot.insert(within(limit, Box::pin(self.attach())).await?);
         self.shared.dialect.get_or_init(|| receiver.connection.dialect);
         let mut steady = Box::pin(sleep(reconnect::STEADY).fuse());
         loop {
-            self.obey_all(receiver)?;
+            self.handle_pending_commands(receiver)?;
             if self.book.left_at.is_none() {
                 self.refill(receiver)?;
             } else {
                 let is_settled = self.book.returning.len() == self.book.unsettled.len();
-                if is_settled && receiver.connection.dialect == Dialect::RabbitMq {
+                if is_settled && receiver.connection.dialect == BrokerDialect::RabbitMq {
                     return within(limit, receiver.detach()).await;
                 }
                 if self.book.has_successor || is_settled {
@@ -211,47 +215,47 @@ impl Task {
             }
             tokio::select! {
                 biased;
-                Some(command) = self.inbox.recv() => self.obey(command, receiver)?,
+                Some(command) = self.inbox.recv() => self.handle_command(command, receiver)?,
                 arrival = receiver.next() => self.take(arrival?, receiver)?,
-                () = &mut steady => self.lane.forgive(&self.options.route),
+                () = &mut steady => self.lane.reset_backoff(&self.options.route),
             }
         }
     }
 
-    fn obey_all(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
+    fn handle_pending_commands(&mut self, receiver: &mut Receiver) -> Result<(), BrokerError> {
         while let Ok(command) = self.inbox.try_recv() {
-            self.obey(command, receiver)?;
+            self.handle_command(command, receiver)?;
         }
-        receiver.tell_accepted()
+        receiver.flush_accepted()
     }
 
-    fn obey(&mut self, command: Command, receiver: &mut Receiver) -> Result<(), Fault> {
+    fn handle_command(&mut self, command: InletCommand, receiver: &mut Receiver) -> Result<(), BrokerError> {
         let book = &mut self.book;
         match command {
-            Command::Settle(number, Disposition::Requeue) => book.returning.extend([number]),
-            Command::Settle(number, how) => match book.unsettled.remove(&number) {
+            InletCommand::Settle(number, Disposition::Requeue) => book.returning.extend([number]),
+            InletCommand::Settle(number, how) => match book.unsettled.remove(&number) {
                 Some(id) if how == Disposition::Accept => receiver.accept(id)?,
                 Some(id) => receiver.reject(id)?,
                 None => {}
             },
-            Command::Want(number) => book.wanted = Some(number),
-            Command::Leave(handed, done) => {
+            InletCommand::Want(number) => book.wanted = Some(number),
+            InletCommand::Leave(handed, done) => {
                 book.left_at = Some(handed);
                 book.returning.extend(handed..book.arrived);
                 book.waiting.extend(done);
                 receiver.drain()?;
             }
-            Command::MakeWay(done) if book.left_at.is_some() => {
+            InletCommand::YieldToSuccessor(done) if book.left_at.is_some() => {
                 book.has_successor = true;
                 book.waiting.push(done);
             }
-            Command::MakeWay(_) => {}
+            InletCommand::YieldToSuccessor(_) => {}
         }
         Ok(())
     }
 
-    fn take(&mut self, arrival: Option<Arrival>, receiver: &mut Receiver) -> Result<(), Fault> {
-        let Some(Arrival { id, payload }) = arrival else { return Ok(()) };
+    fn take(&mut self, arrival: Option<RawDelivery>, receiver: &mut Receiver) -> Result<(), BrokerError> {
+        let Some(RawDelivery { id, payload }) = arrival else { return Ok(()) };
         let InletOptions { route, address: queue, .. } = &self.options;
         let size = payload.as_ref().map_or(0, BytesMut::len);
         let message = match payload {
@@ -280,14 +284,14 @@ impl Task {
             }
         }
         if self.book.arrived == 0 {
-            self.lane.forgive(route);
+            self.lane.reset_backoff(route);
         }
         self.book.unsettled.insert(self.book.arrived, id);
         self.book.arrived += 1;
         Ok(())
     }
 
-    fn refill(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
+    fn refill(&mut self, receiver: &mut Receiver) -> Result<(), BrokerError> {
         receiver.renew_window(self.shared.buffered.load(Ordering::Relaxed))?;
         if self.book.wanted == Some(self.book.arrived) {
             self.put_back(receiver)?;
@@ -300,7 +304,7 @@ impl Task {
 
     /// Returns the held messages to the broker. Drains the link first: with credit left, they would be delivered here
     /// again.
-    async fn hand_back(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
+    async fn hand_back(&mut self, receiver: &mut Receiver) -> Result<(), BrokerError> {
         while receiver.credit > 0 {
             receiver.renew_window(0)?;
             self.take(receiver.next().await?, receiver)?;
@@ -312,7 +316,7 @@ impl Task {
         receiver.sync().await
     }
 
-    fn put_back(&mut self, receiver: &mut Receiver) -> Result<(), Fault> {
+    fn put_back(&mut self, receiver: &mut Receiver) -> Result<(), BrokerError> {
         while let Some(number) = self.book.returning.pop_first() {
             if let Some(id) = self.book.unsettled.remove(&number) {
                 receiver.put_back(id, self.book.left_at.is_none_or(|handed| number < handed))?;

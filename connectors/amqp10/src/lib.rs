@@ -10,19 +10,19 @@
 mod connection;
 mod decode;
 mod dialect;
+mod direction;
 mod encode;
-mod fault;
+mod encoded_value;
+mod error;
+mod frame_stream;
 mod inlet;
-mod item;
-mod lane;
+mod node_checks;
 mod outlet;
-mod places;
 mod receiver;
 mod sasl;
 mod sender;
 mod settings;
 mod tls;
-mod wire;
 
 use std::fmt;
 use std::future::pending;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, Place, SharedCredentials, Status,
+    BrokerEntity, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, SharedCredentials, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -39,9 +39,9 @@ use tokio::time::timeout;
 
 pub use crate::settings::{ConfigError, Login, Settings};
 
-use crate::inlet::Inlets;
-use crate::lane::{Lane, Stop};
-use crate::places::Question;
+use crate::direction::{Direction, Stop};
+use crate::inlet::InletTasks;
+use crate::node_checks::NodeCheck;
 
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
@@ -50,9 +50,9 @@ const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 pub struct Amqp10Connector {
     settings: Arc<Settings>,
     credentials: Arc<SharedCredentials>,
-    publishing: Arc<Lane>,
-    consuming: Arc<Lane>,
-    inlets: Inlets,
+    publishing: Arc<Direction>,
+    consuming: Arc<Direction>,
+    inlets: InletTasks,
     /// The stop signal. Each task holds a receiver until it ends, which lets `close` wait for them.
     stop: watch::Sender<bool>,
 }
@@ -64,13 +64,13 @@ impl Amqp10Connector {
         let settings = Arc::new(settings);
         let credentials = Arc::new(SharedCredentials::new(settings.to_credentials()));
         let [publishing, consuming] =
-            ["publishing", "consuming"].map(|purpose| Lane::new(purpose, &settings, &credentials));
-        let (inlets, stop) = (Inlets::default(), watch::Sender::new(false));
+            ["publishing", "consuming"].map(|purpose| Direction::new(purpose, &settings, &credentials));
+        let (inlets, stop) = (InletTasks::default(), watch::Sender::new(false));
         Ok(Self { settings, credentials, publishing, consuming, inlets, stop })
     }
 
-    async fn ask(&self, questions: Vec<Question<'_>>, limit: Duration) -> Result<Vec<String>, String> {
-        places::ask(&self.settings.with_credentials(&self.credentials.current()), questions, limit).await
+    async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<String>, String> {
+        node_checks::ask(&self.settings.with_credentials(&self.credentials.current()), questions, limit).await
     }
 
     fn stop(&self) -> Stop {
@@ -78,7 +78,7 @@ impl Amqp10Connector {
     }
 
     /// Waits for the route's backoff to end and for the broker to be connected.
-    async fn turn(lane: &Lane, mut status: watch::Receiver<Status>, route: &str) {
+    async fn turn(lane: &Direction, mut status: watch::Receiver<Status>, route: &str) {
         lane.pause(route).await;
         if status.wait_for(Status::is_connected).await.is_err() {
             pending::<()>().await;
@@ -111,8 +111,8 @@ impl Connector for Amqp10Connector {
     }
 
     fn begin(&self, route: &str) {
-        self.publishing.forgive(route);
-        self.consuming.forgive(route);
+        self.publishing.reset_backoff(route);
+        self.consuming.reset_backoff(route);
     }
 
     fn held_up(&self, route: &str) -> Option<String> {
@@ -130,7 +130,7 @@ impl Connector for Amqp10Connector {
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>> {
         let status = self.inlet_status();
         Box::pin(async move {
-            self.inlets.make_way(&options.address).await;
+            self.inlets.wait_for_predecessors(&options.address).await;
             Self::turn(&self.consuming, status, &options.route).await;
             self.inlets.open(Arc::clone(&self.consuming), options, self.stop())
         })
@@ -140,21 +140,25 @@ impl Connector for Amqp10Connector {
         self.ask(Vec::new(), limit).map(|answer| answer.map(drop)).boxed()
     }
 
-    fn missing<'a>(&'a self, wanted: &'a [Place], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
         let questions = wanted.iter().filter_map(|place| match place {
-            Place::Exchange(name) if name.is_empty() => None,
-            Place::Exchange(name) => Some(Question::Exchange(name)),
-            Place::Queue(name) => Some(Question::Source(name)),
+            BrokerEntity::Exchange(name) if name.is_empty() => None,
+            BrokerEntity::Exchange(name) => Some(NodeCheck::Exchange(name)),
+            BrokerEntity::Queue(name) => Some(NodeCheck::Source(name)),
         });
         self.ask(questions.collect(), limit).boxed()
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(sources.iter().map(|name| Question::Kind(name)).collect(), limit).boxed()
+        self.ask(sources.iter().map(|name| NodeCheck::Kind(name)).collect(), limit).boxed()
     }
 
     fn unwritable<'a>(&'a self, targets: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(targets.iter().map(|name| Question::Target(name)).collect(), limit).boxed()
+        self.ask(targets.iter().map(|name| NodeCheck::Target(name)).collect(), limit).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -176,6 +180,6 @@ impl fmt::Debug for Amqp10Connector {
 /// parse as a message.
 #[doc(hidden)]
 pub fn parses(input: &[u8]) -> (bool, bool) {
-    let message = decode::incoming(&bytes::Bytes::copy_from_slice(input), "", dialect::Dialect::RabbitMq, || 0);
-    (wire::decode(input.into()).is_ok(), message.is_some())
+    let message = decode::incoming(&bytes::Bytes::copy_from_slice(input), "", dialect::BrokerDialect::RabbitMq, || 0);
+    (frame_stream::decode(input.into()).is_ok(), message.is_some())
 }

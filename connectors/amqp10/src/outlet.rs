@@ -9,34 +9,34 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::fault::{Fault, TOO_LARGE};
-use crate::lane::{CLOSED, Lane, Stop};
-use crate::sender::{Parcel, Sender, log_idle};
-use crate::wire::ticker;
+use crate::direction::{CLOSED, Direction, Stop};
+use crate::error::{BrokerError, TOO_LARGE};
+use crate::frame_stream::ticker;
+use crate::sender::{QueuedMessage, Sender, log_idle};
 
 const TICK: Duration = Duration::from_millis(250);
 /// A wait for credit is reported as blocked only after this long; shorter waits are ordinary flow control.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
-pub(crate) fn open(lane: Arc<Lane>, route: String, stop: Stop) -> Box<dyn Outlet> {
+pub(crate) fn open(lane: Arc<Direction>, route: String, stop: Stop) -> Box<dyn Outlet> {
     let (bursts, inbox) = mpsc::unbounded_channel();
     let failure = Arc::default();
-    tokio::spawn(Task { lane, route, inbox }.run(Arc::clone(&failure), stop));
-    Box::new(Handle { bursts, failure })
+    tokio::spawn(OutletTask { lane, route, inbox }.run(Arc::clone(&failure), stop));
+    Box::new(OutletHandle { bursts, failure })
 }
 
-struct Handle {
-    bursts: mpsc::UnboundedSender<Vec<Parcel>>,
+struct OutletHandle {
+    bursts: mpsc::UnboundedSender<Vec<QueuedMessage>>,
     /// The error for every message that the task ends without settling.
     failure: Arc<OnceLock<String>>,
 }
 
-impl Outlet for Handle {
+impl Outlet for OutletHandle {
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>> {
         let wrap = |message| {
             let ((answer, answered), failure) = (oneshot::channel(), Arc::clone(&self.failure));
             let ended = move |_| Err(DeliveryError::retry(failure.get().map_or(CLOSED, String::as_str)));
-            (Parcel { message, answer }, answered.map(|outcome| outcome.unwrap_or_else(ended)).boxed())
+            (QueuedMessage { message, answer }, answered.map(|outcome| outcome.unwrap_or_else(ended)).boxed())
         };
         let (parcels, settlements): (Vec<_>, Vec<_>) = burst.into_iter().map(wrap).unzip();
         if !parcels.is_empty() {
@@ -47,13 +47,13 @@ impl Outlet for Handle {
     }
 }
 
-struct Task {
-    lane: Arc<Lane>,
+struct OutletTask {
+    lane: Arc<Direction>,
     route: String,
-    inbox: mpsc::UnboundedReceiver<Vec<Parcel>>,
+    inbox: mpsc::UnboundedReceiver<Vec<QueuedMessage>>,
 }
 
-impl Task {
+impl OutletTask {
     async fn run(mut self, failure: Arc<OnceLock<String>>, mut stop: Stop) {
         // Declared outside `work`, so that no message is dropped before the failure reason is recorded.
         let (mut first, mut sender) = (Vec::new(), None);
@@ -76,7 +76,7 @@ impl Task {
     }
 
     /// Connects when the first message arrives, and again after an idle connection has ended.
-    async fn work(&mut self, first: &mut Vec<Parcel>, slot: &mut Option<Sender>) -> Result<(), Fault> {
+    async fn work(&mut self, first: &mut Vec<QueuedMessage>, slot: &mut Option<Sender>) -> Result<(), BrokerError> {
         while let Some(burst) = self.inbox.recv().await {
             *first = burst;
             let connection = self.lane.connect(&self.route).await?;
@@ -91,9 +91,9 @@ impl Task {
         Ok(())
     }
 
-    async fn serve(&mut self, sender: &mut Sender) -> Result<(), Fault> {
+    async fn serve(&mut self, sender: &mut Sender) -> Result<(), BrokerError> {
         let (mut ticks, limit) = (ticker(TICK), self.lane.settings.broker.confirm_timeout);
-        let (mut is_open, mut is_forgiven, mut shown) = (true, false, None);
+        let (mut is_open, mut is_backoff_reset, mut shown) = (true, false, None);
         loop {
             sender.send()?;
             let hold = if sender.starved > HELD_AFTER { sender.hold() } else { None };
@@ -101,8 +101,8 @@ impl Task {
                 self.lane.note_outlet(&self.route, hold.clone());
                 shown = hold;
             }
-            if sender.has_succeeded && !std::mem::replace(&mut is_forgiven, true) {
-                self.lane.forgive(&self.route);
+            if sender.has_succeeded && !std::mem::replace(&mut is_backoff_reset, true) {
+                self.lane.reset_backoff(&self.route);
             }
             let is_idle = sender.is_idle();
             if is_idle && !is_open {
@@ -122,7 +122,7 @@ impl Task {
                     sender.pass(TICK);
                     if sender.unanswered > limit {
                         let seconds = limit.as_secs_f32();
-                        return Err(Fault::new(format!("the broker has confirmed nothing for {seconds} s (confirm_timeout)")));
+                        return Err(BrokerError::new(format!("the broker has confirmed nothing for {seconds} s (confirm_timeout)")));
                     }
                 }
             }

@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::Settings;
-use crate::fault::Fault;
-use crate::wire::{Stream, frame_size, malformed, screen};
+use crate::error::BrokerError;
+use crate::frame_stream::{Stream, frame_size, malformed, screen};
 
 const SASL_HEADER: [u8; 8] = *b"AMQP\x03\x01\0\0";
 const AMQP_HEADER: [u8; 8] = *b"AMQP\0\x01\0\0";
 
-pub(crate) async fn log_in(stream: &mut Stream, uri: &BrokerUri, settings: &Settings) -> Result<(), Fault> {
+pub(crate) async fn log_in(stream: &mut Stream, uri: &BrokerUri, settings: &Settings) -> Result<(), BrokerError> {
     let (mechanism, response, remedy) = match (uri.mechanism(), settings.credentials(uri)) {
         (None | Some(Mechanism::Plain), Some((user, password))) => {
             ("PLAIN", format!("\0{user}\0{password}"), "check user and password")
@@ -26,48 +26,52 @@ pub(crate) async fn log_in(stream: &mut Stream, uri: &BrokerUri, settings: &Sett
     };
     exchange_headers(stream, SASL_HEADER).await.map_err(|fault| {
         let hint = if uri.is_tls() { "and that the broker accepts tls.cert_file" } else { "without TLS" };
-        Fault::new(format!("{fault}; check that this port serves AMQP 1.0 {hint}"))
+        BrokerError::new(format!("{fault}; check that this port serves AMQP 1.0 {hint}"))
     })?;
     let Frame::Mechanisms(offer) = read(stream).await? else { return Err(malformed("no SASL mechanisms")) };
     let offered: Vec<_> = offer.sasl_server_mechanisms.0.iter().map(|name| name.0.as_str()).collect();
     if !offered.contains(&mechanism) {
         let offered = offered.join(", ");
-        return Err(Fault::new(format!("the broker offers the SASL mechanisms {offered}, not {mechanism}; {remedy}")));
+        return Err(BrokerError::new(format!(
+            "the broker offers the SASL mechanisms {offered}, not {mechanism}; {remedy}"
+        )));
     }
     let initial_response = Some(response.into_bytes().into());
     let init = SaslInit { mechanism: mechanism.into(), initial_response, hostname: Some(uri.host().to_owned()) };
     let mut frame = BytesMut::new();
-    FrameCodec {}.encode(Frame::Init(init), &mut frame).map_err(|error| Fault::new(error.to_string()))?;
+    FrameCodec {}.encode(Frame::Init(init), &mut frame).map_err(|error| BrokerError::new(error.to_string()))?;
     write(stream, &[&(frame.len() as u32 + 4).to_be_bytes(), &frame[..]].concat()).await?;
     match read(stream).await {
         Ok(Frame::Outcome(outcome)) => match outcome.code {
             SaslCode::Ok => exchange_headers(stream, AMQP_HEADER).await,
-            SaslCode::Auth => Err(Fault::new(format!("the broker refuses the login; {remedy}"))),
-            _ => Err(Fault::new("the broker can't check the login; see its log")),
+            SaslCode::Auth => Err(BrokerError::new(format!("the broker refuses the login; {remedy}"))),
+            _ => Err(BrokerError::new("the broker can't check the login; see its log")),
         },
         Ok(_) => Err(malformed("no SASL outcome")),
-        Err(fault) => Err(Fault::new(format!("{fault} during the login; {remedy}"))),
+        Err(fault) => Err(BrokerError::new(format!("{fault} during the login; {remedy}"))),
     }
 }
 
-async fn exchange_headers(stream: &mut Stream, ours: [u8; 8]) -> Result<(), Fault> {
+async fn exchange_headers(stream: &mut Stream, ours: [u8; 8]) -> Result<(), BrokerError> {
     write(stream, &ours).await?;
     let mut theirs = [0; 8];
     stream.read_exact(&mut theirs).await?;
     match &theirs {
         _ if theirs == ours => Ok(()),
-        b"AMQP\0\0\x09\x01" => Err(Fault::new("the broker answers in AMQP 0-9-1, which needs type = \"amqp091\"")),
-        &AMQP_HEADER => Err(Fault::new("the broker has SASL disabled")),
-        _ => Err(Fault::new("the peer answered with another protocol")),
+        b"AMQP\0\0\x09\x01" => {
+            Err(BrokerError::new("the broker answers in AMQP 0-9-1, which needs type = \"amqp091\""))
+        }
+        &AMQP_HEADER => Err(BrokerError::new("the broker has SASL disabled")),
+        _ => Err(BrokerError::new("the peer answered with another protocol")),
     }
 }
 
-async fn write(stream: &mut Stream, bytes: &[u8]) -> Result<(), Fault> {
+async fn write(stream: &mut Stream, bytes: &[u8]) -> Result<(), BrokerError> {
     stream.write_all(bytes).await?;
     Ok(stream.flush().await?)
 }
 
-async fn read(stream: &mut Stream) -> Result<Frame, Fault> {
+async fn read(stream: &mut Stream) -> Result<Frame, BrokerError> {
     let mut frame = BytesMut::zeroed(frame_size(stream.read_u32().await?)? - 4);
     stream.read_exact(&mut frame).await?;
     screen(&frame)?;

@@ -15,26 +15,26 @@ use fe2o3_amqp::types::performatives::{Detach, Disposition, Flow};
 use tokio::sync::oneshot;
 
 use crate::connection::{Connection, has_node, link};
-use crate::dialect::{Dialect, forbids_topic};
+use crate::dialect::{BrokerDialect, forbids_topic};
+use crate::direction::FlowBlock;
 use crate::encode;
-use crate::fault::{Fault, NOT_FOUND, TOO_LARGE};
-use crate::lane::Hold;
-use crate::wire::malformed;
+use crate::error::{BrokerError, NOT_FOUND, TOO_LARGE};
+use crate::frame_stream::malformed;
 
-type Answer = oneshot::Sender<Result<(), DeliveryError>>;
+type OutcomeSender = oneshot::Sender<Result<(), DeliveryError>>;
 
-pub(crate) struct Parcel {
+pub(crate) struct QueuedMessage {
     pub(crate) message: Message,
-    pub(crate) answer: Answer,
+    pub(crate) answer: OutcomeSender,
 }
 
-struct Ticket {
+struct PendingDelivery {
     to: String,
     size: usize,
-    answer: Answer,
+    answer: OutcomeSender,
 }
 
-impl Ticket {
+impl PendingDelivery {
     fn settle(self, outcome: Result<(), DeliveryError>) {
         // The receiver may have been dropped.
         let _ = self.answer.send(outcome);
@@ -42,7 +42,7 @@ impl Ticket {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
+enum LinkPhase {
     #[default]
     Attaching,
     Attached,
@@ -54,7 +54,7 @@ struct Link {
     name: String,
     /// The target address; `None` for a link that serves all addresses.
     node: Option<String>,
-    phase: Phase,
+    phase: LinkPhase,
     their_handle: Option<u32>,
     max_size: Option<u64>,
     credit: u32,
@@ -79,11 +79,11 @@ pub(crate) struct Sender {
     clock: fn() -> i64,
     /// The links, by local handle.
     links: BTreeMap<u32, Link>,
-    waiting: VecDeque<(Ticket, Bytes)>,
+    waiting: VecDeque<(PendingDelivery, Bytes)>,
     /// The handle, id and remaining bytes of a delivery that the session window interrupted.
     partial: Option<(u32, u32, Bytes)>,
     /// The unsettled deliveries, by delivery id.
-    unsettled: BTreeMap<u32, Ticket>,
+    unsettled: BTreeMap<u32, PendingDelivery>,
     next_delivery: u32,
     /// The size of the last message that the broker rejected as too large; 0 if there was none.
     too_large: usize,
@@ -111,12 +111,12 @@ impl Sender {
         self.waiting.is_empty() && self.unsettled.is_empty()
     }
 
-    pub(crate) fn push(&mut self, burst: Vec<Parcel>) {
+    pub(crate) fn push(&mut self, burst: Vec<QueuedMessage>) {
         let dialect = self.connection.dialect;
-        for Parcel { message, answer } in burst {
+        for QueuedMessage { message, answer } in burst {
             let to = dialect.target(&message.address);
             let payload = encode::sections(&message, &to, dialect, self.clock);
-            let ticket = Ticket { to, size: payload.len(), answer };
+            let ticket = PendingDelivery { to, size: payload.len(), answer };
             if ticket.to.is_empty() || ticket.to == "/queues/" {
                 ticket.settle(Err(DeliveryError::Unroutable { reason: "its address is empty".to_owned() }));
             } else {
@@ -126,7 +126,7 @@ impl Sender {
     }
 
     /// Sends queued messages until one has to wait for credit, window or a link.
-    pub(crate) fn send(&mut self) -> Result<(), Fault> {
+    pub(crate) fn send(&mut self) -> Result<(), BrokerError> {
         while self.connection.window > 0 {
             if let Some((handle, id, mut rest)) = self.partial.take() {
                 self.connection.transfer(handle, id, false, &mut rest)?;
@@ -138,10 +138,10 @@ impl Sender {
             let Some((handle, link)) = self.links.iter_mut().find(|(_, link)| link.serves(&next.to)) else {
                 return self.attach(next.to.clone());
             };
-            let is_ready = link.phase == Phase::Attached && link.credit > 0;
+            let is_ready = link.phase == LinkPhase::Attached && link.credit > 0;
             let Some((ticket, payload)) = self.waiting.pop_front_if(|_| is_ready) else { break };
             if let Some(limit) = link.max_size.filter(|limit| ticket.size as u64 > *limit) {
-                let Ticket { to, size, .. } = &ticket;
+                let PendingDelivery { to, size, .. } = &ticket;
                 let reason = format!("the message has {size} bytes, and the max-message-size of {to:?} is {limit}");
                 ticket.settle(Err(DeliveryError::Refused { reason }));
                 continue;
@@ -158,47 +158,48 @@ impl Sender {
     }
 
     /// Attaches a link, or starts detaching the least recently used one to free a handle.
-    fn attach(&mut self, to: String) -> Result<(), Fault> {
+    fn attach(&mut self, to: String) -> Result<(), BrokerError> {
         if let Some(handle) = (0..self.connection.most_links).find(|handle| !self.links.contains_key(handle)) {
-            let node = (self.connection.dialect == Dialect::Standard).then_some(to);
+            let node = (self.connection.dialect == BrokerDialect::Standard).then_some(to);
             let attach = link(Role::Sender, handle, node.as_deref());
             self.links.insert(handle, Link { name: attach.name.clone(), node, ..Link::default() });
             return self.connection.wire.send(FrameBody::Attach(attach));
         }
         if let Some((handle, oldest)) = self.links.iter_mut().min_by_key(|(_, link)| link.last_delivery)
-            && oldest.phase == Phase::Attached
+            && oldest.phase == LinkPhase::Attached
             && !self.unsettled.values().any(|ticket| oldest.serves(&ticket.to))
         {
-            oldest.phase = Phase::Detaching;
+            oldest.phase = LinkPhase::Detaching;
             self.connection.detach(*handle, true)?;
         }
         Ok(())
     }
 
     /// Returns the flow control that blocks sending, if the sender is not waiting for a reply instead.
-    pub(crate) fn hold(&self) -> Option<Hold> {
+    pub(crate) fn hold(&self) -> Option<FlowBlock> {
         if self.connection.window == 0 && (self.partial.is_some() || !self.waiting.is_empty()) {
             let reason =
                 "the broker has closed the session window; check whether it is low on memory or disk".to_owned();
-            return Some(Hold { reason, concerns_all: true });
+            return Some(FlowBlock { reason, concerns_all: true });
         }
         let (next, _) = self.waiting.front()?;
-        let owes_nothing = self.unsettled.is_empty() && self.links.values().all(|link| link.phase == Phase::Attached);
+        let owes_nothing =
+            self.unsettled.is_empty() && self.links.values().all(|link| link.phase == LinkPhase::Attached);
         let reason = format!("the broker gives no credit for {:?}; check whether the queue is full", next.to);
-        owes_nothing.then_some(Hold { reason, concerns_all: false })
+        owes_nothing.then_some(FlowBlock { reason, concerns_all: false })
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {
         if self.hold().is_some() { self.starved += time } else { self.unanswered += time }
     }
 
-    pub(crate) fn on_frame(&mut self, frame: FrameBody) -> Result<(), Fault> {
+    pub(crate) fn on_frame(&mut self, frame: FrameBody) -> Result<(), BrokerError> {
         match frame {
             FrameBody::Attach(answer) => {
                 if let Some(link) = self.links.values_mut().find(|link| link.name == answer.name) {
                     link.their_handle = Some(answer.handle.0);
                     link.max_size = answer.max_message_size.filter(|size| *size > 0);
-                    link.phase = if has_node(&answer) { Phase::Attached } else { Phase::Attaching };
+                    link.phase = if has_node(&answer) { LinkPhase::Attached } else { LinkPhase::Attaching };
                     self.unanswered = Duration::ZERO;
                 }
                 Ok(())
@@ -212,9 +213,9 @@ impl Sender {
         }
     }
 
-    fn on_flow(&mut self, flow: &Flow) -> Result<(), Fault> {
+    fn on_flow(&mut self, flow: &Flow) -> Result<(), BrokerError> {
         let Some(theirs) = &flow.handle else { return Ok(()) };
-        let is_meant = |link: &Link| link.their_handle == Some(theirs.0) && link.phase == Phase::Attached;
+        let is_meant = |link: &Link| link.their_handle == Some(theirs.0) && link.phase == LinkPhase::Attached;
         if let Some((link, credit)) = self.links.values_mut().find(|link| is_meant(link)).zip(flow.link_credit) {
             link.credit = credit.saturating_sub(link.delivery_count.wrapping_sub(flow.delivery_count.unwrap_or(0)));
         }
@@ -230,7 +231,10 @@ impl Sender {
         self.connection.wire.send(FrameBody::Flow(ours))
     }
 
-    fn on_disposition(&mut self, Disposition { first, last, settled, state, .. }: Disposition) -> Result<(), Fault> {
+    fn on_disposition(
+        &mut self,
+        Disposition { first, last, settled, state, .. }: Disposition,
+    ) -> Result<(), BrokerError> {
         let (last, dialect) = (last.unwrap_or(first), self.connection.dialect);
         let state = state.filter(|state| dialect.outcome(state, "").is_some());
         if state.is_none() && !settled {
@@ -243,10 +247,10 @@ impl Sender {
         }
         let covers_partial = self.partial.as_ref().is_some_and(|(_, id, _)| id.wrapping_sub(first) <= span);
         if covers_partial && matches!(state, Some(DeliveryState::Accepted(_))) {
-            return Err(Fault::new("the broker accepted a message before it was completely sent"));
+            return Err(BrokerError::new("the broker accepted a message before it was completely sent"));
         }
         let is_too_large = matches!(&state, Some(DeliveryState::Rejected(rejected))
-            if Fault::told("", rejected.error.as_ref()).condition == TOO_LARGE);
+            if BrokerError::told("", rejected.error.as_ref()).condition == TOO_LARGE);
         let ranges = if first <= last { [Some(first..=last), None] } else { [Some(first..=u32::MAX), Some(0..=last)] };
         for range in ranges.into_iter().flatten() {
             for (_, ticket) in self.unsettled.extract_if(range, |_, _| true) {
@@ -264,12 +268,12 @@ impl Sender {
         state.filter(|_| !settled).map_or(Ok(()), |state| self.connection.settle(Role::Sender, first, last, state))
     }
 
-    fn on_detach(&mut self, detach: &Detach) -> Result<(), Fault> {
+    fn on_detach(&mut self, detach: &Detach) -> Result<(), BrokerError> {
         let found = self.links.extract_if(.., |_, link| link.their_handle == Some(detach.handle.0)).next();
-        let Some((handle, link)) = found.filter(|(_, link)| link.phase != Phase::Detaching) else { return Ok(()) };
+        let Some((handle, link)) = found.filter(|(_, link)| link.phase != LinkPhase::Detaching) else { return Ok(()) };
         self.connection.detach(handle, detach.closed)?;
         let place = link.node.as_ref().map(|node| format!(" to {node:?}")).unwrap_or_default();
-        let fault = Fault::told(&format!("the broker closed the link{place}"), detach.error.as_ref());
+        let fault = BrokerError::told(&format!("the broker closed the link{place}"), detach.error.as_ref());
         if self.unsettled.values().any(|ticket| link.serves(&ticket.to)) {
             self.refuse_largest(&link, &fault);
             return Err(fault);
@@ -294,7 +298,7 @@ impl Sender {
 
     /// After a size error, refuses the link's largest unsettled message, unless the broker has already rejected a
     /// larger one.
-    fn refuse_largest(&mut self, link: &Link, fault: &Fault) {
+    fn refuse_largest(&mut self, link: &Link, fault: &BrokerError) {
         let own = self.unsettled.iter().filter(|(_, ticket)| link.serves(&ticket.to) && ticket.size >= self.too_large);
         let largest = own.max_by_key(|(_, ticket)| ticket.size).map(|(id, _)| *id);
         if fault.condition == TOO_LARGE
@@ -306,7 +310,7 @@ impl Sender {
     }
 
     /// Handles the end of the session or connection, which names no link.
-    pub(crate) fn on_end(&mut self, fault: &Fault) {
+    pub(crate) fn on_end(&mut self, fault: &BrokerError) {
         if self.links.len() == 1
             && let Some((_, link)) = self.links.pop_first()
         {
@@ -315,7 +319,7 @@ impl Sender {
     }
 
     /// Refuses the messages that made the broker end the session. Returns whether a message was the cause.
-    pub(crate) fn refuse_culprits(self, fault: &Fault) -> bool {
+    pub(crate) fn refuse_culprits(self, fault: &BrokerError) -> bool {
         let mut found = fault.condition == TOO_LARGE && self.too_large > 0;
         for ticket in self.unsettled.into_values().filter(|ticket| forbids_topic(fault, &ticket.to)) {
             ticket.settle(Err(DeliveryError::Refused { reason: fault.text.clone() }));
@@ -325,7 +329,7 @@ impl Sender {
     }
 }
 
-pub(crate) fn log_idle(route: &str, fault: &Fault) {
+pub(crate) fn log_idle(route: &str, fault: &BrokerError) {
     let reason = fault.text.as_str();
     tracing::info!(event = "link_closed", route, reason, "an idle link was closed; it is reopened when needed");
 }

@@ -9,20 +9,24 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::fault::Fault;
+use crate::error::BrokerError;
 
 /// Performs the TLS handshake. The files are read each time, so that renewed certificates need no restart.
-pub(crate) async fn secure(stream: TcpStream, host: &str, files: TlsFiles) -> Result<TlsStream<TcpStream>, Fault> {
+pub(crate) async fn secure(
+    stream: TcpStream,
+    host: &str,
+    files: TlsFiles,
+) -> Result<TlsStream<TcpStream>, BrokerError> {
     let config = tokio::task::spawn_blocking(move || config(&files)).await.map_err(failed)??;
     let name = ServerName::try_from(host.to_owned()).map_err(failed)?;
     TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(failed)
 }
 
-fn failed(error: impl std::error::Error) -> Fault {
-    Fault::new(format!("TLS failed: {error}; check tls.ca_file, the host name in the URI, and the port"))
+fn failed(error: impl std::error::Error) -> BrokerError {
+    BrokerError::new(format!("TLS failed: {error}; check tls.ca_file, the host name in the URI, and the port"))
 }
 
-fn config(files: &TlsFiles) -> Result<ClientConfig, Fault> {
+fn config(files: &TlsFiles) -> Result<ClientConfig, BrokerError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &files.ca_file {
         Some(path) => certificates(path)?,
@@ -37,13 +41,13 @@ fn config(files: &TlsFiles) -> Result<ClientConfig, Fault> {
     builder.with_client_auth_cert(certificates(cert_file)?, key).map_err(|why| unusable(key_file, "private key", why))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Fault> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, BrokerError> {
     match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Ok(found) if found.is_empty() => Err(unusable(path, "certificate", "it has no BEGIN CERTIFICATE line")),
         found => found.map_err(|why| unusable(path, "certificate", why)),
     }
 }
 
-fn unusable(path: &Path, what: &str, why: impl std::fmt::Display) -> Fault {
-    Fault::new(format!("{} contains no usable {what}: {why}", path.display()))
+fn unusable(path: &Path, what: &str, why: impl std::fmt::Display) -> BrokerError {
+    BrokerError::new(format!("{} contains no usable {what}: {why}", path.display()))
 }

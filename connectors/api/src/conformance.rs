@@ -1,6 +1,6 @@
 //! Conformance checks for any connector.
 //!
-//! A connector's tests implement [`Rig`] and invoke [`conformance_tests!`](crate::conformance_tests) once, which makes
+//! A connector's tests implement [`TestBroker`] and invoke [`conformance_tests!`](crate::conformance_tests) once, which makes
 //! each check a separate test. A check panics when the connector violates the contract.
 #![allow(clippy::panic, clippy::expect_used, reason = "a check fails by panicking")]
 #![allow(clippy::missing_panics_doc, reason = "stated once in the module documentation")]
@@ -16,23 +16,26 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-pub use self::arrived::{Arrived, ArrivedValue};
+pub use self::arrived::{ArrivedMessage, ArrivedValue};
 pub use self::inlets::*;
 use crate::{
     Address, Body, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Settlement, Status, Value,
 };
 
+#[doc(hidden)]
+pub use crate::compat::conformance::*;
+
 /// Timeout for an expected event. Generous, because the machine may be busy.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long a check waits to verify that something does not happen.
-const GLANCE: Duration = Duration::from_millis(300);
+const QUIET_PERIOD: Duration = Duration::from_millis(300);
 
 /// Timeout for [`Connector::close`]: the few seconds that it may take, plus a margin for a busy machine.
 const CLOSE_BOUND: Duration = Duration::from_secs(30);
 
 /// A broker under test, with controls for fault injection. Each check gets its own.
-pub trait Rig: Send + Sync {
+pub trait TestBroker: Send + Sync {
     /// Creates a connector to the broker, without starting it.
     fn connector(&self) -> Box<dyn Connector>;
 
@@ -47,13 +50,13 @@ pub trait Rig: Send + Sync {
 
     /// Creates a queue for an inlet. [`arrived`](Self::arrived) drains the queue and its dead letters, by the addresses
     /// in the result.
-    fn source(&self) -> impl Future<Output = Source> + Send;
+    fn source(&self) -> impl Future<Output = SourceQueue> + Send;
 
     /// Deletes the queue of a source.
     fn delete(&self, queue: &str) -> impl Future<Output = ()> + Send;
 
     /// Removes and returns the messages at an address, in order.
-    fn arrived(&self, address: &Address) -> impl Future<Output = Vec<Arrived>> + Send;
+    fn arrived(&self, address: &Address) -> impl Future<Output = Vec<ArrivedMessage>> + Send;
 
     /// Breaks the connection and refuses new ones.
     fn disconnect(&self) -> impl Future<Output = ()> + Send;
@@ -77,7 +80,7 @@ pub trait Rig: Send + Sync {
     }
 }
 
-/// Generates one test per check. `$rig` is an `async fn(check: &str) -> impl Rig` that creates the broker for the named
+/// Generates one test per check. `$rig` is an `async fn(check: &str) -> impl TestBroker` that creates the broker for the named
 /// check. The calling crate needs tokio with `macros` and `rt-multi-thread`.
 #[macro_export]
 macro_rules! conformance_tests {
@@ -129,20 +132,20 @@ macro_rules! conformance_tests {
 }
 
 /// Checks that a message is complete in the broker by the time its settlement succeeds.
-pub async fn confirms_what_has_arrived<R: Rig>(rig: &R) {
+pub async fn confirms_what_has_arrived<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     assert!(outlet.deliver(Vec::new()).await.is_empty(), "an empty burst has no settlements");
     for number in 0..5 {
         let message = numbered(&address, number);
-        let expected = Arrived::from(&message);
+        let expected = ArrivedMessage::from(&message);
         settle(outlet.deliver(vec![message]).await).await.into_iter().for_each(|one| one.expect("confirmed"));
         assert_eq!(rig.arrived(&address).await, [expected]);
     }
 }
 
 /// Checks that order is kept within and across bursts of any size.
-pub async fn keeps_the_order_of_the_calls<R: Rig>(rig: &R) {
+pub async fn keeps_the_order_of_the_calls<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     let mut settlements = Vec::new();
@@ -157,23 +160,23 @@ pub async fn keeps_the_order_of_the_calls<R: Rig>(rig: &R) {
 }
 
 /// Checks all properties, all header types, and bodies from empty to larger than one frame.
-pub async fn carries_every_property_unchanged<R: Rig>(rig: &R) {
+pub async fn carries_every_property_unchanged<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     let messages = assorted(&address);
-    let expected: Vec<_> = messages.iter().map(Arrived::from).collect();
+    let expected: Vec<_> = messages.iter().map(ArrivedMessage::from).collect();
     assert!(settle(outlet.deliver(messages).await).await.iter().all(Result::is_ok), "all confirmed");
     let arrived = rig.arrived(&address).await;
     assert_eq!(arrived.len(), expected.len());
     for (arrived, expected) in arrived.iter().zip(&expected) {
         assert!(arrived.body == expected.body, "body of {:?} differs", expected.message_id);
-        let strip = |one: &Arrived| Arrived { body: Bytes::new(), ..one.clone() };
+        let strip = |one: &ArrivedMessage| ArrivedMessage { body: Bytes::new(), ..one.clone() };
         assert_eq!(strip(arrived), strip(expected));
     }
 }
 
 /// Checks that exactly the unroutable messages of a mixed burst fail, even if the broker also confirms what it returns.
-pub async fn tells_unroutable_messages_from_those_around_them<R: Rig>(rig: &R) {
+pub async fn tells_unroutable_messages_from_those_around_them<R: TestBroker>(rig: &R) {
     const TOTAL: usize = 4000;
     const BURST: usize = 200;
     let (connector, there, nowhere) = (rig.connector(), rig.destination().await, rig.unroutable().await);
@@ -200,7 +203,7 @@ pub async fn tells_unroutable_messages_from_those_around_them<R: Rig>(rig: &R) {
 }
 
 /// Checks that a negative confirm yields a retry and leaves the outlet usable.
-pub async fn retries_after_a_negative_confirm<R: Rig>(rig: &R) {
+pub async fn retries_after_a_negative_confirm<R: TestBroker>(rig: &R) {
     let (connector, there, full) = (rig.connector(), rig.destination().await, rig.refusing().await);
     let mut outlet = open(&*connector).await;
     let burst = (0..9).map(|number| numbered(if number % 3 == 0 { &full } else { &there }, number)).collect();
@@ -217,7 +220,7 @@ pub async fn retries_after_a_negative_confirm<R: Rig>(rig: &R) {
 
 /// Checks that after a broken connection all settlements resolve, confirmed messages have arrived, the old outlet only
 /// yields retries, and republishing on a new outlet keeps the order.
-pub async fn loses_nothing_when_the_connection_breaks<R: Rig>(rig: &R) {
+pub async fn loses_nothing_when_the_connection_breaks<R: TestBroker>(rig: &R) {
     const TOTAL: usize = 3000;
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
@@ -253,7 +256,7 @@ pub async fn loses_nothing_when_the_connection_breaks<R: Rig>(rig: &R) {
 }
 
 /// Checks that settlements resolve when the broker stops answering without closing the connection.
-pub async fn resolves_everything_when_the_system_freezes<R: Rig>(rig: &R) {
+pub async fn resolves_everything_when_the_system_freezes<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     rig.freeze().await;
@@ -269,26 +272,26 @@ pub async fn resolves_everything_when_the_system_freezes<R: Rig>(rig: &R) {
 }
 
 /// Checks that an unreachable broker is reported as a status, not an error, and that outlets wait for it.
-pub async fn waits_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
+pub async fn waits_for_a_system_that_is_not_there<R: TestBroker>(rig: &R) {
     let address = rig.destination().await;
     rig.disconnect().await;
     let connector = rig.connector();
     let status = await_status(&*connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
-    check_silence(rig, &format!("{status:?} {connector:?}"));
+    assert_no_secrets(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
-        let waiting = timeout(GLANCE, connector.outlet(options())).await;
+        let waiting = timeout(QUIET_PERIOD, connector.outlet(options())).await;
         assert!(waiting.is_err(), "no outlet opens without a broker, and cancelling the wait is harmless");
     }
     let waiting = connector.outlet(options());
     rig.reconnect().await;
-    let mut outlet = timeout(PATIENCE, waiting).await.expect("an outlet opens once the broker is reachable");
+    let mut outlet = timeout(TIMEOUT, waiting).await.expect("an outlet opens once the broker is reachable");
     let status = await_status(&*connector, |status| matches!(status, Status::Up { .. })).await;
-    check_silence(rig, &format!("{status:?} {connector:?}"));
+    assert_no_secrets(rig, &format!("{status:?} {connector:?}"));
     settle_one(&mut *outlet, numbered(&address, 0)).await.expect("confirmed");
 }
 
 /// Checks that a blocked broker is reported as a status, and that settlements wait until it unblocks and then succeed.
-pub async fn shows_that_it_is_blocked<R: Rig>(rig: &R) {
+pub async fn shows_that_it_is_blocked<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     rig.block().await;
@@ -297,7 +300,7 @@ pub async fn shows_that_it_is_blocked<R: Rig>(rig: &R) {
     await_status(&*connector, |status| matches!(status, Status::Blocked { reason, .. } if !reason.is_empty())).await;
     settlements.extend(outlet.deliver((1..50).map(|number| numbered(&address, number)).collect()).await);
     let mut settled = Box::pin(settle(settlements));
-    assert!(timeout(GLANCE, &mut settled).await.is_err(), "nothing resolves while blocked");
+    assert!(timeout(QUIET_PERIOD, &mut settled).await.is_err(), "nothing resolves while blocked");
     rig.unblock().await;
     await_status(&*connector, |status| matches!(status, Status::Up { .. })).await;
     assert!(settled.await.iter().all(Result::is_ok), "all confirmed after the block");
@@ -305,7 +308,7 @@ pub async fn shows_that_it_is_blocked<R: Rig>(rig: &R) {
 }
 
 /// Checks that dropping a settlement affects neither its message nor other settlements.
-pub async fn forgives_dropped_settlements<R: Rig>(rig: &R) {
+pub async fn forgives_dropped_settlements<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     drop(outlet.deliver((0..20).map(|number| numbered(&address, number)).collect()).await);
@@ -321,7 +324,7 @@ pub async fn forgives_dropped_settlements<R: Rig>(rig: &R) {
 }
 
 /// Checks that messages already handed over are still published and settled after the outlet is dropped.
-pub async fn settles_after_the_outlet_is_gone<R: Rig>(rig: &R) {
+pub async fn settles_after_the_outlet_is_gone<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     let settlements = outlet.deliver((0..100).map(|number| numbered(&address, number)).collect()).await;
@@ -331,7 +334,7 @@ pub async fn settles_after_the_outlet_is_gone<R: Rig>(rig: &R) {
 }
 
 /// Checks that failures on one outlet do not affect other outlets.
-pub async fn opens_outlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
+pub async fn opens_outlets_that_do_not_disturb_each_other<R: TestBroker>(rig: &R) {
     let (connector, left, right, nowhere) =
         (rig.connector(), rig.destination().await, rig.destination().await, rig.unroutable().await);
     let mut outlets = [open(&*connector).await, open(&*connector).await, open(&*connector).await];
@@ -351,7 +354,7 @@ pub async fn opens_outlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
 }
 
 /// Checks that closing finishes in time, resolves all settlements, and prevents new outlets.
-pub async fn closes_in_bounded_time<R: Rig>(rig: &R) {
+pub async fn closes_in_bounded_time<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     let open_ones = outlet.deliver((0..100).map(|number| numbered(&address, number)).collect()).await;
@@ -363,12 +366,12 @@ pub async fn closes_in_bounded_time<R: Rig>(rig: &R) {
         is_retry(&settle_one(&mut *outlet, numbered(&address, 100)).await),
         "an outlet of a closed connector only yields retries"
     );
-    assert!(timeout(GLANCE, connector.outlet(options())).await.is_err(), "no outlet after closing");
+    assert!(timeout(QUIET_PERIOD, connector.outlet(options())).await.is_err(), "no outlet after closing");
     close(&*connector).await;
 }
 
 /// Checks that closing finishes in time even if the broker does not answer.
-pub async fn closes_in_bounded_time_when_the_system_is_frozen<R: Rig>(rig: &R) {
+pub async fn closes_in_bounded_time_when_the_system_is_frozen<R: TestBroker>(rig: &R) {
     let (connector, address) = (rig.connector(), rig.destination().await);
     let mut outlet = open(&*connector).await;
     rig.freeze().await;
@@ -380,16 +383,16 @@ pub async fn closes_in_bounded_time_when_the_system_is_frozen<R: Rig>(rig: &R) {
 
 /// Checks that a probe succeeds if the broker is reachable, and otherwise fails in time with a one-line error without
 /// credentials.
-pub async fn probes_once_with_a_sentence<R: Rig>(rig: &R) {
+pub async fn probes_once_with_a_sentence<R: TestBroker>(rig: &R) {
     let connector = rig.connector();
-    connector.probe(PATIENCE).await.expect("the broker is reachable");
+    connector.probe(TIMEOUT).await.expect("the broker is reachable");
     rig.disconnect().await;
-    let sentence = connector.probe(PATIENCE).await.expect_err("the broker is unreachable");
+    let sentence = connector.probe(TIMEOUT).await.expect_err("the broker is unreachable");
     assert!(sentence.len() > 10 && !sentence.contains('\n'), "{sentence}");
-    check_silence(rig, &sentence);
+    assert_no_secrets(rig, &sentence);
     rig.reconnect().await;
     rig.freeze().await;
-    let (mut shortest, allowed) = (PATIENCE, Duration::from_secs(1));
+    let (mut shortest, allowed) = (TIMEOUT, Duration::from_secs(1));
     // Take the best of three, because the machine may stall during an attempt.
     for _ in 0..3 {
         let started = Instant::now();
@@ -408,19 +411,19 @@ fn options() -> OutletOptions {
 }
 
 /// Drains an address until `count` messages have arrived, since the broker may still be moving them there.
-async fn collect<R: Rig>(rig: &R, address: &Address, count: usize) -> Vec<Arrived> {
-    let deadline = Instant::now() + PATIENCE;
+async fn collect<R: TestBroker>(rig: &R, address: &Address, count: usize) -> Vec<ArrivedMessage> {
+    let deadline = Instant::now() + TIMEOUT;
     let mut arrived = rig.arrived(address).await;
     while arrived.len() < count {
         assert!(Instant::now() < deadline, "only {} of {count} messages arrived", arrived.len());
-        sleep(GLANCE / 10).await;
+        sleep(QUIET_PERIOD / 10).await;
         arrived.extend(rig.arrived(address).await);
     }
     arrived
 }
 
 async fn open(connector: &dyn Connector) -> Box<dyn Outlet> {
-    timeout(PATIENCE, connector.outlet(options())).await.expect("an outlet opens")
+    timeout(TIMEOUT, connector.outlet(options())).await.expect("an outlet opens")
 }
 
 async fn close(connector: &dyn Connector) {
@@ -429,7 +432,7 @@ async fn close(connector: &dyn Connector) {
 }
 
 async fn settle(settlements: Vec<Settlement>) -> Vec<Result<(), DeliveryError>> {
-    timeout(PATIENCE, join_all(settlements)).await.expect("all settlements resolve")
+    timeout(TIMEOUT, join_all(settlements)).await.expect("all settlements resolve")
 }
 
 async fn settle_one(outlet: &mut dyn Outlet, message: Message) -> Result<(), DeliveryError> {
@@ -447,14 +450,14 @@ async fn await_status(connector: &dyn Connector, wanted: impl Fn(&Status) -> boo
 }
 
 async fn await_any_status(mut status: watch::Receiver<Status>, wanted: impl Fn(&Status) -> bool) -> Status {
-    let found = timeout(PATIENCE, status.wait_for(wanted))
+    let found = timeout(TIMEOUT, status.wait_for(wanted))
         .await
         .ok()
         .map(|found| found.expect("the status sender is alive").clone());
     found.unwrap_or_else(|| panic!("the status stays {:?}", *status.borrow()))
 }
 
-fn check_silence<R: Rig>(rig: &R, text: &str) {
+fn assert_no_secrets<R: TestBroker>(rig: &R, text: &str) {
     for secret in rig.secrets() {
         assert!(!text.contains(&secret), "a secret is shown: {}", text.replace(&secret, "***"));
     }
@@ -480,8 +483,8 @@ pub fn numbered(address: &Address, number: usize) -> Message {
 }
 
 /// Returns the numbers of [`numbered`] messages.
-pub fn numbers(arrived: &[Arrived]) -> Vec<usize> {
-    let number = |one: &Arrived| one.message_id.as_deref()?.rsplit_once('\\')?.1.parse().ok();
+pub fn numbers(arrived: &[ArrivedMessage]) -> Vec<usize> {
+    let number = |one: &ArrivedMessage| one.message_id.as_deref()?.rsplit_once('\\')?.1.parse().ok();
     arrived.iter().map(|one| number(one).expect("a message created by `numbered`")).collect()
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::reconnect::{self, Attempt};
+use crate::reconnect::{self, FailedAttempt};
 use crate::{BrokerUri, Secret};
 
 /// Timeout for reading the credentials; a file on a network volume may block indefinitely.
@@ -43,10 +43,10 @@ pub type CredentialSource = Box<dyn Fn() -> Result<Credentials, String> + Send +
 /// The credentials that all connections of one connector share.
 pub struct SharedCredentials {
     current: watch::Sender<Arc<Credentials>>,
-    reloader: OnceLock<Arc<Mutex<Reloader>>>,
+    reloader: OnceLock<Arc<Mutex<CredentialReloader>>>,
 }
 
-struct Reloader {
+struct CredentialReloader {
     source: CredentialSource,
     on_change: Box<dyn Fn() + Send + Sync>,
 }
@@ -59,7 +59,8 @@ impl SharedCredentials {
 
     /// Sets where [`reload`](Self::reload) reads, and what it calls after a change. Only the first call has an effect.
     pub fn set_source(&self, source: CredentialSource, on_change: impl Fn() + Send + Sync + 'static) {
-        self.reloader.get_or_init(|| Arc::new(Mutex::new(Reloader { source, on_change: Box::new(on_change) })));
+        self.reloader
+            .get_or_init(|| Arc::new(Mutex::new(CredentialReloader { source, on_change: Box::new(on_change) })));
     }
 
     /// Returns the credentials for the next connection attempt.
@@ -94,7 +95,7 @@ impl SharedCredentials {
         &self,
         failures: &mut u32,
         open: impl Fn(BrokerUri, Arc<Credentials>) -> F,
-        mut report: impl FnMut(Attempt),
+        mut report: impl FnMut(FailedAttempt),
     ) -> C
     where
         E: ToString,
@@ -126,14 +127,14 @@ impl SharedCredentials {
                 };
                 number = number.saturating_add(1);
                 let is_news = reported.replace(reason.clone()).as_ref() != Some(&reason);
-                report(Attempt { number, reason, is_news });
+                report(FailedAttempt { number, reason, is_news });
             }
             *failures = failures.saturating_add(1);
         }
     }
 }
 
-impl Reloader {
+impl CredentialReloader {
     fn update(&self, current: &watch::Sender<Arc<Credentials>>) -> Result<(), String> {
         let latest = (self.source)()?;
         if latest.uris.is_empty() {
@@ -166,7 +167,7 @@ mod tests {
     }
 
     /// Connects, starting with the password "old", to a broker that accepts "new". Each reload yields the next of `reads`.
-    async fn connect(reads: Vec<Result<Credentials, String>>) -> (Vec<String>, Vec<Attempt>) {
+    async fn connect(reads: Vec<Result<Credentials, String>>) -> (Vec<String>, Vec<FailedAttempt>) {
         let shared = SharedCredentials::new(cluster("old"));
         let reads = std::sync::Mutex::new(reads.into_iter());
         shared.set_source(Box::new(move || reads.lock().unwrap().next().unwrap_or(Ok(cluster("new")))), || ());

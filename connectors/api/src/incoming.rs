@@ -8,7 +8,7 @@ use crate::{Address, Headers};
 
 /// A message as received from the broker. Untrusted: the publisher chose every property, and none is validated.
 #[derive(Clone, PartialEq)]
-pub struct Incoming {
+pub struct IncomingMessage {
     /// The exchange and routing key that it was published with; not the queue it was consumed from.
     pub address: Address,
     /// The id by which a consumer detects duplicates, if the sender set one.
@@ -43,16 +43,16 @@ pub struct Incoming {
     pub body: Bytes,
 }
 
-/// The maximum nesting depth of tables and lists in the headers of an [`Incoming`] message, which makes recursion over
+/// The maximum nesting depth of tables and lists in the headers of an [`IncomingMessage`] message, which makes recursion over
 /// them safe. A deeper one is passed on in encoded form as [`Value::Bytes`](crate::Value::Bytes).
 pub const MAX_DEPTH: usize = 16;
 
-/// The maximum number of values in the headers of an [`Incoming`] message, including nested ones. It bounds memory,
+/// The maximum number of values in the headers of an [`IncomingMessage`] message, including nested ones. It bounds memory,
 /// because one byte on the wire can decode to forty. The table or list that exceeds the limit, and those after it, are
 /// passed on as [`Value::Bytes`](crate::Value::Bytes).
 pub const MAX_VALUES: usize = 4096;
 
-impl Incoming {
+impl IncomingMessage {
     /// Creates a durable message with this body and no properties.
     pub const fn new(address: Address, body: Bytes) -> Self {
         Self {
@@ -77,9 +77,9 @@ impl Incoming {
 }
 
 /// Prints the fields that identify the message, and only the sizes of headers and body.
-impl fmt::Debug for Incoming {
+impl fmt::Debug for IncomingMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Incoming")
+        f.debug_struct("IncomingMessage")
             .field("address", &self.address)
             .field("message_id", &self.message_id)
             .field("correlation_id", &self.correlation_id)
@@ -97,7 +97,7 @@ impl fmt::Debug for Incoming {
 #[derive(Debug)]
 pub struct Delivery {
     /// The message.
-    pub message: Incoming,
+    pub message: IncomingMessage,
     /// The handle that settles the message.
     pub receipt: Receipt,
 }
@@ -126,9 +126,9 @@ impl Delivery {
 /// broker redelivers even an accepted message, so the caller must detect duplicates.
 ///
 /// Dropping a receipt is the same as [`requeue`](Self::requeue).
-pub struct Receipt(Option<Settle>);
+pub struct Receipt(Option<SettleCallback>);
 
-type Settle = Box<dyn FnOnce(Disposition) + Send + Sync>;
+type SettleCallback = Box<dyn FnOnce(Disposition) + Send + Sync>;
 
 impl Receipt {
     /// Creates a receipt, for connector implementations. `settle` is called once; it must not block, and must do
@@ -148,7 +148,7 @@ impl Receipt {
     }
 
     /// Returns the message to the queue. It is delivered again, possibly at once, and marked
-    /// [`redelivered`](Incoming::redelivered).
+    /// [`redelivered`](IncomingMessage::redelivered).
     pub fn requeue(self) {
         self.settle(Disposition::Requeue);
     }

@@ -11,6 +11,7 @@
 //! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password.
 
 mod broker;
+mod compat;
 pub mod conformance;
 mod credentials;
 mod incoming;
@@ -31,11 +32,14 @@ use tokio::sync::watch;
 
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
 pub use credentials::{CredentialSource, Credentials, SharedCredentials};
-pub use incoming::{Delivery, Disposition, Incoming, MAX_DEPTH, MAX_VALUES, Receipt};
+pub use incoming::{Delivery, Disposition, IncomingMessage, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, Message, Value};
 pub use secret::Secret;
 pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
+
+#[doc(hidden)]
+pub use crate::compat::root::*;
 
 /// A client for one configured broker or cluster.
 pub trait Connector: Send + Sync + fmt::Debug {
@@ -97,7 +101,11 @@ pub trait Connector: Send + Sync + fmt::Debug {
 
     /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
     /// Returns a description of each missing or unusable one, in order. Fails like `probe`.
-    fn missing<'a>(&'a self, wanted: &'a [Place], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>>;
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>>;
 
     /// Connects like [`probe`](Self::probe) and checks for existing queues whose type an inlet cannot consume from,
     /// without declaring them. Returns a description of each, in order; an inlet on such a queue fails with the same
@@ -216,7 +224,7 @@ pub trait Inlet: Send {
     /// the queue.
     fn receive(&mut self) -> BoxFuture<'_, Result<Delivery, InletError>>;
 
-    /// Returns whether every redelivery has [`Incoming::redelivered`] set. If not, any delivery may be a duplicate.
+    /// Returns whether every redelivery has [`IncomingMessage::redelivered`] set. If not, any delivery may be a duplicate.
     ///
     /// Call this after each delivery: the answer can depend on the peer, which is unknown at first, and on the messages
     /// seen.
@@ -253,7 +261,7 @@ impl InletError {
 
 /// An exchange or queue that a route needs in the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Place {
+pub enum BrokerEntity {
     /// An exchange, by name. The default exchange has the empty name and always exists.
     Exchange(String),
     /// A queue, by name.
@@ -261,7 +269,7 @@ pub enum Place {
 }
 
 /// Formats as `exchange "name"` or `queue "name"`.
-impl fmt::Display for Place {
+impl fmt::Display for BrokerEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Exchange(name) => write!(f, "exchange {name:?}"),

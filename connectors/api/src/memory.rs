@@ -13,19 +13,23 @@ use tokio::sync::{oneshot, watch};
 
 use self::queues::{MemoryInlet, Queues};
 use crate::{
-    Address, Connector, DeliveryError, Inlet, InletOptions, Message, Outlet, OutletOptions, Place, Settlement, Status,
+    Address, BrokerEntity, Connector, DeliveryError, Inlet, InletOptions, Message, Outlet, OutletOptions, Settlement,
+    Status,
 };
+
+#[doc(hidden)]
+pub use crate::compat::memory::*;
 
 /// The peer name that a [`MemoryConnector`] reports.
 pub const PEER: &str = "memory";
 
 /// An in-memory broker. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct MemorySystem(Arc<Shared>);
+pub struct MemoryBroker(Arc<SharedBroker>);
 
 /// The in-memory broker's response to messages published to an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Treatment {
+pub enum PublishResponse {
     /// Stores and confirms the messages.
     #[default]
     Accept,
@@ -37,7 +41,7 @@ pub enum Treatment {
     Refuse,
 }
 
-impl MemorySystem {
+impl MemoryBroker {
     /// Creates a broker that is reachable and accepts everything.
     pub fn new() -> Self {
         Self::default()
@@ -47,7 +51,7 @@ impl MemorySystem {
     pub fn connector(&self, name: impl Into<String>) -> MemoryConnector {
         let mut state = self.0.state();
         state.next_line += 1;
-        let line = Arc::new(Line::new(&state));
+        let line = Arc::new(MemoryConnection::new(&state));
         state.lines.retain(|line| line.strong_count() > 0);
         state.lines.push(Arc::downgrade(&line));
         MemoryConnector { name: name.into(), system: self.clone(), line }
@@ -67,7 +71,7 @@ impl MemorySystem {
     }
 
     /// Sets the response to all further messages for this address.
-    pub fn treat(&self, address: Address, treatment: Treatment) {
+    pub fn treat(&self, address: Address, treatment: PublishResponse) {
         self.0.state().treatments.insert((address.exchange, address.routing_key), treatment);
     }
 
@@ -119,11 +123,11 @@ impl MemorySystem {
     }
 }
 
-/// A connector to a [`MemorySystem`].
+/// A connector to a [`MemoryBroker`].
 pub struct MemoryConnector {
     name: String,
-    system: MemorySystem,
-    line: Arc<Line>,
+    system: MemoryBroker,
+    line: Arc<MemoryConnection>,
 }
 
 impl Connector for MemoryConnector {
@@ -174,12 +178,17 @@ impl Connector for MemoryConnector {
         std::future::ready(outcome).boxed()
     }
 
-    fn missing<'a>(&'a self, wanted: &'a [Place], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
         async move {
             self.probe(timeout).await?;
             let state = self.system.0.state();
             // Exchanges exist implicitly in this broker.
-            let is_missing = |place: &&Place| matches!(place, Place::Queue(name) if !state.queues.has(name));
+            let is_missing =
+                |place: &&BrokerEntity| matches!(place, BrokerEntity::Queue(name) if !state.queues.has(name));
             Ok(wanted.iter().filter(is_missing).map(|place| format!("{place}: 404 NOT_FOUND")).collect())
         }
         .boxed()
@@ -216,7 +225,7 @@ impl fmt::Debug for MemoryConnector {
 #[derive(Debug)]
 struct MemoryOutlet {
     route: String,
-    system: MemorySystem,
+    system: MemoryBroker,
     link: watch::Receiver<Option<u64>>,
     /// The generation of the connection that the outlet was opened on.
     generation: Option<u64>,
@@ -271,14 +280,14 @@ impl MemoryOutlet {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
+struct SharedBroker {
+    state: Mutex<BrokerState>,
     /// Signaled whenever an inlet may have something new to receive.
     changes: watch::Sender<()>,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SharedBroker {
+    fn state(&self) -> MutexGuard<'_, BrokerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -287,27 +296,27 @@ impl Shared {
     }
 }
 
-type Verdict = oneshot::Sender<Result<(), DeliveryError>>;
+type OutcomeSender = oneshot::Sender<Result<(), DeliveryError>>;
 
 #[derive(Debug, Default)]
-struct State {
+struct BrokerState {
     arrived: Vec<Message>,
-    treatments: HashMap<(String, String), Treatment>,
+    treatments: HashMap<(String, String), PublishResponse>,
     /// The reason why the broker is unreachable; `None` while it is up.
     absent: Option<String>,
     /// The number of reconnects.
     generation: u64,
     blocked: Option<String>,
-    held: VecDeque<(Message, Verdict)>,
+    held: VecDeque<(Message, OutcomeSender)>,
     delay: Duration,
     queues: Queues,
-    lines: Vec<Weak<Line>>,
+    lines: Vec<Weak<MemoryConnection>>,
     next_line: u64,
 }
 
 /// One connector's connection to the in-memory broker.
 #[derive(Debug)]
-struct Line {
+struct MemoryConnection {
     /// The connector's unique number.
     number: u64,
     status: watch::Sender<Status>,
@@ -315,8 +324,8 @@ struct Line {
     link: watch::Sender<Option<u64>>,
 }
 
-impl State {
-    fn accept(&mut self, message: Message, verdict: Verdict) {
+impl BrokerState {
+    fn accept(&mut self, message: Message, verdict: OutcomeSender) {
         if self.blocked.is_some() {
             self.held.push_back((message, verdict));
         } else {
@@ -324,18 +333,18 @@ impl State {
         }
     }
 
-    fn receive(&mut self, message: Message, verdict: Verdict) {
+    fn receive(&mut self, message: Message, verdict: OutcomeSender) {
         let Address { exchange, routing_key } = message.address.clone();
         let outcome = match self.treatments.get(&(exchange, routing_key)).cloned().unwrap_or_default() {
-            Treatment::Accept => {
+            PublishResponse::Accept => {
                 if !self.queues.route(&message) {
                     self.arrived.push(message);
                 }
                 Ok(())
             }
-            Treatment::Nack => Err(DeliveryError::retry("negative confirm")),
-            Treatment::Unroutable => Err(DeliveryError::Unroutable { reason: "312 NO_ROUTE".to_owned() }),
-            Treatment::Refuse => Err(DeliveryError::Refused { reason: "does not fit".to_owned() }),
+            PublishResponse::Nack => Err(DeliveryError::retry("negative confirm")),
+            PublishResponse::Unroutable => Err(DeliveryError::Unroutable { reason: "312 NO_ROUTE".to_owned() }),
+            PublishResponse::Refuse => Err(DeliveryError::Refused { reason: "does not fit".to_owned() }),
         };
         // The receiver may have been dropped.
         let _ = verdict.send(outcome);
@@ -364,8 +373,8 @@ impl State {
     }
 }
 
-impl Line {
-    fn new(state: &State) -> Self {
+impl MemoryConnection {
+    fn new(state: &BrokerState) -> Self {
         Self {
             number: state.next_line,
             status: watch::Sender::new(state.status()),

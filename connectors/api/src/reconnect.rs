@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+#[doc(hidden)]
+pub use crate::compat::reconnect::*;
+
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(10);
 
@@ -23,7 +26,7 @@ pub fn delay(failures: u32) -> Duration {
 
 /// A failed connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub struct FailedAttempt {
     /// The attempt's number, counted from 1 since the last connection.
     pub number: u32,
     /// Why the attempt failed.
@@ -41,7 +44,7 @@ pub async fn in_turn<'a, A, C, E, F>(
     addresses: &'a [A],
     failures: &mut u32,
     open: impl Fn(&'a A) -> F,
-    mut tell: impl FnMut(Attempt),
+    mut tell: impl FnMut(FailedAttempt),
 ) -> C
 where
     E: ToString,
@@ -61,7 +64,7 @@ where
             number += 1;
             let is_news = told.as_ref() != Some(&reason);
             *told = Some(reason.clone());
-            tell(Attempt { number, reason, is_news });
+            tell(FailedAttempt { number, reason, is_news });
         }
         *failures = failures.saturating_add(1);
     }

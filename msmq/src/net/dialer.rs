@@ -8,15 +8,15 @@ use tokio::net::TcpStream;
 
 use super::Clock;
 use crate::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use crate::wire::{FrameCutter, Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
+use crate::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
 
 /// An outgoing session that has completed its handshake and is ready to send (MS-MQQB 3.1.5.2).
 #[derive(Debug)]
-pub struct Dialed {
+pub struct OutgoingSession {
     clock: Clock,
     stream: TcpStream,
     session: Session,
-    cutter: FrameCutter,
+    cutter: FrameSplitter,
     input: BytesMut,
     output: BytesMut,
     acknowledged: Vec<SendToken>,
@@ -68,9 +68,9 @@ pub async fn dial(
     server: Guid,
     settings: SessionSettings,
     connect_timeout: Duration,
-) -> Result<Dialed, DialError> {
+) -> Result<OutgoingSession, DialError> {
     let (stream, _) = connect(addresses, connect_timeout).await?;
-    Dialed::establish(clock, stream, server, settings).await
+    OutgoingSession::establish(clock, stream, server, settings).await
 }
 
 /// Limits the number of concurrent DNS lookups.
@@ -82,7 +82,7 @@ static LOOKUPS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(16);
 /// Returns a message that names the host.
 pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     /// Bounds the wait for a name server that does not answer.
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
     // The system resolver can block a thread indefinitely. The semaphore limits how many threads it blocks, and the
     // timeout includes the wait for a permit.
     let name = host.to_owned();
@@ -90,13 +90,13 @@ pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
         let _turn = LOOKUPS.acquire().await;
         tokio::net::lookup_host((name.as_str(), port)).await.map(Iterator::collect::<Vec<_>>)
     });
-    let looked_up = tokio::time::timeout(PATIENCE, lookup)
+    let looked_up = tokio::time::timeout(RESOLVE_TIMEOUT, lookup)
         .await
         .map(|ended| ended.unwrap_or_else(|error| Err(io::Error::other(error))));
     let addresses: Vec<_> = match looked_up {
         Ok(Ok(addresses)) => addresses,
         Ok(Err(error)) => return Err(format!("cannot resolve {host}: {error}")),
-        Err(_) => return Err(format!("cannot resolve {host}: no answer in {PATIENCE:?}")),
+        Err(_) => return Err(format!("cannot resolve {host}: no answer in {RESOLVE_TIMEOUT:?}")),
     };
     if addresses.is_empty() { Err(format!("cannot resolve {host}: it has no address")) } else { Ok(addresses) }
 }
@@ -120,7 +120,7 @@ pub async fn connect(addresses: &[SocketAddr], limit: Duration) -> Result<(TcpSt
     }))
 }
 
-impl Dialed {
+impl OutgoingSession {
     async fn establish(
         clock: Clock,
         stream: TcpStream,
@@ -132,7 +132,7 @@ impl Dialed {
             clock,
             stream,
             session: Session::initiator(settings, server, clock.now()),
-            cutter: FrameCutter::new(MAX_PACKET_SIZE),
+            cutter: FrameSplitter::new(MAX_PACKET_SIZE),
             input: BytesMut::new(),
             output: BytesMut::new(),
             acknowledged: Vec::new(),
@@ -150,12 +150,12 @@ impl Dialed {
         self.remote.unwrap_or_default()
     }
 
-    /// Returns how many more messages [`Dialed::send`] accepts now.
+    /// Returns how many more messages [`OutgoingSession::send`] accepts now.
     pub fn window_left(&self) -> usize {
         self.session.window_left()
     }
 
-    /// Queues a message, or returns it if the window is full. It is written during the next [`Dialed::acknowledged`].
+    /// Queues a message, or returns it if the window is full. It is written during the next [`OutgoingSession::acknowledged`].
     pub fn send(&mut self, token: SendToken, packet: Bytes, recoverable: bool) -> Result<(), Outgoing> {
         self.session.send(self.clock.now(), Outgoing { token, packet, recoverable, alone: false })
     }
@@ -171,7 +171,7 @@ impl Dialed {
         }
     }
 
-    /// Enables receiving: from now on incoming messages are acknowledged and kept for [`Dialed::received`].
+    /// Enables receiving: from now on incoming messages are acknowledged and kept for [`OutgoingSession::received`].
     pub fn take_messages(&mut self) {
         self.received.get_or_insert_default();
     }

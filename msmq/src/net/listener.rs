@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::link::{Link, Role};
+use super::driver::{ConnectionRole, SessionDriver};
 use super::ports::{ListenError, open_port, open_tcp};
-use super::{Clock, LinkSettings, Peer, Reception, Sessions, Stop};
+use super::{Clock, LinkSettings, Peer, SessionHandler, Sessions, Stop};
 use crate::wire::Guid;
 
 /// Listens on TCP 1801 and runs a session task for each connection (MS-MQQB 2.1.1, 3.1.5.10).
@@ -46,7 +46,7 @@ impl Listener {
         self,
         clock: Clock,
         settings: LinkSettings,
-        reception: Arc<dyn Reception>,
+        reception: Arc<dyn SessionHandler>,
         sessions: Sessions,
         shutdown: Stop,
     ) {
@@ -57,7 +57,7 @@ impl Listener {
                 accepted = self.socket.accept() => match accepted {
                     Ok((stream, address)) => {
                         let peer = Peer { address, local: local_address(&stream, self.address), queue_manager: Guid::NULL };
-                        let link = Link::new(clock, settings, Arc::clone(&reception), peer, &sessions, Role::Acceptor);
+                        let link = SessionDriver::new(clock, settings, Arc::clone(&reception), peer, &sessions, ConnectionRole::Acceptor);
                         links.spawn(link.run(stream, shutdown.clone()));
                     }
                     Err(error) => {

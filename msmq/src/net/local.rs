@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::verdict::Told;
-use super::{Arrival, Intake, Peer, Reception, Verdict};
+use super::handler::Completion;
+use super::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
 use crate::session::{Receipt, Settled};
 use crate::wire::{Frame, Malformed, UserMessage};
 
-/// Hands messages to a [`Reception`] in order, and reports how each one is settled. Dropping it ends the session.
+/// Hands messages to a [`SessionHandler`] in order, and reports how each one is settled. Dropping it ends the session.
 pub struct LocalSession {
-    reception: Arc<dyn Reception>,
-    intake: Box<dyn Intake>,
+    reception: Arc<dyn SessionHandler>,
+    intake: Box<dyn MessageHandler>,
     peer: Peer,
     submitted: u64,
-    verdicts: mpsc::UnboundedSender<Told>,
-    settlements: mpsc::UnboundedReceiver<Told>,
+    verdicts: mpsc::UnboundedSender<Completion>,
+    settlements: mpsc::UnboundedReceiver<Completion>,
     /// Why the reception has closed the session.
     closed: Option<String>,
 }
@@ -35,7 +35,7 @@ pub enum LocalSessionError {
 
 impl LocalSession {
     /// Begins a session whose messages count as sent by `peer`.
-    pub fn new(reception: Arc<dyn Reception>, peer: Peer) -> Self {
+    pub fn new(reception: Arc<dyn SessionHandler>, peer: Peer) -> Self {
         let (verdicts, settlements) = mpsc::unbounded_channel();
         Self { intake: reception.begin(), reception, peer, submitted: 0, verdicts, settlements, closed: None }
     }
@@ -48,8 +48,8 @@ impl LocalSession {
         let message = Box::new(UserMessage::decode(&frame)?);
         self.reception.ready().await;
         self.submitted += 1;
-        let verdict = Verdict::new(Receipt::local(self.submitted), frame.bytes().len(), self.verdicts.clone());
-        self.intake.receive(Arrival { message, frame, peer: self.peer }, verdict);
+        let verdict = SettlementHandle::new(Receipt::local(self.submitted), frame.bytes().len(), self.verdicts.clone());
+        self.intake.receive(ReceivedMessage { message, frame, peer: self.peer }, verdict);
         Ok(self.submitted)
     }
 
@@ -58,8 +58,8 @@ impl LocalSession {
         loop {
             self.check_open()?;
             match self.settlements.recv().await {
-                Some(Told::Settled { receipt, how, .. }) => return Ok((receipt.number(), how)),
-                Some(Told::Hold(reason)) => self.closed = Some(reason),
+                Some(Completion::Settled { receipt, how, .. }) => return Ok((receipt.number(), how)),
+                Some(Completion::Hold(reason)) => self.closed = Some(reason),
                 None => self.closed = Some("no message can be settled any more".to_owned()),
             }
             self.settlements.close();

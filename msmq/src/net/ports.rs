@@ -33,14 +33,14 @@ fn remedy(source: &io::Error) -> &'static str {
 
 /// Binds a TCP listener and returns it with its actual address, which matters if port 0 was requested.
 pub async fn open_port(address: SocketAddr) -> Result<(TcpListener, SocketAddr), ListenError> {
-    let opened = open(address, &[], bind_tcp, say_no_ipv6)?;
+    let opened = open(address, &[], bind_tcp, log_no_ipv6)?;
     // A single address always yields a socket.
     opened.ok_or_else(|| ListenError { address, source: io::Error::from(io::ErrorKind::AddrNotAvailable) })
 }
 
 /// Binds a set of TCP listeners.
 pub(super) fn open_tcp(addresses: &[SocketAddr]) -> Result<Vec<(TcpListener, SocketAddr)>, ListenError> {
-    open_all(addresses, bind_tcp, say_no_ipv6)
+    open_all(addresses, bind_tcp, log_no_ipv6)
 }
 
 /// Binds a set of UDP sockets. Does not log missing IPv6, because the TCP listeners already have.
@@ -58,20 +58,20 @@ pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
 
 /// The address families that a socket bound to `[::]` accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Families {
+enum AddressFamilies {
     Both,
     Ipv6,
 }
 
 fn open_all<S>(
     addresses: &[SocketAddr],
-    bind: impl Fn(SocketAddr, Families) -> io::Result<(S, SocketAddr)>,
+    bind: impl Fn(SocketAddr, AddressFamilies) -> io::Result<(S, SocketAddr)>,
     no_ipv6: fn(SocketAddr, &io::Error),
 ) -> Result<Vec<(S, SocketAddr)>, ListenError> {
     addresses.iter().filter_map(|address| open(*address, addresses, &bind, no_ipv6).transpose()).collect()
 }
 
-fn say_no_ipv6(address: SocketAddr, error: &io::Error) {
+fn log_no_ipv6(address: SocketAddr, error: &io::Error) {
     tracing::info!(
         event = "no_ipv6", address = %address, reason = %error, "IPv6 is not available; listening on IPv4 only"
     );
@@ -82,12 +82,12 @@ fn say_no_ipv6(address: SocketAddr, error: &io::Error) {
 fn open<S>(
     address: SocketAddr,
     all: &[SocketAddr],
-    bind: impl Fn(SocketAddr, Families) -> io::Result<(S, SocketAddr)>,
+    bind: impl Fn(SocketAddr, AddressFamilies) -> io::Result<(S, SocketAddr)>,
     no_ipv6: fn(SocketAddr, &io::Error),
 ) -> Result<Option<(S, SocketAddr)>, ListenError> {
     let is_everywhere = address.ip() == Ipv6Addr::UNSPECIFIED;
     let has_ipv4_too = all.iter().any(|other| other.is_ipv4() && other.port() == address.port());
-    let families = if is_everywhere && !has_ipv4_too { Families::Both } else { Families::Ipv6 };
+    let families = if is_everywhere && !has_ipv4_too { AddressFamilies::Both } else { AddressFamilies::Ipv6 };
     let failed = |address| move |source| ListenError { address, source };
     match bind(address, families) {
         Err(error) if is_everywhere && is_without_ipv6(&error) => {
@@ -106,7 +106,7 @@ fn is_without_ipv6(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
-fn bind_tcp(address: SocketAddr, families: Families) -> io::Result<(TcpListener, SocketAddr)> {
+fn bind_tcp(address: SocketAddr, families: AddressFamilies) -> io::Result<(TcpListener, SocketAddr)> {
     /// The length of the kernel's accept queue.
     const BACKLOG: i32 = 1024;
     let socket = socket(address, families, Type::STREAM, Protocol::TCP)?;
@@ -121,7 +121,7 @@ fn bind_tcp(address: SocketAddr, families: Families) -> io::Result<(TcpListener,
     Ok((listener, address))
 }
 
-fn bind_udp(address: SocketAddr, families: Families) -> io::Result<(UdpSocket, SocketAddr)> {
+fn bind_udp(address: SocketAddr, families: AddressFamilies) -> io::Result<(UdpSocket, SocketAddr)> {
     let socket = socket(address, families, Type::DGRAM, Protocol::UDP)?;
     socket.bind(&SockAddr::from(address))?;
     let socket = UdpSocket::from_std(socket.into())?;
@@ -129,11 +129,11 @@ fn bind_udp(address: SocketAddr, families: Families) -> io::Result<(UdpSocket, S
     Ok((socket, address))
 }
 
-fn socket(address: SocketAddr, families: Families, kind: Type, protocol: Protocol) -> io::Result<Socket> {
+fn socket(address: SocketAddr, families: AddressFamilies, kind: Type, protocol: Protocol) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
-        socket.set_only_v6(families == Families::Ipv6)?;
+        socket.set_only_v6(families == AddressFamilies::Ipv6)?;
     }
     Ok(socket)
 }
@@ -144,7 +144,7 @@ mod tests {
 
     use super::*;
 
-    type Bound = (SocketAddr, Families);
+    type Bound = (SocketAddr, AddressFamilies);
 
     fn addresses(texts: &[&str]) -> Vec<SocketAddr> {
         texts.iter().map(|text| text.parse().unwrap()).collect()
@@ -159,7 +159,7 @@ mod tests {
         };
         let shown = |opened: Vec<(Bound, SocketAddr)>| {
             let one = |((address, families), _): (Bound, SocketAddr)| match (address, families) {
-                (SocketAddr::V6(_), Families::Ipv6) => format!("{address} only"),
+                (SocketAddr::V6(_), AddressFamilies::Ipv6) => format!("{address} only"),
                 _ => address.to_string(),
             };
             opened.into_iter().map(one).collect()

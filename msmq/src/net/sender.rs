@@ -2,7 +2,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Clock, DialError, Dialed, dial, resolve};
+use super::{Clock, DialError, OutgoingSession, dial, resolve};
 use crate::session::{SendToken, SessionSettings};
 use crate::wire::{
     DeliveryMode, FormatName, FormatNameError, Guid, Malformed, MessageId, Protocol, QueueField, UserMessage,
@@ -21,7 +21,7 @@ const STRING: u32 = 8;
 /// message id.
 #[derive(Debug)]
 pub struct Sender {
-    session: Dialed,
+    session: OutgoingSession,
     clock: Clock,
     last: MessageId,
     /// The destination queue manager; null for a direct format name.
@@ -132,7 +132,7 @@ impl Sender {
     }
 
     /// Returns the session, for reading what the remote machine sends back. Send only through the `Sender`.
-    pub const fn session(&mut self) -> &mut Dialed {
+    pub const fn session(&mut self) -> &mut OutgoingSession {
         &mut self.session
     }
 

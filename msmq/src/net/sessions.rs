@@ -3,24 +3,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{Notify, watch};
 
-use super::tally::{SessionTally, Tally};
-use super::{Lane, Peer};
+use super::counters::{SessionCounters, SessionCounts};
+use super::{Peer, SessionHandle};
 use crate::Moment;
 use crate::wire::{Guid, Malformed};
 
 /// The registry of sessions. Limits both open sessions and connections that have not completed the handshake.
 #[derive(Clone, Debug)]
 pub struct Sessions {
-    state: Arc<Mutex<State>>,
-    places: Places,
+    state: Arc<Mutex<RegistryState>>,
+    places: SessionLimits,
     /// Signaled whenever a session opens.
     opened: Arc<watch::Sender<()>>,
-    pub(super) tally: Arc<Tally>,
+    pub(super) tally: Arc<SessionCounters>,
 }
 
 /// The limits on incoming connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Places {
+pub struct SessionLimits {
     /// The maximum number of open sessions.
     pub open: usize,
     /// The maximum number of connections that have not completed the handshake.
@@ -31,7 +31,7 @@ pub struct Places {
 const RESERVED_FILES: u64 = 64 /* health checks */ + 16 /* control socket */ + 32 /* brokers, name look-ups */
     + 16 /* store, log, ports, event loop */;
 
-impl Places {
+impl SessionLimits {
     /// Allows `max` open sessions, and as many connections in the handshake.
     pub fn new(max: usize) -> Self {
         Self { open: max.max(1), pending: max.max(1) }
@@ -48,7 +48,7 @@ impl Places {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct RegistryState {
     next: u64,
     /// Connections that have not finished their handshake, oldest first.
     pending: BTreeMap<u64, Arc<Notify>>,
@@ -62,10 +62,10 @@ struct State {
 #[derive(Debug)]
 struct OpenSession {
     report: SessionReport,
-    lane: Lane,
+    lane: SessionHandle,
 }
 
-impl State {
+impl RegistryState {
     /// Returns the open sessions with a queue manager, oldest first.
     fn with(&self, queue_manager: Guid) -> impl Iterator<Item = &OpenSession> {
         let numbers = self.by_peer.range((queue_manager, 0)..=(queue_manager, u64::MAX));
@@ -128,7 +128,7 @@ impl SessionRole {
 
 /// A connection's entry in the session registry; removed when dropped.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct SessionPermit {
     sessions: Sessions,
     number: u64,
     pub(super) evicted: Arc<Notify>,
@@ -136,12 +136,12 @@ pub(super) struct Seat {
 
 impl Sessions {
     /// Creates an empty registry with these limits.
-    pub fn new(places: Places) -> Self {
+    pub fn new(places: SessionLimits) -> Self {
         Self { state: Arc::default(), places, opened: Arc::default(), tally: Arc::default() }
     }
 
     /// Returns the limits.
-    pub const fn places(&self) -> Places {
+    pub const fn places(&self) -> SessionLimits {
         self.places
     }
 
@@ -156,7 +156,7 @@ impl Sessions {
     }
 
     /// Returns the session counters since startup.
-    pub fn tally(&self) -> SessionTally {
+    pub fn tally(&self) -> SessionCounts {
         self.tally.read()
     }
 
@@ -172,7 +172,7 @@ impl Sessions {
 
     /// Registers a new incoming connection. At the limit, evicts the oldest connection without a handshake, so that
     /// silent connections cannot lock out a real sender.
-    pub(super) fn admit(&self) -> Seat {
+    pub(super) fn admit(&self) -> SessionPermit {
         let mut state = self.locked();
         if state.pending.len() >= self.places.pending {
             state.evict_oldest();
@@ -182,26 +182,26 @@ impl Sessions {
         let evicted = Arc::new(Notify::new());
         state.pending.insert(number, Arc::clone(&evicted));
         drop(state);
-        Seat { sessions: self.clone(), number, evicted }
+        SessionPermit { sessions: self.clone(), number, evicted }
     }
 
     /// Registers an outgoing connection.
-    pub(super) fn own(&self) -> Seat {
+    pub(super) fn own(&self) -> SessionPermit {
         let mut state = self.locked();
         let number = state.next;
         state.next += 1;
         drop(state);
-        Seat { sessions: self.clone(), number, evicted: Arc::default() }
+        SessionPermit { sessions: self.clone(), number, evicted: Arc::default() }
     }
 
     /// Returns an open session with a queue manager, incoming or outgoing. Sessions are bidirectional.
-    pub fn lane_to(&self, queue_manager: Guid) -> Option<Lane> {
+    pub fn lane_to(&self, queue_manager: Guid) -> Option<SessionHandle> {
         self.lanes_to(queue_manager).into_iter().next()
     }
 
     /// Returns all open sessions with a queue manager, oldest first. It may have several addresses, and other machines
     /// may claim its GUID.
-    pub fn lanes_to(&self, queue_manager: Guid) -> Vec<Lane> {
+    pub fn lanes_to(&self, queue_manager: Guid) -> Vec<SessionHandle> {
         let state = self.locked();
         let sessions = state.with(queue_manager);
         sessions.filter(|session| session.lane.is_open()).map(|session| session.lane.clone()).collect()
@@ -226,19 +226,21 @@ impl Sessions {
         self.locked().evict_oldest();
     }
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, State> {
+    fn locked(&self) -> std::sync::MutexGuard<'_, RegistryState> {
         // Poisoning is harmless: no change leaves the state half updated.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Seat {
+impl SessionPermit {
     /// Marks the handshake as complete. Returns another peer that uses the same GUID from a different address, if there
     /// is one.
-    pub(super) fn open(&self, peer: Peer, since: Moment, role: SessionRole, lane: Lane) -> Option<Peer> {
+    pub(super) fn open(&self, peer: Peer, since: Moment, role: SessionRole, lane: SessionHandle) -> Option<Peer> {
         let mut state = self.sessions.locked();
-        let twin =
-            state.with(peer.queue_manager).map(|session| session.report.peer).find(|other| is_twin(other, &peer));
+        let twin = state
+            .with(peer.queue_manager)
+            .map(|session| session.report.peer)
+            .find(|other| is_duplicate_identity(other, &peer));
         let report = SessionReport { peer, role, since, received: 0 };
         state.insert(self.number, OpenSession { report, lane });
         drop(state);
@@ -264,7 +266,7 @@ impl Seat {
         self.sessions.tally.malformed(malformed);
     }
 
-    pub(super) fn is_there_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.sessions.has_room()
     }
 
@@ -277,14 +279,14 @@ impl Seat {
 
 /// Returns whether two peers claim one GUID from different addresses. Only addresses of one family are compared, since
 /// a machine may use both IPv4 and IPv6.
-fn is_twin(other: &Peer, peer: &Peer) -> bool {
+fn is_duplicate_identity(other: &Peer, peer: &Peer) -> bool {
     other.queue_manager == peer.queue_manager
         && other.queue_manager != Guid::NULL
         && other.address.ip() != peer.address.ip()
         && other.address.is_ipv4() == peer.address.is_ipv4()
 }
 
-impl Drop for Seat {
+impl Drop for SessionPermit {
     fn drop(&mut self) {
         self.sessions.locked().remove(self.number);
     }
@@ -304,7 +306,7 @@ mod tests {
         };
         let machine = from("10.0.0.1:1000");
         for (other, is_it) in [("10.0.0.2:1000", true), ("10.0.0.1:1001", false), ("[2001:db8::1]:1000", false)] {
-            assert_eq!(is_twin(&from(other), &machine), is_it, "{other}");
+            assert_eq!(is_duplicate_identity(&from(other), &machine), is_it, "{other}");
         }
     }
 
@@ -312,13 +314,13 @@ mod tests {
     fn connections_stay_within_the_limit_of_open_files() {
         for files in [0, 1, 64, 128, 256, 1024, 4096, 1 << 20, u64::MAX] {
             for max in [1, 100, 1024, 65_535] {
-                let Places { open, pending } = Places::within(max, files);
+                let SessionLimits { open, pending } = SessionLimits::within(max, files);
                 assert!((1..=max).contains(&open) && (1..=max).contains(&pending), "{files} {max}");
                 assert!(files < 256 || (open + pending) as u64 <= files - RESERVED_FILES, "{files} {max}");
             }
         }
-        assert_eq!(Places::within(1024, 1 << 20), Places::new(1024), "there is room for all");
-        assert_eq!(Places::within(1024, 1024), Places { open: 784, pending: 112 });
-        assert_eq!(Places::within(700, 1024), Places { open: 700, pending: 196 }, "sessions go first");
+        assert_eq!(SessionLimits::within(1024, 1 << 20), SessionLimits::new(1024), "there is room for all");
+        assert_eq!(SessionLimits::within(1024, 1024), SessionLimits { open: 784, pending: 112 });
+        assert_eq!(SessionLimits::within(700, 1024), SessionLimits { open: 700, pending: 196 }, "sessions go first");
     }
 }

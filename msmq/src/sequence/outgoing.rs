@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Lives, Numbering, Place, ResendSchedule};
+use super::{Epochs, ResendSchedule, SequenceNumbering, SequencePosition};
 use crate::Moment;
 use crate::wire::TxSequenceId;
 
@@ -10,10 +10,10 @@ use crate::wire::TxSequenceId;
 /// This state is not persisted: after a restart the whole queue is resent, and the receiver reports its position.
 #[derive(Debug)]
 pub struct OutgoingSequence {
-    numbering: Numbering,
+    numbering: SequenceNumbering,
     schedule: ResendSchedule,
     /// Messages sent since startup that have no order acknowledgment.
-    sent: BTreeMap<u64, Sent>,
+    sent: BTreeMap<u64, SentMessage>,
     /// All messages up to this arrival number are acknowledged.
     acknowledged: Option<u64>,
     /// Later messages that are already complete, because their final acknowledgment came first.
@@ -29,7 +29,7 @@ pub struct OutgoingSequence {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Sent {
+struct SentMessage {
     pass: u64,
     awaits_final: bool,
 }
@@ -45,9 +45,9 @@ pub struct Acknowledged {
 
 /// The action to take for the next message of a transactional outgoing queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SendAction {
     /// Send the message at this sequence position.
-    Send(Place),
+    Send(SequencePosition),
     /// Skip the message: it is acknowledged and is being removed from the store.
     Skip,
     /// Wait until earlier messages are acknowledged.
@@ -61,7 +61,7 @@ const MOST_FINISHED: usize = 10_000;
 
 impl OutgoingSequence {
     /// Creates the state with nothing sent.
-    pub fn new(numbering: Numbering) -> Self {
+    pub fn new(numbering: SequenceNumbering) -> Self {
         Self {
             numbering,
             schedule: ResendSchedule::default(),
@@ -76,14 +76,14 @@ impl OutgoingSequence {
     }
 
     /// Adds the store's new epochs. Must be called before any message of those epochs is read.
-    pub fn add_lives(&mut self, lives: &Lives) {
+    pub fn add_lives(&mut self, lives: &Epochs) {
         self.numbering.lives = self.numbering.lives.merged(lives);
     }
 
     /// Returns whether a message is in doubt: it can no longer be acknowledged, and may or may not have arrived. It
     /// must not be sent.
     pub fn is_in_doubt(&self, arrival: u64) -> bool {
-        let Place { id, number, .. } = self.numbering.place(arrival, None);
+        let SequencePosition { id, number, .. } = self.numbering.place(arrival, None);
         (id, number) < self.in_doubt_before && !self.is_done(arrival)
     }
 
@@ -95,7 +95,7 @@ impl OutgoingSequence {
     /// Stops waiting for acknowledgments: all messages that were sent are [in doubt](Self::is_in_doubt).
     pub fn abandon_unacknowledged(&mut self) {
         if let Some((last, _)) = self.sent.last_key_value() {
-            let Place { id, number, .. } = self.numbering.place(*last, None);
+            let SequencePosition { id, number, .. } = self.numbering.place(*last, None);
             self.in_doubt_before = self.in_doubt_before.max((id, number.saturating_add(1)));
         }
     }
@@ -111,7 +111,7 @@ impl OutgoingSequence {
     }
 
     /// Returns the action for the next message read from the queue.
-    pub fn step(&mut self, arrival: u64) -> Step {
+    pub fn step(&mut self, arrival: u64) -> SendAction {
         // Messages of an earlier pass that this pass has not seen by now have left the queue; stop waiting for them.
         while let Some(first) = self.sent.first_entry()
             && *first.key() < arrival
@@ -120,17 +120,17 @@ impl OutgoingSequence {
             first.remove();
         }
         if self.is_done(arrival) {
-            return Step::Skip;
+            return SendAction::Skip;
         }
         if self.sent.len() >= MOST_SENT && !self.sent.contains_key(&arrival) {
-            return Step::Wait;
+            return SendAction::Wait;
         }
         // A new sequence may start only when the previous one is fully acknowledged, because its first message names no
         // predecessor.
         let place = self.numbering.place(arrival, self.previous.filter(|previous| self.is_open(*previous)));
         match self.sent.first_key_value() {
-            Some((first, _)) if self.numbering.sequence(*first) != place.id => Step::Wait,
-            _ => Step::Send(place),
+            Some((first, _)) if self.numbering.sequence(*first) != place.id => SendAction::Wait,
+            _ => SendAction::Send(place),
         }
     }
 
@@ -144,8 +144,8 @@ impl OutgoingSequence {
         self.previous = Some(arrival);
         self.furthest = self.furthest.max(self.previous);
         // Its acknowledgment may already have arrived.
-        if self.step(arrival) != Step::Skip {
-            self.sent.insert(arrival, Sent { pass: self.pass, awaits_final });
+        if self.step(arrival) != SendAction::Skip {
+            self.sent.insert(arrival, SentMessage { pass: self.pass, awaits_final });
             self.schedule.on_sent(now);
         }
     }
@@ -167,7 +167,7 @@ impl OutgoingSequence {
     /// doubt](Self::is_in_doubt).
     pub fn on_order_ack(&mut self, id: TxSequenceId, number: u32, now: Moment) -> Vec<Acknowledged> {
         let Some(arrival) = self.numbering.arrival(id, number) else {
-            if Numbering::queue_of(id) == self.numbering.queue && !self.sent.is_empty() {
+            if SequenceNumbering::queue_of(id) == self.numbering.queue && !self.sent.is_empty() {
                 let current = TxSequenceId { timestamp: self.numbering.lives.current(), ordinal: 0 };
                 self.in_doubt_before = self.in_doubt_before.max((id, number).min((current, 0)));
             }
@@ -246,8 +246,8 @@ mod tests {
 
     const STAMP: u32 = 1_700_000_000;
 
-    fn numbering() -> Numbering {
-        Numbering::new(Lives::new([(0, STAMP)]), 5)
+    fn numbering() -> SequenceNumbering {
+        SequenceNumbering::new(Epochs::new([(0, STAMP)]), 5)
     }
 
     fn sequence() -> OutgoingSequence {
@@ -263,7 +263,7 @@ mod tests {
         sequence.begin();
         let mut places = Vec::new();
         for arrival in queue {
-            if let Step::Send(place) = sequence.step(*arrival) {
+            if let SendAction::Send(place) = sequence.step(*arrival) {
                 sequence.sent(*arrival, false, at(now));
                 places.push((place.previous, place.number));
             }
@@ -295,7 +295,8 @@ mod tests {
 
     /// The backup has messages 1 to 3 of its epoch; 4 is the first message after the restore.
     fn restored() -> OutgoingSequence {
-        let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(1, STAMP), (4, STAMP + 100)]), 5));
+        let mut sequence =
+            OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(1, STAMP), (4, STAMP + 100)]), 5));
         assert_eq!(pass(&mut sequence, &[1, 2, 4], 0), [(0, 1), (1, 2)]);
         sequence
     }
@@ -337,7 +338,10 @@ mod tests {
         let mut sequence = sequence();
         assert_eq!(order_ack(&mut sequence, 1000, 0), Vec::<u64>::new());
         pass(&mut sequence, &[1, 2], 0);
-        let strangers = [Numbering::new(Lives::new([(0, STAMP + 1)]), 5), Numbering::new(Lives::new([(0, STAMP)]), 6)];
+        let strangers = [
+            SequenceNumbering::new(Epochs::new([(0, STAMP + 1)]), 5),
+            SequenceNumbering::new(Epochs::new([(0, STAMP)]), 6),
+        ];
         for stranger in strangers {
             let place = stranger.place(2, None);
             assert_eq!(sequence.on_order_ack(place.id, place.number, at(0)), []);
@@ -353,7 +357,7 @@ mod tests {
         const WRAP: u64 = u32::MAX as u64;
         let mut sequence = sequence();
         assert_eq!(pass(&mut sequence, &[WRAP - 1, WRAP, WRAP + 1], 0), [(0, u32::MAX)]);
-        assert_eq!(sequence.step(WRAP), Step::Wait);
+        assert_eq!(sequence.step(WRAP), SendAction::Wait);
         order_ack(&mut sequence, WRAP - 1, 1);
         assert_eq!(pass(&mut sequence, &[WRAP, WRAP + 1], 2), [(0, 1), (1, 2)]);
     }
@@ -390,11 +394,11 @@ mod tests {
 
     #[test]
     fn what_was_purged_does_not_hold_up_the_next_sequence() {
-        let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(1, STAMP), (10, STAMP + 9)]), 5));
+        let mut sequence = OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(1, STAMP), (10, STAMP + 9)]), 5));
         assert_eq!(pass(&mut sequence, &[8, 9, 10], 0), [(0, 8), (8, 9)]);
         // An operator removes 9 from the queue.
         assert_eq!(pass(&mut sequence, &[8, 10], 1), [(0, 8)]);
-        assert_eq!(sequence.step(10), Step::Wait);
+        assert_eq!(sequence.step(10), SendAction::Wait);
         // Then 8 is removed too.
         assert_eq!(pass(&mut sequence, &[10, 11], 2), [(0, 1), (1, 2)]);
     }
@@ -426,7 +430,7 @@ mod tests {
         order_ack(&mut sequence, 1, 2);
         assert_eq!(
             sequence.step(MOST_SENT as u64 + 1),
-            Step::Send(numbering().place(MOST_SENT as u64 + 1, Some(MOST_SENT as u64)))
+            SendAction::Send(numbering().place(MOST_SENT as u64 + 1, Some(MOST_SENT as u64)))
         );
     }
 }

@@ -123,7 +123,7 @@ impl CloseCause {
 
     /// Returns whether the two sides may number messages differently. An acknowledgment could then make the peer delete
     /// a message that never arrived.
-    pub(super) const fn breaks_the_count(&self) -> bool {
+    pub(super) const fn is_count_mismatch(&self) -> bool {
         matches!(self, Self::Counts { .. } | Self::FalseAck { .. })
     }
 }

@@ -2,7 +2,7 @@ use bytes::BytesMut;
 
 use super::open::Open;
 use super::settings::{Timeouts, as_milliseconds};
-use super::{CloseCause, Event, Session, State};
+use super::{CloseCause, Event, Session, SessionState};
 use crate::timers::Timer;
 use crate::wire::{ConnectionParameters, EstablishConnection};
 
@@ -10,19 +10,21 @@ use crate::wire::{ConnectionParameters, EstablishConnection};
 impl Session {
     pub(super) fn handle_establish(&mut self, packet: &EstablishConnection) -> Result<(), CloseCause> {
         match &mut self.state {
-            State::WaitingForRequest { refusal } => {
+            SessionState::WaitingForRequest { refusal } => {
                 let refusal = refusal.take();
                 self.answer_request(packet, refusal)
             }
-            State::WaitingForAnswer { .. } => self.handle_answer(packet),
+            SessionState::WaitingForAnswer { .. } => self.handle_answer(packet),
             _ => Err(self.unexpected("EstablishConnection")),
         }
     }
 
     pub(super) fn handle_parameters(&mut self, packet: &ConnectionParameters) -> Result<(), CloseCause> {
         match self.state {
-            State::WaitingForParameters { direct } => self.answer_parameters(packet, direct),
-            State::WaitingForAnsweredParameters { timeouts } => self.handle_answered_parameters(packet, timeouts),
+            SessionState::WaitingForParameters { direct } => self.answer_parameters(packet, direct),
+            SessionState::WaitingForAnsweredParameters { timeouts } => {
+                self.handle_answered_parameters(packet, timeouts)
+            }
             _ => Err(self.unexpected("ConnectionParameters")),
         }
     }
@@ -42,7 +44,7 @@ impl Session {
             None => None,
         };
         self.put_establish(&request.response(own, cause.is_some()));
-        self.state = State::WaitingForParameters { direct: request.server.is_null() };
+        self.state = SessionState::WaitingForParameters { direct: request.server.is_null() };
         cause.map_or(Ok(()), Err)
     }
 
@@ -51,7 +53,7 @@ impl Session {
     ///
     /// The round trip is measured from the locally recorded send time, not from the timestamp echoed in the answer.
     fn handle_answer(&mut self, answer: &EstablishConnection) -> Result<(), CloseCause> {
-        let State::WaitingForAnswer { server, asked } = self.state else { return Ok(()) };
+        let SessionState::WaitingForAnswer { server, asked } = self.state else { return Ok(()) };
         let own = self.settings.local;
         if answer.internal.refused {
             return Err(CloseCause::Refused);
@@ -71,7 +73,7 @@ impl Session {
             timeouts.ack(),
             self.settings.own_window(),
         ));
-        self.state = State::WaitingForAnsweredParameters { timeouts };
+        self.state = SessionState::WaitingForAnsweredParameters { timeouts };
         Ok(())
     }
 
@@ -106,7 +108,7 @@ impl Session {
     fn open(&mut self, timeouts: Timeouts, peer_window: u16) {
         self.timers.stop(Timer::Initialization);
         self.timers.start(Timer::Cleanup, self.clock, self.settings.cleanup_timeout);
-        self.state = State::Open(Box::new(Open::new(self.settings.own_window(), peer_window, timeouts)));
+        self.state = SessionState::Open(Box::new(Open::new(self.settings.own_window(), peer_window, timeouts)));
         self.events.push_back(Event::Opened { remote: self.remote.unwrap_or_default() });
     }
 

@@ -23,24 +23,24 @@ const MOST_PASSED: usize = 64;
 /// `AckSequenceNumber` deletes only express messages (3.1.5.5.2), so it may pass unsettled recoverable messages to
 /// reach a settled express one.
 #[derive(Debug, Default)]
-pub(super) struct Inbound {
-    received: Count,
-    settled: Count,
-    acknowledged: Count,
+pub(super) struct ReceiveWindow {
+    received: MessageCount,
+    settled: MessageCount,
+    acknowledged: MessageCount,
     /// The messages after `settled`, up to `received`.
-    open: VecDeque<Place>,
+    open: VecDeque<PendingMessage>,
     /// The recoverable messages that `settled.all` covers and `settled.recoverable` does not.
-    passed: VecDeque<Place>,
+    passed: VecDeque<PendingMessage>,
 }
 
 /// A count of messages, and of the recoverable ones among them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Count {
+pub(super) struct MessageCount {
     pub(super) all: u64,
     pub(super) recoverable: u64,
 }
 
-impl Count {
+impl MessageCount {
     pub(super) const fn add(&mut self, recoverable: bool) {
         self.all += 1;
         self.recoverable += recoverable as u64;
@@ -49,7 +49,7 @@ impl Count {
 
 /// A received message that is unsettled, or waits for an earlier one to be settled.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct PendingMessage {
     number: u64,
     recoverable: bool,
     /// Whether the sender keeps the message even when `AckSequenceNumber` covers it.
@@ -65,13 +65,13 @@ pub(super) struct Acknowledgment {
     pub(super) recoverable_bits: u32,
 }
 
-impl Inbound {
+impl ReceiveWindow {
     /// Counts a received message and returns its number.
     pub(super) fn receive(&mut self, recoverable: bool) -> u64 {
         self.received.add(recoverable);
         // A sender may interpret the recoverable number 0 as "express".
         let passable = recoverable && on_the_wire(self.received.recoverable) != 0;
-        self.open.push_back(Place { number: self.received.all, recoverable, passable, settled: false });
+        self.open.push_back(PendingMessage { number: self.received.all, recoverable, passable, settled: false });
         self.received.all
     }
 
@@ -106,7 +106,7 @@ impl Inbound {
     }
 
     /// Returns the count of received messages.
-    pub(super) const fn received(&self) -> Count {
+    pub(super) const fn received(&self) -> MessageCount {
         self.received
     }
 
@@ -116,16 +116,16 @@ impl Inbound {
     }
 
     /// Returns the count of messages that are settled but not yet acknowledged.
-    pub(super) const fn owed(&self) -> Count {
-        Count {
+    pub(super) const fn owed(&self) -> MessageCount {
+        MessageCount {
             all: self.settled.all - self.acknowledged.all,
             recoverable: self.settled.recoverable - self.acknowledged.recoverable,
         }
     }
 
     /// Returns the count of messages that are received but not yet acknowledged.
-    pub(super) const fn unacknowledged(&self) -> Count {
-        Count {
+    pub(super) const fn unacknowledged(&self) -> MessageCount {
+        MessageCount {
             all: self.received.all - self.acknowledged.all,
             recoverable: self.received.recoverable - self.acknowledged.recoverable,
         }
@@ -152,40 +152,40 @@ mod tests {
 
     #[test]
     fn nothing_is_owed_behind_a_message_that_is_not_settled() {
-        let mut inbound = Inbound::default();
+        let mut inbound = ReceiveWindow::default();
         let numbers: Vec<u64> = [true, false, true, true].map(|recoverable| inbound.receive(recoverable)).into();
         assert_eq!(numbers, [1, 2, 3, 4]);
         inbound.settle(4);
         inbound.settle(3);
         inbound.settle(1);
-        assert_eq!(inbound.owed(), Count { all: 1, recoverable: 1 });
+        assert_eq!(inbound.owed(), MessageCount { all: 1, recoverable: 1 });
         assert_eq!(inbound.unsettled(), 3);
         inbound.settle(2);
-        assert_eq!(inbound.owed(), Count { all: 4, recoverable: 3 });
+        assert_eq!(inbound.owed(), MessageCount { all: 4, recoverable: 3 });
         let acknowledgment = inbound.acknowledge();
         assert_eq!(
             acknowledgment,
             Acknowledgment { sequence_number: 4, recoverable_sequence_number: 1, recoverable_bits: 0b111 }
         );
-        assert_eq!(inbound.owed(), Count::default());
+        assert_eq!(inbound.owed(), MessageCount::default());
     }
 
     #[test]
     fn numbers_that_are_not_open_change_nothing() {
-        let mut inbound = Inbound::default();
+        let mut inbound = ReceiveWindow::default();
         inbound.receive(true);
         for number in [0, 2, u64::MAX] {
             inbound.settle(number);
         }
-        assert_eq!(inbound.owed(), Count::default());
+        assert_eq!(inbound.owed(), MessageCount::default());
         inbound.settle(1);
         inbound.settle(1);
-        assert_eq!(inbound.owed(), Count { all: 1, recoverable: 1 });
+        assert_eq!(inbound.owed(), MessageCount { all: 1, recoverable: 1 });
     }
 
     #[test]
     fn one_acknowledgment_reaches_32_recoverable_messages() {
-        let mut inbound = Inbound::default();
+        let mut inbound = ReceiveWindow::default();
         for _ in 0..70 {
             let number = inbound.receive(true);
             inbound.settle(number);

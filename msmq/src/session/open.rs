@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::inbound::{BIT_FIELD, Inbound};
-use super::outbound::{HALF_RANGE, Outbound};
+use super::inbound::{BIT_FIELD, ReceiveWindow};
+use super::outbound::{HALF_RANGE, SendWindow};
 use super::settings::Timeouts;
-use super::{CloseCause, Event, Outgoing, Receipt, Session, State};
+use super::{CloseCause, Event, Outgoing, Receipt, Session, SessionState};
 use crate::Moment;
 use crate::timers::{Timer, Timers};
 use crate::wire::{Frame, SessionAck, SessionHeader, UserMessage};
@@ -18,8 +18,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The state of an open session: received and sent messages, and acknowledgment timing.
 #[derive(Debug)]
 pub(super) struct Open {
-    pub(super) inbound: Inbound,
-    pub(super) outbound: Outbound,
+    pub(super) inbound: ReceiveWindow,
+    pub(super) outbound: SendWindow,
     own_window: u16,
     timeouts: Timeouts,
     /// `SessionActive`: a message was sent or received since the Session Cleanup Timer last expired.
@@ -53,7 +53,7 @@ impl Session {
 
     /// Counts a received message and returns its receipt.
     pub(super) fn receive(&mut self, recoverable: bool) -> Result<Receipt, CloseCause> {
-        let State::Open(open) = &mut self.state else { return Err(self.unexpected("UserMessage")) };
+        let SessionState::Open(open) = &mut self.state else { return Err(self.unexpected("UserMessage")) };
         if open.inbound.unsettled() >= usize::from(HALF_RANGE) {
             return Err(CloseCause::Overrun(open.inbound.unsettled()));
         }
@@ -72,7 +72,7 @@ impl Session {
     }
 
     pub(super) fn handle_session_header(&mut self, header: &SessionHeader) -> Result<(), CloseCause> {
-        let State::Open(open) = &mut self.state else { return Err(self.unexpected("SessionAck")) };
+        let SessionState::Open(open) = &mut self.state else { return Err(self.unexpected("SessionAck")) };
         open.heard = true;
         let before = self.events.len();
         open.outbound.set_peer_window(header.window_size);
@@ -92,18 +92,18 @@ impl Session {
     /// [`Session::handle_timeout`]. It applies only while messages are unsettled, when keep-alives would detect a dead
     /// peer.
     pub fn excuse_silence(&mut self) {
-        if let State::Open(open) = &mut self.state {
+        if let SessionState::Open(open) = &mut self.state {
             open.heard |= open.inbound.unsettled() > 0;
         }
     }
 
     pub(super) fn next_keep_alive(&self) -> Option<Moment> {
-        let State::Open(open) = &self.state else { return None };
+        let SessionState::Open(open) = &self.state else { return None };
         open.keep_alive.next
     }
 
     pub(super) fn end_keep_alive_timer(&mut self) {
-        if let State::Open(open) = &mut self.state {
+        if let SessionState::Open(open) = &mut self.state {
             open.restart_keep_alive(self.clock);
             open.keep_alive.is_due = open.inbound.unsettled() > 0 || open.owes();
         }
@@ -112,7 +112,7 @@ impl Session {
     /// Handles the Session Cleanup Timer (3.1.6.2). A session is not idle while either side awaits an acknowledgment,
     /// nor for one more period after that.
     pub(super) fn end_cleanup_timer(&mut self) -> Result<(), CloseCause> {
-        let State::Open(open) = &mut self.state else { return Ok(()) };
+        let SessionState::Open(open) = &mut self.state else { return Ok(()) };
         let is_waiting = open.inbound.unsettled() > 0 || open.outbound.is_waiting();
         if !std::mem::replace(&mut open.active, is_waiting) {
             return Err(CloseCause::Idle(self.settings.cleanup_timeout));
@@ -123,7 +123,7 @@ impl Session {
 
     /// Handles the Session Ack Wait Timer (3.1.6.3).
     pub(super) fn end_ack_wait_timer(&mut self) -> Result<(), CloseCause> {
-        let State::Open(open) = &mut self.state else { return Ok(()) };
+        let SessionState::Open(open) = &mut self.state else { return Ok(()) };
         let heard = std::mem::take(&mut open.heard);
         if !open.outbound.is_waiting() {
             return Ok(());
@@ -138,7 +138,7 @@ impl Session {
 
     /// Handles the Session Ack Send Timer (3.1.6.4).
     pub(super) fn end_ack_send_timer(&mut self) {
-        if let State::Open(open) = &mut self.state {
+        if let SessionState::Open(open) = &mut self.state {
             open.overdue = true;
         }
     }
@@ -147,8 +147,8 @@ impl Session {
 impl Open {
     pub(super) fn new(own_window: u16, peer_window: u16, timeouts: Timeouts) -> Self {
         Self {
-            inbound: Inbound::default(),
-            outbound: Outbound::new(own_window, peer_window),
+            inbound: ReceiveWindow::default(),
+            outbound: SendWindow::new(own_window, peer_window),
             own_window,
             timeouts,
             active: false,
@@ -168,7 +168,7 @@ impl Open {
         now: Moment,
         transmit: &mut VecDeque<Bytes>,
     ) -> Result<(), Outgoing> {
-        if !self.outbound.take_place() {
+        if !self.outbound.has_window_slot() {
             return Err(message);
         }
         let Outgoing { token, packet, recoverable, alone } = message;

@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
 
-use super::inbound::Count;
+use super::inbound::MessageCount;
 use super::{CloseCause, Event, SendToken};
 use crate::wire::SessionHeader;
 
@@ -9,11 +9,11 @@ pub(super) const HALF_RANGE: u16 = 0x7FFF;
 
 /// Tracks which sent messages of a session are acknowledged (MS-MQQB 3.1.1.4, 3.1.5.5, 3.1.7.1).
 #[derive(Debug)]
-pub(super) struct Outbound {
+pub(super) struct SendWindow {
     /// The smaller of the local window and the peer's.
     window: u16,
     own_window: u16,
-    sent: Count,
+    sent: MessageCount,
     /// Every message up to this number is covered by an `AckSequenceNumber`.
     covered: u64,
     /// The express messages after `covered`, with their numbers.
@@ -22,19 +22,19 @@ pub(super) struct Outbound {
     /// acknowledged.
     recoverable: VecDeque<Option<SendToken>>,
     /// Whether a send was refused since the window last had space.
-    turned_away: bool,
+    was_refused: bool,
 }
 
-impl Outbound {
+impl SendWindow {
     pub(super) fn new(own_window: u16, peer_window: u16) -> Self {
         let mut outbound = Self {
             window: 0,
             own_window,
-            sent: Count::default(),
+            sent: MessageCount::default(),
             covered: 0,
             express: VecDeque::new(),
             recoverable: VecDeque::new(),
-            turned_away: false,
+            was_refused: false,
         };
         outbound.set_peer_window(peer_window);
         outbound
@@ -52,7 +52,7 @@ impl Outbound {
     }
 
     /// Returns the count of sent messages.
-    pub(super) const fn sent(&self) -> Count {
+    pub(super) const fn sent(&self) -> MessageCount {
         self.sent
     }
 
@@ -77,16 +77,16 @@ impl Outbound {
     }
 
     /// Returns whether one more message may be sent now. If not, [`Self::take_writable`] reports when it may.
-    pub(super) fn take_place(&mut self) -> bool {
+    pub(super) fn has_window_slot(&mut self) -> bool {
         let room = self.window_left() > 0;
-        self.turned_away |= !room;
+        self.was_refused |= !room;
         room
     }
 
     /// Returns `true` once when the window has space again after a refused send.
     pub(super) fn take_writable(&mut self) -> bool {
-        let writable = self.turned_away && self.window_left() > 0;
-        self.turned_away &= !writable;
+        let writable = self.was_refused && self.window_left() > 0;
+        self.was_refused &= !writable;
         writable
     }
 
@@ -114,8 +114,8 @@ impl Outbound {
             return Err(CloseCause::FalseAck { what: "message", number });
         };
         // Validate first, so that nothing of an invalid header is applied.
-        let is_lie = |number: &u16| !matches!(sent_number(self.sent.recoverable, *number), Some(1..));
-        if let Some(number) = header.recoverable_acknowledged().find(is_lie) {
+        let is_invalid = |number: &u16| !matches!(sent_number(self.sent.recoverable, *number), Some(1..));
+        if let Some(number) = header.recoverable_acknowledged().find(is_invalid) {
             return Err(CloseCause::FalseAck { what: "recoverable message", number });
         }
         self.covered = self.covered.max(covered);

@@ -7,7 +7,7 @@ pub struct Malformed {
     /// The field, in the specification's spelling, such as `UserHeader.Flags.DQ`.
     pub field: &'static str,
     /// The problem with the field.
-    pub reason: Reason,
+    pub reason: MalformedReason,
 }
 
 impl Malformed {
@@ -38,25 +38,25 @@ impl Malformed {
     }
 
     pub(super) const fn ends(field: &'static str, needed: u64, left: usize) -> Self {
-        Self { field, reason: Reason::Ends { needed, left } }
+        Self { field, reason: MalformedReason::Ends { needed, left } }
     }
 
     pub(super) const fn value(field: &'static str, value: u64) -> Self {
-        Self { field, reason: Reason::Value(value) }
+        Self { field, reason: MalformedReason::Value(value) }
     }
 
     pub(super) const fn size(field: &'static str, found: u64, least: u64, most: u64) -> Self {
-        Self { field, reason: Reason::Size { found, least, most } }
+        Self { field, reason: MalformedReason::Size { found, least, most } }
     }
 
     pub(super) const fn because(field: &'static str, words: &'static str) -> Self {
-        Self { field, reason: Reason::Because(words) }
+        Self { field, reason: MalformedReason::Because(words) }
     }
 }
 
 /// The problem with a malformed field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum MalformedReason {
     /// The packet ends before the field does.
     Ends {
         /// The number of bytes that the field needs.
@@ -83,7 +83,7 @@ pub enum Reason {
     Because(&'static str),
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for MalformedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ends { needed, left } => write!(f, "needs {needed} bytes, {left} left"),

@@ -1,7 +1,9 @@
 use bytes::{Bytes, BytesMut};
 
 use super::internal::InternalHeader;
-use super::{BaseHeader, Malformed, MessageProperties, SessionAck, SessionHeader, UserHeader, UserMessage, walk};
+use super::{
+    BaseHeader, Malformed, MessageProperties, SessionAck, SessionHeader, UserHeader, UserMessage, header_scan,
+};
 
 /// The largest packet, 4 MiB (`BaseHeader.PacketSize`).
 pub const MAX_PACKET_SIZE: u32 = 0x0040_0000;
@@ -25,7 +27,7 @@ impl Frame {
     /// # Errors
     /// Fails if they are not exactly one packet.
     pub fn new(bytes: Bytes) -> Result<Self, Malformed> {
-        let Some(extent) = Extent::of(&bytes, MAX_PACKET_SIZE)? else {
+        let Some(extent) = PacketExtent::of(&bytes, MAX_PACKET_SIZE)? else {
             return Err(Malformed::because("BaseHeader.PacketSize", "larger than the data"));
         };
         if extent.length != bytes.len() {
@@ -54,11 +56,11 @@ impl Frame {
 ///
 /// It allocates nothing for the size that a packet claims: the caller's buffer grows only with the bytes received.
 #[derive(Clone, Debug)]
-pub struct FrameCutter {
+pub struct FrameSplitter {
     limit: u32,
 }
 
-impl FrameCutter {
+impl FrameSplitter {
     /// Creates a splitter that refuses packets above `limit` bytes or the protocol's own limit.
     pub fn new(limit: u32) -> Self {
         Self { limit: limit.min(MAX_PACKET_SIZE) }
@@ -71,7 +73,7 @@ impl FrameCutter {
     /// # Errors
     /// Fails if the bytes cannot be the start of a packet. The stream is then unusable.
     pub fn cut(&self, buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
-        let Some(Extent { base, packet_size, length }) = Extent::of(buffer, self.limit)? else {
+        let Some(PacketExtent { base, packet_size, length }) = PacketExtent::of(buffer, self.limit)? else {
             return Ok(None);
         };
         Ok(Some(Frame { bytes: buffer.split_to(length).freeze(), base, packet_size }))
@@ -79,7 +81,7 @@ impl FrameCutter {
 }
 
 /// The declared and actual length of a packet.
-struct Extent {
+struct PacketExtent {
     base: BaseHeader,
     /// The size in `BaseHeader.PacketSize`.
     packet_size: usize,
@@ -87,7 +89,7 @@ struct Extent {
     length: usize,
 }
 
-impl Extent {
+impl PacketExtent {
     /// Measures the packet at the start of `bytes`; `None` if it is incomplete.
     fn of(bytes: &[u8], limit: u32) -> Result<Option<Self>, Malformed> {
         let Some(header) = bytes.first_chunk() else {
@@ -107,7 +109,7 @@ impl Extent {
             false => size,
             true if internal => SessionAck::length(size),
             true => {
-                let end = walk::end_of_headers(packet).map_err(|error| exact(base, packet).unwrap_or(error))?;
+                let end = header_scan::end_of_headers(packet).map_err(|error| exact(base, packet).unwrap_or(error))?;
                 let left = size - end;
                 // If 16 bytes remain, they are the `SessionHeader`; otherwise it follows the packet.
                 if left < SessionHeader::SIZE { size + SessionHeader::SIZE } else { size }

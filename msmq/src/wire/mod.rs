@@ -1,6 +1,6 @@
 //! Encodes and decodes packets (MS-MQQB 2.2, MS-MQMQ 2.2.18 to 2.2.20).
 //!
-//! A [`FrameCutter`] only finds packet boundaries; [`Packet::decode`] parses the content. Variable-length fields are
+//! A [`FrameSplitter`] only finds packet boundaries; [`Packet::decode`] parses the content. Variable-length fields are
 //! slices of the frame, so decoding copies no body. Padding and reserved bytes are preserved, so encoding a decoded
 //! packet reproduces its bytes.
 
@@ -9,6 +9,7 @@ mod error;
 mod frame;
 mod guid;
 mod header;
+mod header_scan;
 mod internal;
 mod names;
 mod order;
@@ -17,9 +18,8 @@ mod padding;
 mod ping;
 mod reader;
 mod sid;
-mod unreadable;
+mod undecodable;
 mod user_message;
-mod walk;
 mod wide;
 mod writer;
 
@@ -27,8 +27,8 @@ mod writer;
 mod tests;
 
 pub use class::MessageClass;
-pub use error::{Malformed, Reason};
-pub use frame::{Frame, FrameCutter, MAX_PACKET_SIZE};
+pub use error::{Malformed, MalformedReason};
+pub use frame::{Frame, FrameSplitter, MAX_PACKET_SIZE};
 pub use guid::{Guid, MessageId, NotAMessageId};
 pub use header::{
     AckRequest, AddressList, BaseHeader, DebugHeader, DirectField, ListElement, ListName, MessageProperties,
@@ -42,6 +42,9 @@ pub use packet::{Packet, UserKind};
 pub use padding::Padding;
 pub use ping::Ping;
 pub use sid::{NotASid, Sid};
-pub use unreadable::Unreadable;
+pub use undecodable::UndecodableMessage;
 pub use user_message::{DeliveryMode, PiggyBackedSession, UserMessage, append_session_header};
 pub use wide::WideText;
+
+#[doc(hidden)]
+pub use crate::compat::wire::*;

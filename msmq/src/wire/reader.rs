@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use super::padding::padding_to_4;
-use super::{Guid, Malformed, Padding, Reason, WideText};
+use super::{Guid, Malformed, MalformedReason, Padding, WideText};
 
 /// A bounds-checked cursor over the bytes of one packet, shared by all decoders.
 ///
@@ -115,12 +115,12 @@ impl<'a> Reader<'a> {
         field: &'static str,
     ) -> Result<WideText, Malformed> {
         let size = self.check(size, size_field)?;
-        let odd = Malformed { field: size_field, reason: Reason::OddLength(size) };
+        let odd = Malformed { field: size_field, reason: MalformedReason::OddLength(size) };
         let (units, []) = self.rest().get(..size).unwrap_or_default().as_chunks::<2>() else {
             return Err(odd);
         };
         let Some(([0, 0], before)) = units.split_last() else {
-            return Err(Malformed { field, reason: Reason::NoNul });
+            return Err(Malformed { field, reason: MalformedReason::NoNul });
         };
         let text = WideText::from_wire(self.packet.slice(self.at..self.at + before.len() * 2)).ok_or(odd)?;
         self.at += size;

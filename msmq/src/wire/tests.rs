@@ -62,7 +62,7 @@ mod decoding {
         let mut head = BytesMut::from(&message().to_packet().unwrap()[..16]);
         head[8..12].copy_from_slice(&MAX_PACKET_SIZE.to_le_bytes());
         let capacity = head.capacity();
-        assert_eq!(FrameCutter::new(MAX_PACKET_SIZE).cut(&mut head), Ok(None));
+        assert_eq!(FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut head), Ok(None));
         assert_eq!((head.len(), head.capacity()), (16, capacity));
     }
 
@@ -74,7 +74,7 @@ mod decoding {
             for (at, byte) in changes {
                 head[*at] = *byte;
             }
-            FrameCutter::new(limit).cut(&mut head).map(|frame| frame.is_some()).map_err(|error| error.field)
+            FrameSplitter::new(limit).cut(&mut head).map(|frame| frame.is_some()).map_err(|error| error.field)
         };
         let size = message().to_packet().unwrap().len() as u32;
         assert_eq!(cut(&[], size), Ok(false));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use msmq::net::{
-    Arrival, Clock, Intake, LinkSettings, Listener, Peer, PingResponder, Places, Reception, Sessions, StopSwitch,
-    Verdict, dial,
+    Clock, LinkSettings, Listener, MessageHandler, Peer, PingResponder, ReceivedMessage, SessionHandler, SessionLimits,
+    Sessions, SettlementHandle, StopSwitch, dial,
 };
 use msmq::session::{SendToken, SessionSettings};
 use msmq::wire::{Guid, Ping};
@@ -21,8 +21,8 @@ const EVERYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED)
 #[derive(Clone, Default)]
 struct Guests(Arc<Mutex<Vec<Peer>>>);
 
-impl Reception for Guests {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Guests {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -31,8 +31,8 @@ impl Reception for Guests {
     }
 }
 
-impl Intake for Guests {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Guests {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         self.0.lock().unwrap().push(arrival.peer);
         verdict.stored();
     }
@@ -48,7 +48,7 @@ fn loopbacks() -> Vec<IpAddr> {
 async fn senders_of_both_families_are_known_by_their_own_addresses() {
     let listener = Listener::bind(EVERYWHERE).await.unwrap();
     let port = listener.address().port();
-    let (guests, sessions) = (Guests::default(), Sessions::new(Places::new(10)));
+    let (guests, sessions) = (Guests::default(), Sessions::new(SessionLimits::new(10)));
     let settings = LinkSettings {
         session: SessionSettings::new(THEIRS),
         max_packet: 4 << 20,
@@ -76,7 +76,7 @@ async fn pings_of_both_families_are_answered() {
     let responder = PingResponder::bind(EVERYWHERE).await.unwrap();
     let port = responder.address().port();
     let (_switch, stop) = StopSwitch::new();
-    tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(Places::new(1)), stop));
+    tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(SessionLimits::new(1)), stop));
     for ip in loopbacks() {
         let socket = UdpSocket::bind((ip, 0)).await.unwrap();
         socket.connect((ip, port)).await.unwrap();

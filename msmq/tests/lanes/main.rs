@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use msmq::net::{
-    Arrival, Clock, Consignment, Intake, Lane, Lanes, LanesParts, LinkSettings, Located, Places, Reception,
-    RetrySchedule, Sessions, StopSwitch, Unreachable, Verdict,
+    Clock, LinkSettings, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest, SessionHandle,
+    SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch, Unreachable,
 };
 use msmq::session::SessionSettings;
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
@@ -35,7 +35,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(5);
 
 /// A queue manager that calls others.
 struct Caller {
-    lanes: Lanes,
+    lanes: SessionPool,
     sessions: Sessions,
     clock: Clock,
     /// Dropped, it ends the sessions.
@@ -52,12 +52,12 @@ impl Caller {
         Self::with(ping_port, Arc::new(Desk))
     }
 
-    fn with(ping_port: Option<u16>, reception: Arc<dyn Reception>) -> Self {
+    fn with(ping_port: Option<u16>, reception: Arc<dyn SessionHandler>) -> Self {
         thread_log::install();
         let (switch, stop) = StopSwitch::new();
         let clock = Clock::start();
-        let sessions = Sessions::new(Places::new(100));
-        let lanes = Lanes::new(LanesParts {
+        let sessions = Sessions::new(SessionLimits::new(100));
+        let lanes = SessionPool::new(SessionPoolConfig {
             clock,
             settings: LinkSettings {
                 session: SessionSettings::new(OURS),
@@ -79,13 +79,13 @@ impl Caller {
     }
 
     /// A session with the machine at `address`, for a direct name.
-    async fn open(&self, address: SocketAddr) -> Result<Lane, Unreachable> {
+    async fn open(&self, address: SocketAddr) -> Result<SessionHandle, Unreachable> {
         self.open_for(address, Guid::NULL).await
     }
 
     /// A session with the machine at `address`, for this queue manager.
-    async fn open_for(&self, address: SocketAddr, server: Guid) -> Result<Lane, Unreachable> {
-        let located = Located { addresses: vec![address], server };
+    async fn open_for(&self, address: SocketAddr, server: Guid) -> Result<SessionHandle, Unreachable> {
+        let located = PeerLocation { addresses: vec![address], server };
         self.lanes.open("there", server, || std::future::ready(Ok(located))).await
     }
 }
@@ -93,8 +93,8 @@ impl Caller {
 /// Takes whatever comes.
 struct Desk;
 
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Desk {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self)
     }
 
@@ -103,8 +103,8 @@ impl Reception for Desk {
     }
 }
 
-impl Intake for Desk {
-    fn receive(&mut self, _: Arrival, verdict: Verdict) {
+impl MessageHandler for Desk {
+    fn receive(&mut self, _: ReceivedMessage, verdict: SettlementHandle) {
         verdict.stored();
     }
 }
@@ -121,8 +121,8 @@ impl Sender {
         Self { acknowledged, tokens }
     }
 
-    fn consignment(&self, ordinal: u32) -> Consignment {
-        Consignment {
+    fn consignment(&self, ordinal: u32) -> SendRequest {
+        SendRequest {
             token: u64::from(ordinal),
             packet: packet(ordinal),
             recoverable: true,
@@ -132,7 +132,7 @@ impl Sender {
     }
 
     /// Hands a message over.
-    async fn send(&self, lane: &Lane, ordinal: u32) {
+    async fn send(&self, lane: &SessionHandle, ordinal: u32) {
         lane.send(self.consignment(ordinal)).await.expect("the session is open");
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use msmq::wire::{
-    ConnectionParameters, EstablishConnection, FrameCutter, Guid, MAX_PACKET_SIZE, Packet, SessionAck, SessionHeader,
+    ConnectionParameters, EstablishConnection, FrameSplitter, Guid, MAX_PACKET_SIZE, Packet, SessionAck, SessionHeader,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,7 +25,7 @@ pub(crate) struct Place(TcpListener);
 /// A connection that came.
 pub(crate) struct Peer {
     stream: TcpStream,
-    cutter: FrameCutter,
+    cutter: FrameSplitter,
     input: BytesMut,
     window: u16,
 }
@@ -44,7 +44,7 @@ impl Place {
         let (stream, _) = timeout(PATIENCE, self.0.accept()).await.expect("nobody calls").unwrap();
         // The system's own patience with small segments is real time.
         stream.set_nodelay(true).unwrap();
-        Peer { stream, cutter: FrameCutter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
+        Peer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
     }
 
     /// Somebody calls, and gets a session with this window.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use msmq::net::{Clock, Located, PingResponder, Places, Sessions, StopSwitch};
+use msmq::net::{Clock, PeerLocation, PingResponder, SessionLimits, Sessions, StopSwitch};
 use msmq::wire::{Guid, OperatingSystem, Ping};
 use tokio::net::UdpSocket;
 
@@ -11,7 +11,7 @@ use crate::peer::{NOWHERE, Place};
 use crate::{Caller, OURS, THEIRS};
 
 /// A machine that answers pings with what room it has; the switch ends it.
-async fn responder(places: Places) -> (u16, StopSwitch) {
+async fn responder(places: SessionLimits) -> (u16, StopSwitch) {
     let responder = PingResponder::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
     let port = responder.address().port();
     let (switch, stop) = StopSwitch::new();
@@ -36,7 +36,7 @@ async fn question(socket: &UdpSocket) -> (Ping, SocketAddr) {
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_would_accept_is_called_and_told_that_it_was_asked() {
     let place = Place::new().await;
-    let (port, _switch) = responder(Places::new(1)).await;
+    let (port, _switch) = responder(SessionLimits::new(1)).await;
     let caller = Caller::asking(Some(port));
     let script = async {
         let mut peer = place.connection().await;
@@ -51,7 +51,7 @@ async fn a_machine_that_would_accept_is_called_and_told_that_it_was_asked() {
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_would_refuse_is_not_called() {
     let place = Place::new().await;
-    let (port, _switch) = responder(Places { open: 0, pending: 1 }).await;
+    let (port, _switch) = responder(SessionLimits { open: 0, pending: 1 }).await;
     let caller = Caller::asking(Some(port));
     let failure = caller.open(place.address()).await.unwrap_err();
     let address = place.address();
@@ -122,9 +122,9 @@ async fn a_port_where_nobody_listens_is_said_at_once() {
 async fn each_address_of_a_machine_is_asked_before_it_is_called() {
     // Nothing but this port tells the addresses apart: the first one takes no connection though it answers pings.
     let place = Place::new().await;
-    let (port, _switch) = responder(Places::new(1)).await;
+    let (port, _switch) = responder(SessionLimits::new(1)).await;
     let caller = Caller::asking(Some(port));
-    let located = Located { addresses: vec![NOWHERE, place.address()], server: Guid::NULL };
+    let located = PeerLocation { addresses: vec![NOWHERE, place.address()], server: Guid::NULL };
     let opening = caller.lanes.open("there", Guid::NULL, || std::future::ready(Ok(located)));
     let (_peer, outcome) = tokio::join!(place.session(64), opening);
     assert!(outcome.is_ok(), "{outcome:?}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use msmq::net::{Consignment, Lane};
+use msmq::net::{SendRequest, SessionHandle};
 use test_support::thread_log;
 
 use crate::peer::{Peer, Place};
@@ -13,7 +13,7 @@ use crate::{Caller, Sender, packet_with};
 const MANY: u32 = 100;
 
 /// A caller, a lane, and the other end of its session.
-async fn lane(window: u16) -> (Caller, Lane, Peer) {
+async fn lane(window: u16) -> (Caller, SessionHandle, Peer) {
     let (place, caller) = (Place::new().await, Caller::new());
     let (peer, lane) = tokio::join!(place.session(window), caller.open(place.address()));
     (caller, lane.unwrap(), peer)
@@ -130,7 +130,7 @@ async fn a_peer_that_does_not_read_fills_its_own_buffers_and_not_our_memory() {
     let sender = Sender::new();
     let packet = packet_with(1, vec![0; 3 << 20].into());
     let tasks: Vec<_> = (0..60)
-        .map(|_| (lane.clone(), Consignment { packet: packet.clone(), ..sender.consignment(1) }))
+        .map(|_| (lane.clone(), SendRequest { packet: packet.clone(), ..sender.consignment(1) }))
         .map(|(lane, consignment)| tokio::spawn(async move { lane.send(consignment).await }))
         .collect();
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -6,17 +6,17 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use msmq::net::{Arrival, Intake, Reception, Verdict};
+use msmq::net::{MessageHandler, ReceivedMessage, SessionHandler, SettlementHandle};
 use msmq::wire::Packet;
 
 use crate::peer::Place;
 use crate::{Caller, Sender, packet};
 
 #[derive(Clone, Default)]
-struct Undecided(Arc<Mutex<Vec<Verdict>>>);
+struct Undecided(Arc<Mutex<Vec<SettlementHandle>>>);
 
-impl Reception for Undecided {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Undecided {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -25,8 +25,8 @@ impl Reception for Undecided {
     }
 }
 
-impl Intake for Undecided {
-    fn receive(&mut self, _: Arrival, verdict: Verdict) {
+impl MessageHandler for Undecided {
+    fn receive(&mut self, _: ReceivedMessage, verdict: SettlementHandle) {
         self.0.lock().unwrap().push(verdict);
     }
 }

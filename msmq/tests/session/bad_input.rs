@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use msmq::session::{CloseCause, Event, SendToken, Settled};
 use msmq::wire::{
-    ConnectionParameters, DeliveryMode, EstablishConnection, Malformed, Packet, Padding, Reason, SessionAck,
+    ConnectionParameters, DeliveryMode, EstablishConnection, Malformed, MalformedReason, Packet, Padding, SessionAck,
     SessionHeader, SoapHeader, SoapSection, UserHeader, WideText, append_session_header,
 };
 use test_support::packets::{encode, frame, message};
@@ -80,7 +80,7 @@ fn a_stream_that_cannot_be_cut_is_reported_by_the_driver() {
     script.messages(2, true);
     script.take_received();
     script.settle();
-    let malformed = Malformed { field: "BaseHeader.Signature", reason: Reason::Value(0) };
+    let malformed = Malformed { field: "BaseHeader.Signature", reason: MalformedReason::Value(0) };
     script.close(malformed.into());
     assert_eq!(script.acks(), [header(1, 1, 1, 0, 0)], "what was good before it is acknowledged");
     assert_eq!(script.cause(), CloseCause::Malformed(malformed));

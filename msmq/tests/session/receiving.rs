@@ -1,6 +1,6 @@
 //! What is received, counted and acknowledged (MS-MQQB 3.1.5.8, 3.1.6.4, 3.1.7.11).
 
-use msmq::session::{CloseCause, Event, SessionSettings, Settled, Tally};
+use msmq::session::{CloseCause, Event, SessionMessageCounts, SessionSettings, Settled};
 use msmq::wire::{DeliveryMode, MessageClass, Packet, SessionHeader};
 use test_support::packets::{encode, message, transactional};
 
@@ -81,7 +81,10 @@ fn a_rejected_message_is_acknowledged_like_a_stored_one() {
     script.settle();
     script.wait(SECOND);
     assert_eq!(script.acks(), [header(2, 1, bits(2), 0, 0)]);
-    assert_eq!(script.session.tally(), Tally { received: 2, stored: 1, rejected: 1, ..Tally::default() });
+    assert_eq!(
+        script.session.tally(),
+        SessionMessageCounts { received: 2, stored: 1, rejected: 1, ..SessionMessageCounts::default() }
+    );
 }
 
 #[test]

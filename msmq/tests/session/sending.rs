@@ -1,6 +1,6 @@
 //! What is sent, and how its acknowledgments come (MS-MQQB 3.1.5.5, 3.1.7.1).
 
-use msmq::session::{CloseCause, Event, SendToken, SessionSettings, Tally};
+use msmq::session::{CloseCause, Event, SendToken, SessionMessageCounts, SessionSettings};
 use msmq::wire::{Guid, Packet, SessionHeader};
 
 use crate::script::{SETTINGS, Script, THEIRS, header};
@@ -18,7 +18,7 @@ fn messages_go_out_as_they_are_and_in_order() {
         })
         .collect();
     assert_eq!(ids, [1, 2, 3]);
-    assert_eq!(script.session.tally(), Tally { sent: 3, ..Tally::default() });
+    assert_eq!(script.session.tally(), SessionMessageCounts { sent: 3, ..SessionMessageCounts::default() });
 }
 
 #[test]

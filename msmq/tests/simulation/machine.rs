@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use msmq::Moment;
 use msmq::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use msmq::wire::{BaseHeader, FrameCutter, MAX_PACKET_SIZE, Packet, SessionHeader};
+use msmq::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet, SessionHeader};
 use test_support::packets::{Chance, frame};
 
 use crate::disk::{DESTINATIONS, Disk, Letter, Pace, Slip, Write, Writers, Written};
@@ -53,7 +53,7 @@ struct Queue {
 /// This machine's end of a connection.
 struct End {
     session: Session,
-    cutter: FrameCutter,
+    cutter: FrameSplitter,
     buffer: BytesMut,
     received: Vec<Received>,
 }
@@ -165,7 +165,7 @@ impl Machine {
 
     pub(crate) fn connect(&mut self, connection: u64, session: Session) {
         if let Some(memory) = &mut self.memory {
-            let (cutter, buffer) = (FrameCutter::new(MAX_PACKET_SIZE), BytesMut::new());
+            let (cutter, buffer) = (FrameSplitter::new(MAX_PACKET_SIZE), BytesMut::new());
             memory.ends.insert(connection, End { session, cutter, buffer, received: Vec::new() });
         }
     }

@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use msmq::Moment;
-use msmq::sequence::{IncomingSequence, Lives, Numbering, OrderAckSchedule, OutgoingSequence, Place, Step, Turn};
+use msmq::sequence::{
+    Epochs, IncomingSequence, OrderAckSchedule, OrderCheck, OutgoingSequence, SendAction, SequenceNumbering,
+    SequencePosition,
+};
 use test_support::packets::{Chance, start};
 
 const MOST_STEPS: usize = 200_000;
@@ -43,7 +46,7 @@ enum Fate {
 enum Forth {
     Message {
         arrival: u64,
-        place: Place,
+        place: SequencePosition,
     },
     /// The final acknowledgment is on disk.
     FinalTaken {
@@ -84,7 +87,7 @@ struct Inbox {
 enum Write {
     Take {
         arrival: u64,
-        place: Place,
+        place: SequencePosition,
     },
     /// The application has it.
     Remove {
@@ -140,8 +143,8 @@ pub(crate) struct Orders {
     report: Report,
 }
 
-fn numbering() -> Numbering {
-    Numbering::new(Lives::new([(1, 1_700_000_000)]), 3)
+fn numbering() -> SequenceNumbering {
+    SequenceNumbering::new(Epochs::new([(1, 1_700_000_000)]), 3)
 }
 
 impl Orders {
@@ -268,9 +271,9 @@ impl Orders {
         let Some(connection) = &mut self.connection else { return };
         while let Some(arrival) = self.outbox.waiting.range(self.cursor + 1..).next().copied() {
             match self.sequence.step(arrival) {
-                Step::Wait => return,
-                Step::Skip => {}
-                Step::Send(_) if self.chance.percent(self.expire_percent) => {
+                SendAction::Wait => return,
+                SendAction::Skip => {}
+                SendAction::Send(_) if self.chance.percent(self.expire_percent) => {
                     // It is given up instead, and the gap is bridged.
                     self.outbox.waiting.remove(&arrival);
                     // What was sent before may have been taken.
@@ -278,7 +281,7 @@ impl Orders {
                     self.sequence.finish(arrival, self.now);
                     self.report.expired += 1;
                 }
-                Step::Send(place) => {
+                SendAction::Send(place) => {
                     self.sequence.sent(arrival, true, self.now);
                     let at = self.now + self.latency;
                     connection.forth.push_back((at, Forth::Message { arrival, place }));
@@ -325,11 +328,11 @@ impl Orders {
         }
     }
 
-    fn take(&mut self, arrival: u64, place: Place) {
+    fn take(&mut self, arrival: u64, place: SequencePosition) {
         let disk = &mut self.receiver.disk;
         let turn = disk.sequence.turn(place);
         match turn {
-            Turn::Now => {
+            OrderCheck::Now => {
                 disk.sequence = IncomingSequence::after(place);
                 self.taken.push(arrival);
                 if self.chance.percent(self.refuse_percent) {
@@ -341,9 +344,9 @@ impl Orders {
                     disk.waiting.push_back((arrival, self.now + wait));
                 }
             }
-            Turn::Past => self.report.duplicates += 1,
-            Turn::NotYet => self.report.gaps += 1,
-            Turn::Stale => panic!("there is one sequence"),
+            OrderCheck::Past => self.report.duplicates += 1,
+            OrderCheck::NotYet => self.report.gaps += 1,
+            OrderCheck::Stale => panic!("there is one sequence"),
         }
         if disk.sequence.number > 0 {
             self.receiver.schedule.on_message(self.now);

@@ -6,7 +6,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use msmq::wire::{
     AckRequest, BaseHeader, ConnectionParameters, DeliveryMode, DirectField, EstablishConnection, FormatName, Frame,
-    FrameCutter, Guid, InternalHeader, MAX_PACKET_SIZE, MessageClass, MessageId, MessageProperties, OperatingSystem,
+    FrameSplitter, Guid, InternalHeader, MAX_PACKET_SIZE, MessageClass, MessageId, MessageProperties, OperatingSystem,
     Packet, Padding, Ping, QueueField, SecurityHeader, SecurityItem, SenderId, SessionAck, SessionHeader, Sid,
     UserHeader, UserKind, UserMessage, WideText,
 };
@@ -208,7 +208,7 @@ fn frame_7_is_a_user_message() {
 #[test]
 fn frame_7_as_printed_waits_for_its_end() {
     let bytes = bytes("frame7_user_message.hex");
-    assert_eq!(FrameCutter::new(MAX_PACKET_SIZE).cut(&mut BytesMut::from(&bytes[..])), Ok(None));
+    assert_eq!(FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut BytesMut::from(&bytes[..])), Ok(None));
     assert_eq!(bytes.len(), 1650);
 }
 

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
 use msmq::wire::{
-    FinalAckBody, FormatName, Frame, FrameCutter, MAX_PACKET_SIZE, Malformed, OrderAckBody, Packet, Ping,
+    FinalAckBody, FormatName, Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, OrderAckBody, Packet, Ping,
     SessionHeader, UserMessage, append_session_header,
 };
 use proptest::prelude::*;
@@ -44,7 +44,7 @@ proptest! {
         let bytes = encoded(&Packet::User(Box::new(message)));
         let mut stream = BytesMut::from(&bytes[..]);
         stream.extend_from_slice(&next);
-        let frame = FrameCutter::new(MAX_PACKET_SIZE).cut(&mut stream).unwrap().unwrap();
+        let frame = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut stream).unwrap().unwrap();
         prop_assert_eq!(frame.bytes(), &bytes);
         prop_assert_eq!(&stream[..], &next);
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
-use msmq::wire::{FrameCutter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
+use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -102,7 +102,7 @@ enum Outcome {
 
 fn receive(packet: &Bytes) -> Outcome {
     let mut buffer = BytesMut::from(&packet[..]);
-    match FrameCutter::new(MAX_PACKET_SIZE).cut(&mut buffer) {
+    match FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) {
         Ok(None) => Outcome::Incomplete,
         Ok(Some(frame)) => match Packet::decode(&frame) {
             Ok(decoded) => {
@@ -212,7 +212,7 @@ proptest! {
     #[test]
     fn a_stream_is_cut_between_packets(sizes in prop::collection::vec(1_usize..6000, 1..400)) {
         let (sent, stream) = &*STREAM;
-        let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+        let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
         let (mut buffer, mut received, mut at) = (BytesMut::new(), Vec::new(), 0);
         for size in sizes.iter().cycle() {
             let end = stream.len().min(at + size);

@@ -7,23 +7,23 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 
-use crate::admin::turn::Turn;
-use crate::bridge::{Readiness, View};
+use crate::admin::read_gate::BlockingReadGate;
+use crate::bridge::{BridgeView, Readiness};
 
 /// The shared state of the health endpoints: the bridge, and a gate that runs one disk read at a time.
 #[derive(Clone)]
-struct Patient {
-    view: Arc<View>,
-    turn: Turn,
+struct HealthState {
+    view: Arc<BridgeView>,
+    turn: BlockingReadGate,
 }
 
-pub(super) fn router(view: Arc<View>) -> Router {
-    let patient = Patient { view, turn: Turn::new() };
+pub(super) fn router(view: Arc<BridgeView>) -> Router {
+    let patient = HealthState { view, turn: BlockingReadGate::new() };
     Router::new().route("/livez", get(alive)).route("/readyz", get(ready)).with_state(patient)
 }
 
 /// Handles `/livez`, which fails if a restart would help. It reads only memory, so a stuck disk does not block it.
-async fn alive(State(Patient { view, .. }): State<Patient>) -> (StatusCode, String) {
+async fn alive(State(HealthState { view, .. }): State<HealthState>) -> (StatusCode, String) {
     match view.liveness() {
         Ok(()) => (StatusCode::OK, "alive\n".to_owned()),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
@@ -31,7 +31,7 @@ async fn alive(State(Patient { view, .. }): State<Patient>) -> (StatusCode, Stri
 }
 
 /// Handles `/readyz`, which fails if a required route cannot forward.
-async fn ready(State(Patient { view, turn }): State<Patient>) -> (StatusCode, String) {
+async fn ready(State(HealthState { view, turn }): State<HealthState>) -> (StatusCode, String) {
     match turn.read(move || view.readiness()).await {
         Ok(Readiness::Ready) => (StatusCode::OK, "ready\n".to_owned()),
         Ok(Readiness::NotReady(reasons)) => (StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n"),
@@ -47,9 +47,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::bridge::{Bridge, Parts};
+    use crate::bridge::{Bridge, BridgeParts};
     use crate::mqqb::wire::Guid;
-    use crate::net::{Clock, Places};
+    use crate::net::{Clock, SessionLimits};
     use crate::security::Keyring;
     use crate::store::{Store, StoreOptions};
 
@@ -62,12 +62,12 @@ mod tests {
         std::fs::write(&main, text).unwrap();
         let options = StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
-        let parts = Parts {
+        let parts = BridgeParts {
             config: crate::config::load(&main, |_| None).unwrap(),
             guid: Guid::from_random([1; 16]),
             store: store.clone(),
             connectors: BTreeMap::new(),
-            places: Places::new(10),
+            places: SessionLimits::new(10),
             keyring: Keyring::default(),
             credentials: None,
             directory: None,
@@ -78,8 +78,8 @@ mod tests {
         (folder, bridge, store)
     }
 
-    async fn livez(view: &Arc<View>) -> (u16, String) {
-        let patient = Patient { view: Arc::clone(view), turn: Turn::new() };
+    async fn livez(view: &Arc<BridgeView>) -> (u16, String) {
+        let patient = HealthState { view: Arc::clone(view), turn: BlockingReadGate::new() };
         let (status, text) = alive(State(patient)).await;
         (status.as_u16(), text)
     }

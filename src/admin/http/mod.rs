@@ -16,11 +16,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::page::{self, Page};
-use crate::bridge::View;
+use crate::bridge::BridgeView;
 use crate::net::{ListenError, Stop, open_port};
 
 /// Builds the router for all endpoints.
-fn router(view: Arc<View>, page: Option<Arc<Page>>) -> Router {
+fn router(view: Arc<BridgeView>, page: Option<Arc<Page>>) -> Router {
     let router = Router::new().merge(health::router(Arc::clone(&view))).merge(metrics::router(view));
     page.into_iter().map(page::router).fold(router, Router::merge)
 }
@@ -29,7 +29,7 @@ fn router(view: Arc<View>, page: Option<Arc<Page>>) -> Router {
 /// client.
 const MAX_CONNECTIONS: usize = 64;
 /// The time limit for a whole connection, covering the request and the response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after `accept` fails, for example for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -53,7 +53,7 @@ impl Endpoint {
     }
 
     /// Serves until shutdown, which aborts requests in progress.
-    pub async fn run(self, view: Arc<View>, page: Option<Arc<Page>>, shutdown: Stop) {
+    pub async fn run(self, view: Arc<BridgeView>, page: Option<Arc<Page>>, shutdown: Stop) {
         let history = async {
             if let Some(page) = &page {
                 page.keep_history(shutdown.clone()).await;
@@ -94,7 +94,7 @@ async fn answer(stream: TcpStream, routes: Router) {
     let connection = http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-    match tokio::time::timeout(PATIENCE, connection).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(event = "health_failed", reason = %error, "an HTTP connection failed"),
         Err(_) => tracing::debug!(event = "health_failed", reason = "too slow", "an HTTP request timed out"),

@@ -20,7 +20,7 @@ pub const MAX_SERIES: usize = 1024;
 /// The kind of object that a series of samples describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Subject {
+pub enum SeriesKind {
     /// A route from MSMQ: messages stored, confirmed and waiting.
     Route,
     /// A route to MSMQ: messages received from the broker.
@@ -47,10 +47,10 @@ pub struct Sample(
 #[derive(Debug)]
 pub struct History {
     /// One entry per slot, ending at `last_slot`.
-    series: BTreeMap<(Subject, String), VecDeque<Option<Sample>>>,
+    series: BTreeMap<(SeriesKind, String), VecDeque<Option<Sample>>>,
     /// The counter values at the last sample. Omitted series are included, so that they start without a spike if they
     /// are sampled later.
-    counted: HashMap<(Subject, String), (u64, u64)>,
+    counted: HashMap<(SeriesKind, String), (u64, u64)>,
     last: Moment,
     last_slot: Option<u64>,
     left_out: usize,
@@ -58,7 +58,7 @@ pub struct History {
 
 /// The content of `history.json`: the samples from a given slot on.
 #[derive(Debug, PartialEq, Serialize)]
-pub struct Excerpt {
+pub struct HistoryExcerpt {
     /// The length of a slot, in seconds.
     pub every_s: u64,
     /// The number of slots that are kept.
@@ -75,7 +75,7 @@ pub struct Excerpt {
 #[derive(Debug, PartialEq, Serialize)]
 pub struct SeriesExcerpt {
     /// Whether the series describes a route or a destination.
-    pub subject: Subject,
+    pub subject: SeriesKind,
     /// The route name, or the destination's format name.
     pub name: String,
     /// The slot of the first sample.
@@ -85,8 +85,8 @@ pub struct SeriesExcerpt {
 }
 
 /// The counters and the backlog of one route or destination.
-struct Reading<'a> {
-    subject: Subject,
+struct SeriesCounters<'a> {
+    subject: SeriesKind,
     name: &'a str,
     came: u64,
     went: u64,
@@ -145,7 +145,7 @@ impl History {
     }
 
     /// Returns the samples from `slot` on.
-    pub fn since(&self, slot: u64) -> Excerpt {
+    pub fn since(&self, slot: u64) -> HistoryExcerpt {
         let end = self.last_slot.map_or(0, |last| last + 1);
         let series = self.series.iter().map(|((subject, name), samples)| {
             let first_slot = end.saturating_sub(samples.len() as u64);
@@ -157,7 +157,7 @@ impl History {
                 samples: samples.iter().skip(skipped).copied().collect(),
             }
         });
-        Excerpt {
+        HistoryExcerpt {
             every_s: EVERY.as_secs(),
             kept: KEPT,
             last_slot: self.last_slot,
@@ -186,23 +186,23 @@ fn per_second(count: u64, seconds: f64) -> f32 {
     ((count as f64 / seconds * 100.0).round() / 100.0) as f32
 }
 
-fn readings(report: &StatusReport) -> impl Iterator<Item = Reading<'_>> {
-    let routes = report.routes.iter().map(|route| Reading {
-        subject: Subject::Route,
+fn readings(report: &StatusReport) -> impl Iterator<Item = SeriesCounters<'_>> {
+    let routes = report.routes.iter().map(|route| SeriesCounters {
+        subject: SeriesKind::Route,
         name: &route.name,
         came: route.received_messages,
         went: route.confirmed_messages,
         waiting: route.queue_messages,
     });
-    let return_routes = report.return_routes.iter().map(|route| Reading {
-        subject: Subject::ReturnRoute,
+    let return_routes = report.return_routes.iter().map(|route| SeriesCounters {
+        subject: SeriesKind::ReturnRoute,
         name: &route.name,
         came: route.received_messages,
         went: 0,
         waiting: 0,
     });
-    let destinations = report.outgoing.iter().map(|queue| Reading {
-        subject: Subject::Destination,
+    let destinations = report.outgoing.iter().map(|queue| SeriesCounters {
+        subject: SeriesKind::Destination,
         name: &queue.destination,
         came: 0,
         went: queue.sent_messages,

@@ -24,14 +24,19 @@ use axum::routing::get;
 use bytes::Bytes;
 use serde::Serialize;
 
-pub use self::history::{EVERY, Excerpt, History, KEPT, MAX_SERIES, Sample, SeriesExcerpt, Subject};
+pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample, SeriesExcerpt, SeriesKind};
 pub use self::host::Hosts;
-use super::turn::Turn;
-use crate::bridge::{AsideQueue, Disclosure, FullStatus, Problem, RecentRefusal, StatusReport, View, explain_refusal};
+use super::read_gate::BlockingReadGate;
+use crate::bridge::{
+    BridgeView, Disclosure, FullStatus, Problem, RecentRefusal, SetAsideQueue, StatusReport, explain_refusal,
+};
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
 use crate::telemetry::millis;
+
+#[doc(hidden)]
+pub use crate::compat::names::admin_page::*;
 
 /// The page's HTML.
 pub const HTML: &str = include_str!("page.html");
@@ -60,21 +65,21 @@ pub struct PageOptions {
 
 /// The status page of a bridge, with its history of the last hour.
 pub struct Page {
-    view: Arc<View>,
+    view: Arc<BridgeView>,
     clock: Clock,
     options: PageOptions,
     history: Mutex<History>,
     /// The cached content of `set-aside.json`, and when it was read.
     set_aside: Mutex<Option<(Moment, Bytes)>>,
     /// One gate for each JSON endpoint, because each reads the store or is expensive to render.
-    turns: Turns,
+    turns: EndpointGates,
 }
 
 #[derive(Debug)]
-struct Turns {
-    status: Turn,
-    history: Turn,
-    set_aside: Turn,
+struct EndpointGates {
+    status: BlockingReadGate,
+    history: BlockingReadGate,
+    set_aside: BlockingReadGate,
 }
 
 /// The content of `status.json`: the report of `mqbridge status --json`, with time stamps.
@@ -91,7 +96,7 @@ pub struct PageStatus {
 
 /// The full content of `status.json`, including fields that cannot be added to the released struct.
 #[derive(Debug, Serialize)]
-struct Told {
+struct StatusJson {
     #[serde(flatten)]
     status: PageStatus,
     problems: Vec<Problem>,
@@ -107,7 +112,7 @@ pub struct SetAside {
     /// Whether labels and beginnings of bodies are shown.
     pub body_preview: bool,
     /// The non-empty sub-queues and dead-letter queues.
-    pub queues: Vec<AsideQueue>,
+    pub queues: Vec<SetAsideQueue>,
 }
 
 impl PageOptions {
@@ -122,9 +127,13 @@ impl PageOptions {
 
 impl Page {
     /// Creates the page with an empty history.
-    pub fn new(view: Arc<View>, clock: Clock, options: PageOptions) -> Self {
+    pub fn new(view: Arc<BridgeView>, clock: Clock, options: PageOptions) -> Self {
         let history = Mutex::new(History::new(clock.now()));
-        let turns = Turns { status: Turn::new(), history: Turn::new(), set_aside: Turn::new() };
+        let turns = EndpointGates {
+            status: BlockingReadGate::new(),
+            history: BlockingReadGate::new(),
+            set_aside: BlockingReadGate::new(),
+        };
         Self { view, clock, options, history, set_aside: Mutex::default(), turns }
     }
 
@@ -146,17 +155,17 @@ impl Page {
         }
     }
 
-    fn status(&self) -> Told {
+    fn status(&self) -> StatusJson {
         let FullStatus { report, problems } = self.view.concealed_status();
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
         let uptime_ms = millis(self.clock.now().since_start());
         let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
-        Told { status, problems, refused_lately: self.view.recent_refusals(), refusal_causes }
+        StatusJson { status, problems, refused_lately: self.view.recent_refusals(), refusal_causes }
     }
 
-    fn history(&self, since: u64) -> Excerpt {
+    fn history(&self, since: u64) -> HistoryExcerpt {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).since(since)
     }
 
@@ -229,7 +238,10 @@ async fn set_aside(State(page): State<Arc<Page>>) -> Response {
     read(&turn, move || page.set_aside()).await
 }
 
-async fn read(turn: &Turn, what: impl FnOnce() -> Result<Bytes, serde_json::Error> + Send + 'static) -> Response {
+async fn read(
+    turn: &BlockingReadGate,
+    what: impl FnOnce() -> Result<Bytes, serde_json::Error> + Send + 'static,
+) -> Response {
     match turn.read(what).await {
         Ok(Ok(bytes)) => answer(JSON, bytes),
         Ok(Err(error)) => failed(&error),

@@ -8,14 +8,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::socket::{Lines, MAX_LINE, Request};
+use super::socket::{JsonLines, MAX_LINE, Request};
 use crate::bridge::{
-    BodyPreview, Condition, Export, Import, InternalQueues, MoveOrder, PeekRow, QueueError, ReadableBody, Record, View,
+    BodyPreview, BridgeView, Condition, Export, Import, MoveRequest, PeekRow, QueueAdmin, QueueError, ReadableBody,
+    Record,
 };
 
 /// One message in the output of `queue peek`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct PeekedMessage {
     #[serde(flatten)]
     pub(crate) row: PeekRow,
     /// The beginning of a packet that can't be read.
@@ -25,14 +26,14 @@ pub(crate) struct Shown {
     pub(crate) readable_body: Option<ReadableBody>,
 }
 
-type Socket = Lines<OwnedReadHalf, OwnedWriteHalf>;
+type Socket = JsonLines<OwnedReadHalf, OwnedWriteHalf>;
 
 /// The most records, and bytes, imported in one batch.
 const BATCH: usize = 64;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Handles a request about one queue. If the client disconnects, the operation ends; completed steps are not undone.
-pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut Socket) -> io::Result<()> {
+pub(in crate::admin) async fn answer(view: &BridgeView, request: Request, lines: &mut Socket) -> io::Result<()> {
     let queues = view.internal();
     let end = match request {
         Request::QueuePeek { queue, limit } => peek(queues, &queue, limit, lines).await?,
@@ -40,7 +41,7 @@ pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut 
         Request::QueueMove { from, to, conditions, limit, rate, dry_run } => {
             match conditions.iter().map(|text| text.parse::<Condition>()).collect() {
                 Ok(conditions) => {
-                    let order = MoveOrder { from, to, conditions, limit, rate, dry_run };
+                    let order = MoveRequest { from, to, conditions, limit, rate, dry_run };
                     shift(queues, order, lines).await?
                 }
                 Err(error) => Err(error.to_string()),
@@ -67,9 +68,9 @@ pub(in crate::admin) async fn answer(view: &View, request: Request, lines: &mut 
 }
 
 /// The final line of a response: the result, or an error message.
-type End = Result<Value, String>;
+type FinalResponse = Result<Value, String>;
 
-async fn peek(queues: &InternalQueues, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<End> {
+async fn peek(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<FinalResponse> {
     let mut peek = match queues.peek(queue) {
         Ok(peek) => peek,
         Err(error) => return Ok(Err(error.to_string())),
@@ -83,20 +84,20 @@ async fn peek(queues: &InternalQueues, queue: &str, limit: u64, lines: &mut Sock
         };
         left -= rows.len().min(left);
         for (row, packet) in rows {
-            lines.send(&json!({ "item": Shown { row, packet, readable_body: None } })).await?;
+            lines.send(&json!({ "item": PeekedMessage { row, packet, readable_body: None } })).await?;
         }
     }
     Ok(Ok(json!({ "left": peek.left() })))
 }
 
-async fn peek_bodies(queues: &InternalQueues, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<End> {
+async fn peek_bodies(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<FinalResponse> {
     let mut peek = match queues.peek(queue) {
         Ok(peek) => peek,
         Err(error) => return Ok(Err(error.to_string())),
     };
     for _ in 0..limit {
         let shown = match peek.next_with_body().await {
-            Ok(Some((row, packet, readable_body))) => Shown { row, packet, readable_body },
+            Ok(Some((row, packet, readable_body))) => PeekedMessage { row, packet, readable_body },
             Ok(None) => break,
             Err(error) => return Ok(Err(error.to_string())),
         };
@@ -105,7 +106,7 @@ async fn peek_bodies(queues: &InternalQueues, queue: &str, limit: u64, lines: &m
     Ok(Ok(json!({ "left": peek.left() })))
 }
 
-async fn shift(queues: &InternalQueues, order: MoveOrder, lines: &mut Socket) -> io::Result<End> {
+async fn shift(queues: &QueueAdmin, order: MoveRequest, lines: &mut Socket) -> io::Result<FinalResponse> {
     let mut shift = match queues.begin_move(order) {
         Ok(shift) => shift,
         Err(error) => return Ok(Err(error.to_string())),
@@ -119,7 +120,7 @@ async fn shift(queues: &InternalQueues, order: MoveOrder, lines: &mut Socket) ->
     }
 }
 
-async fn purge(queues: &InternalQueues, queue: &str, lines: &mut Socket) -> io::Result<End> {
+async fn purge(queues: &QueueAdmin, queue: &str, lines: &mut Socket) -> io::Result<FinalResponse> {
     let mut purge = match queues.begin_purge(queue) {
         Ok(purge) => purge,
         Err(error) => return Ok(Err(error.to_string())),
@@ -133,7 +134,7 @@ async fn purge(queues: &InternalQueues, queue: &str, lines: &mut Socket) -> io::
     }
 }
 
-async fn export(view: &View, mut export: Export, lines: &mut Socket) -> io::Result<End> {
+async fn export(view: &BridgeView, mut export: Export, lines: &mut Socket) -> io::Result<FinalResponse> {
     let guid = view.guid().to_string();
     lines.send(&json!({ "begin": { "queue": export.queue(), "queue_manager": guid } })).await?;
     loop {
@@ -150,7 +151,7 @@ async fn export(view: &View, mut export: Export, lines: &mut Socket) -> io::Resu
     }
 }
 
-async fn import(mut import: Import, lines: &mut Socket) -> io::Result<End> {
+async fn import(mut import: Import, lines: &mut Socket) -> io::Result<FinalResponse> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let line = lines.receive_more().await?;

@@ -21,7 +21,7 @@ struct RecordLine {
 
 /// The most bytes in a set-aside reason or its origin, so that the record still fits into a line when it is exported
 /// again.
-const MOST_WORDS: usize = 64 * 1024;
+const MAX_REASON_BYTES: usize = 64 * 1024;
 
 /// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
@@ -52,8 +52,8 @@ pub(crate) fn read(line: &[u8]) -> Result<Record, String> {
     if priority > 7 || marks > 0xF {
         return Err("has a priority or marks out of range".to_owned());
     }
-    if reason.as_ref().is_some_and(|reason| reason.reason.len().max(reason.origin.len()) > MOST_WORDS) {
-        return Err(format!("has a reason of more than {MOST_WORDS} bytes"));
+    if reason.as_ref().is_some_and(|reason| reason.reason.len().max(reason.origin.len()) > MAX_REASON_BYTES) {
+        return Err(format!("has a reason of more than {MAX_REASON_BYTES} bytes"));
     }
     Ok(Record { priority, received_at, marks, reason, frame: frame.into() })
 }
@@ -69,8 +69,10 @@ mod tests {
         let with = |words: usize| RecordReason { reason: "x".repeat(words), ..RecordReason::default() };
         let record =
             |reason| Record { priority: 3, received_at: 9, marks: 0, reason: Some(reason), frame: vec![0].into() };
-        assert!(read(write(&record(with(MOST_WORDS))).to_string().as_bytes()).is_ok());
-        assert!(read(write(&record(with(MOST_WORDS + 1))).to_string().as_bytes()).unwrap_err().contains("reason"));
+        assert!(read(write(&record(with(MAX_REASON_BYTES))).to_string().as_bytes()).is_ok());
+        assert!(
+            read(write(&record(with(MAX_REASON_BYTES + 1))).to_string().as_bytes()).unwrap_err().contains("reason")
+        );
     }
 
     #[test]

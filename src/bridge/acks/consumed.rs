@@ -1,10 +1,10 @@
 //! Acknowledgments of a queue manager that consumes each message as it arrives, such as `mqbridge receive`.
 
-use super::ordered::{final_ack, is_direct, order_ack};
+use super::order_acks::{final_ack, is_direct, order_ack};
 use super::{asks_for_final, build, is_wanted};
 use crate::mqqb::sequence::IncomingSequence;
 use crate::mqqb::wire::{FormatName, MessageClass, MessageId, UserMessage};
-use crate::net::{Arrival, Clock};
+use crate::net::{Clock, ReceivedMessage};
 use crate::store::ReturnAddress;
 
 /// Builds the acknowledgments that go back on the session of a consumed message.
@@ -21,7 +21,7 @@ impl ConsumedAcks {
     }
 
     /// Builds the order acknowledgment of a transactional message, and the final acknowledgment if requested.
-    pub(crate) fn transactional(&mut self, arrival: &Arrival, sequence: IncomingSequence) -> Vec<UserMessage> {
+    pub(crate) fn transactional(&mut self, arrival: &ReceivedMessage, sequence: IncomingSequence) -> Vec<UserMessage> {
         let (message, now) = (arrival.message.as_ref(), self.clock.unix_now());
         let to = ReturnAddress { ip: arrival.peer.address.ip().to_canonical(), direct: is_direct(message) };
         let mut acks = vec![order_ack(self.next_id(), now, message.id().source, to, sequence)];
@@ -32,7 +32,7 @@ impl ConsumedAcks {
     }
 
     /// Builds the requested administration acknowledgments, unless their queue is known to be on a third machine.
-    pub(crate) fn administrative(&mut self, arrival: &Arrival) -> Vec<UserMessage> {
+    pub(crate) fn administrative(&mut self, arrival: &ReceivedMessage) -> Vec<UserMessage> {
         let (message, now) = (arrival.message.as_ref(), self.clock.unix_now());
         let queue = match message.admin_queue() {
             Some(FormatName::Private { machine, .. }) if machine != arrival.peer.queue_manager => return Vec::new(),

@@ -16,31 +16,31 @@ use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::Moment;
-use crate::net::{Consignment, Lane};
+use crate::net::{SendRequest, SessionHandle};
 use crate::store::{NewMessage, QueueId};
 
 /// How long to wait for the session acknowledgment before storing instead. A peer may delay the last acknowledgment of
 /// a burst by half a second (MS-MQQB 2.2.2.1, `RecoverableAckTimeout`).
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long direct sending is suspended after a timeout, because each timeout can send the peer duplicates.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The progress of one directly sent acknowledgment.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Word {
+enum DirectAckState {
     /// Not sent: no session is open, or it is not a final acknowledgment.
     Kept,
     /// Sent to the target with this index.
-    Told(usize),
+    Sent(usize),
     /// Sent, and acknowledged by the peer.
-    Heard,
+    Acknowledged,
 }
 
 /// An order queue with an open session, and the acknowledgments to send on it.
-struct Way {
+struct DirectAckTarget {
     id: QueueId,
     queue: Arc<OutgoingQueue>,
-    lane: Lane,
+    lane: SessionHandle,
     /// Indices of this target's acknowledgments in the batch.
     places: Vec<usize>,
 }
@@ -48,13 +48,13 @@ struct Way {
 impl Acknowledger {
     /// Sends the final acknowledgments in `acknowledgments` on open sessions. Returns those that must be stored: the
     /// ones not sent, and the ones that the peer has not acknowledged in time.
-    pub(crate) async fn tell(self, mut acknowledgments: Vec<NewMessage>) -> Vec<NewMessage> {
+    pub(crate) async fn send_direct(self, mut acknowledgments: Vec<NewMessage>) -> Vec<NewMessage> {
         let began = self.clock.now();
-        let mut words = vec![Word::Kept; acknowledgments.len()];
-        let mut ways: Vec<Way> = Vec::new();
+        let mut words = vec![DirectAckState::Kept; acknowledgments.len()];
+        let mut ways: Vec<DirectAckTarget> = Vec::new();
         for (place, (acknowledgment, word)) in acknowledgments.iter().zip(&mut words).enumerate() {
             if let Some(number) = self.way(&mut ways, acknowledgment.queue, began) {
-                *word = Word::Told(number);
+                *word = DirectAckState::Sent(number);
                 if let Some(way) = ways.get_mut(number) {
                     way.places.push(place);
                 }
@@ -72,47 +72,47 @@ impl Acknowledger {
                 let (Some(word), Some(acknowledgment)) = (words.get_mut(place), acknowledgments.get(place)) else {
                     continue;
                 };
-                if let Word::Told(number) = *word
+                if let DirectAckState::Sent(number) = *word
                     && let Some(way) = ways.get(number)
                 {
-                    *word = Word::Heard;
-                    self.was_heard(way, acknowledgment, began);
+                    *word = DirectAckState::Acknowledged;
+                    self.on_ack_received(way, acknowledgment, began);
                 }
             }
         };
         tokio::select! {
             biased;
             _ = join(saying, hearing) => {}
-            () = self.clock.sleep(PATIENCE) => {}
+            () = self.clock.sleep(TIMEOUT) => {}
         }
         let not_before = self.clock.now() + PAUSE;
         let mut words = words.into_iter();
         acknowledgments.retain(|_| match words.next() {
-            Some(Word::Heard) => false,
-            Some(Word::Told(number)) => {
+            Some(DirectAckState::Acknowledged) => false,
+            Some(DirectAckState::Sent(number)) => {
                 if let Some(way) = ways.get(number) {
                     way.queue.lane().not_before = not_before;
                 }
                 true
             }
-            Some(Word::Kept) | None => true,
+            Some(DirectAckState::Kept) | None => true,
         });
         acknowledgments
     }
 
     /// Returns the index of the target for queue `id`, adding it if needed. Returns `None` unless the queue is an order
     /// queue with an open session.
-    fn way(&self, ways: &mut Vec<Way>, id: QueueId, now: Moment) -> Option<usize> {
+    fn way(&self, ways: &mut Vec<DirectAckTarget>, id: QueueId, now: Moment) -> Option<usize> {
         if let Some(number) = ways.iter().position(|way| way.id == id) {
             return Some(number);
         }
         let queue = self.outgoing.by_number(id.number()).filter(|queue| is_order_queue(&queue.name))?;
         let lane = queue.lane().get(now, self.return_addresses.ip_for_queue(&queue.name))?;
-        ways.push(Way { id, queue, lane, places: Vec::new() });
+        ways.push(DirectAckTarget { id, queue, lane, places: Vec::new() });
         Some(ways.len() - 1)
     }
 
-    fn was_heard(&self, way: &Way, acknowledgment: &NewMessage, began: Moment) {
+    fn on_ack_received(&self, way: &DirectAckTarget, acknowledgment: &NewMessage, began: Moment) {
         self.outgoing.count_sent(&way.queue, 1);
         if tracing::enabled!(tracing::Level::DEBUG)
             && let Ok(message) = read_packet(&acknowledgment.frame)
@@ -122,13 +122,13 @@ impl Acknowledger {
     }
 }
 
-impl Way {
+impl DirectAckTarget {
     /// Sends this target's acknowledgments. If the session ends, the remaining ones get no receipt.
     async fn say(&self, acknowledgments: &[NewMessage], acknowledged: &mpsc::UnboundedSender<u64>) {
         for (place, acknowledgment) in
             self.places.iter().filter_map(|place| Some((*place, acknowledgments.get(*place)?)))
         {
-            let consignment = Consignment {
+            let consignment = SendRequest {
                 token: place as u64,
                 packet: acknowledgment.frame.clone(),
                 recoverable: true,

@@ -1,10 +1,10 @@
 //! Builds the acknowledgments for senders: administration, order and final acknowledgments, and trace reports.
 
-pub(super) mod answers_first;
 pub(super) mod consumed;
+pub(super) mod delayed_acks;
 pub(super) mod delivery_wait;
 mod direct;
-pub(super) mod ordered;
+pub(super) mod order_acks;
 pub(super) mod received;
 pub(super) mod settlement;
 pub(super) mod trace_report;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 
-use self::ordered::is_direct;
+use self::order_acks::is_direct;
 use self::trace_report::{report, report_queue};
-use crate::bridge::ids::ordinals::Ordinals;
+use crate::bridge::ids::ordinals::MessageIdAllocator;
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
-use crate::bridge::queues::outgoing::{Outgoing, Purpose};
+use crate::bridge::queues::outgoing::{OutgoingQueues, QueuePurpose};
 use crate::bridge::routes::admission::Admission;
 use crate::mqqb::sequence::IncomingSequence;
 use crate::mqqb::wire::{
@@ -34,8 +34,8 @@ use crate::store::{NewMessage, QueueId, ReturnAddress};
 #[derive(Clone, Debug)]
 pub struct Acknowledger {
     pub(super) admission: Arc<Admission>,
-    pub(super) outgoing: Outgoing,
-    pub(super) ordinals: Ordinals,
+    pub(super) outgoing: OutgoingQueues,
+    pub(super) ordinals: MessageIdAllocator,
     pub(super) clock: Clock,
     /// Whether to send negative acknowledgments that reveal security information (`SendInsecureNacks`).
     pub(super) insecure_nacks: bool,
@@ -92,12 +92,12 @@ impl Acknowledger {
         let last = || ReturnAddress { ip: self.return_addresses.ip_of(machine)?, direct: is_direct(message) }.into();
         let to = refused_from.filter(ReturnAddress::is_known).or_else(last).unwrap_or(ReturnAddress::UNKNOWN);
         let (purpose, quota) = match refused_from {
-            Some(_) => (Purpose::Refusals, QUOTA),
-            None => (Purpose::OrderAcknowledgments, ORDER_QUOTA),
+            Some(_) => (QueuePurpose::Refusals, QUOTA),
+            None => (QueuePurpose::OrderAcknowledgments, ORDER_QUOTA),
         };
         let computer = self.admission.addressed_computer(message);
         self.to_order_queue(machine, computer, purpose, quota, |id, now| {
-            ordered::final_ack(id, now, to, message, class)
+            order_acks::final_ack(id, now, to, message, class)
         })
     }
 
@@ -110,8 +110,8 @@ impl Acknowledger {
         last: IncomingSequence,
         from: ReturnAddress,
     ) -> Option<NewMessage> {
-        let build = |id, now| Some(ordered::order_ack(id, now, machine, from, last));
-        self.to_order_queue(machine, computer, Purpose::OrderAcknowledgments, ORDER_QUOTA, build)
+        let build = |id, now| Some(order_acks::order_ack(id, now, machine, from, last));
+        self.to_order_queue(machine, computer, QueuePurpose::OrderAcknowledgments, ORDER_QUOTA, build)
     }
 
     /// Builds the arrival report for a traced message. Returns `None` if it is not traced or the report cannot be sent.
@@ -123,7 +123,7 @@ impl Acknowledger {
                 "cannot send the trace report for a message"
             );
         };
-        let queue = self.outgoing.queue(&to, Purpose::Acknowledgments).map_err(|reason| not_sent(&reason)).ok()?;
+        let queue = self.outgoing.queue(&to, QueuePurpose::Acknowledgments).map_err(|reason| not_sent(&reason)).ok()?;
         let now = self.clock.unix_now();
         let report = report(message, self.ordinals.try_next()?, &to, now);
         let mut packet = BytesMut::new();
@@ -135,7 +135,7 @@ impl Acknowledger {
         &self,
         machine: Guid,
         computer: Option<Guid>,
-        purpose: Purpose,
+        purpose: QueuePurpose,
         quota: u64,
         build: impl FnOnce(MessageId, u64) -> Option<UserMessage>,
     ) -> Option<NewMessage> {
@@ -181,7 +181,7 @@ impl Acknowledger {
         match self.admission.find(name, called) {
             Ok(route) => Ok(Some(route.queue)),
             Err(_) if self.admission.is_acks(name, called) => Ok(None),
-            Err(_) => self.outgoing.queue(name, Purpose::Acknowledgments).map(Some).map_err(|why| why.to_string()),
+            Err(_) => self.outgoing.queue(name, QueuePurpose::Acknowledgments).map(Some).map_err(|why| why.to_string()),
         }
     }
 

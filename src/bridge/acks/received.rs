@@ -9,34 +9,34 @@ use tokio::task::JoinSet;
 use super::settlement::ignore;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::peers::locator::Locator;
-use crate::bridge::queues::outgoing::Outgoing;
+use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
-use crate::bridge::queues::system::Keepsakes;
-use crate::mqqb::sequence::Numbering;
+use crate::bridge::queues::system::SystemQueues;
+use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::UserMessage;
-use crate::net::{Clock, Peer, Verdict};
+use crate::net::{Clock, Peer, SettlementHandle};
 use crate::store::Store;
 
 /// Receives the order and final acknowledgments for transactional messages that the bridge sent.
 pub(crate) struct AckReceiver {
-    pub(crate) outgoing: Outgoing,
+    pub(crate) outgoing: OutgoingQueues,
     pub(crate) store: Store,
     pub(crate) clock: Clock,
     pub(crate) locator: Locator,
-    pub(crate) keepsakes: Keepsakes,
+    pub(crate) system_queues: SystemQueues,
     pub(crate) deliveries: Deliveries,
     /// Tasks that are writing the effects of acknowledgments to the store.
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }
 
 /// How the peer that sent an acknowledgment relates to the destination of the outgoing queue.
-enum Sender {
+enum AckOrigin {
     /// The machine that the messages were sent to.
     Recipient,
     /// Possibly that machine; its address still has to be verified.
-    Claimant,
-    Stranger,
+    Unverified,
+    OtherMachine,
 }
 
 impl AckReceiver {
@@ -44,33 +44,35 @@ impl AckReceiver {
     ///
     /// Only the machine that the messages were sent to is trusted: another peer must not be able to make them
     /// disappear.
-    pub(crate) fn receive(self: &Arc<Self>, message: &UserMessage, peer: Peer, verdict: Verdict) {
+    pub(crate) fn receive(self: &Arc<Self>, message: &UserMessage, peer: Peer, verdict: SettlementHandle) {
         let found = Acknowledgment::read(message).and_then(|acknowledgment| {
-            self.outgoing.by_number(Numbering::queue_of(acknowledgment.sequence())).map(|queue| (acknowledgment, queue))
+            self.outgoing
+                .by_number(SequenceNumbering::queue_of(acknowledgment.sequence()))
+                .map(|queue| (acknowledgment, queue))
         });
         let Some((acknowledgment, queue)) = found else {
             ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();
         };
         let receiver = Arc::clone(self);
-        match Sender::of(peer, &queue) {
+        match AckOrigin::of(peer, &queue) {
             // No message awaits an order acknowledgment, so skip the address lookup.
-            Sender::Claimant
+            AckOrigin::Unverified
                 if matches!(acknowledgment, Acknowledgment::Order { .. }) && queue.sequence().unacknowledged() == 0 =>
             {
                 ignore(peer, message.properties.class, "no message is waiting for it");
                 verdict.rejected();
             }
-            Sender::Stranger => {
+            AckOrigin::OtherMachine => {
                 ignore(peer, message.properties.class, "it is not from the destination machine");
                 verdict.rejected();
             }
-            Sender::Recipient => {
+            AckOrigin::Recipient => {
                 if queue.enqueue(acknowledgment, peer, verdict) {
                     self.spawn(receiver.settle(queue));
                 }
             }
-            Sender::Claimant => self.spawn(async move {
+            AckOrigin::Unverified => self.spawn(async move {
                 if !receiver.is_address_of(&queue, peer).await {
                     warn_of_unknown_address(&queue, peer);
                     verdict.rejected();
@@ -109,15 +111,15 @@ impl AckReceiver {
     }
 }
 
-impl Sender {
+impl AckOrigin {
     fn of(peer: Peer, queue: &OutgoingQueue) -> Self {
         match *queue.recipient() {
-            Some(recipient) if recipient.queue_manager != peer.queue_manager => Self::Stranger,
+            Some(recipient) if recipient.queue_manager != peer.queue_manager => Self::OtherMachine,
             Some(recipient) if ip(recipient) == ip(peer) => Self::Recipient,
             // A machine with several addresses, such as a cluster, answers from any of them.
             _ if queue.lane().is_with(peer.queue_manager) => Self::Recipient,
             // The peer connected from another address, or nothing has been sent since startup.
-            _ => Self::Claimant,
+            _ => Self::Unverified,
         }
     }
 }

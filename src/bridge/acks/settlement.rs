@@ -11,18 +11,18 @@ use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored::{read_packet, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
-use crate::net::{Peer, Verdict};
+use crate::net::{Peer, SettlementHandle};
 use crate::store::{Position, QueueId, SetAside, StoreError};
 
 /// What to do with a sent message when its final acknowledgment arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum FinalAckAction {
     Removed,
     Journaled,
     DeadLetter,
 }
 
-impl Fate {
+impl FinalAckAction {
     pub(crate) fn of(message: &UserMessage, class: MessageClass) -> Self {
         match class == MessageClass::ACK_RECEIVE {
             true if message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL) => Self::Journaled,
@@ -42,11 +42,11 @@ impl Fate {
 
 /// The message that a final acknowledgment is about.
 #[derive(Clone, Copy)]
-struct Subject {
+struct AckedMessage {
     /// The outgoing queue, or the one for messages that have their order acknowledgment.
     queue: QueueId,
     position: Position,
-    fate: Fate,
+    fate: FinalAckAction,
 }
 
 impl AckReceiver {
@@ -71,7 +71,14 @@ impl AckReceiver {
     }
 
     /// Removes the acknowledged messages, or keeps them until their final acknowledgment.
-    async fn on_order_ack(&self, queue: &OutgoingQueue, id: TxSequenceId, number: u32, peer: Peer, verdict: Verdict) {
+    async fn on_order_ack(
+        &self,
+        queue: &OutgoingQueue,
+        id: TxSequenceId,
+        number: u32,
+        peer: Peer,
+        verdict: SettlementHandle,
+    ) {
         let done = queue.sequence().on_order_ack(id, number, self.clock.now());
         if done.is_empty() {
             ignore(peer, MessageClass::ORDER_ACK, "no message is waiting for it");
@@ -119,7 +126,7 @@ impl AckReceiver {
         queue: &str,
         first: F,
         again: impl FnMut() -> F,
-        verdict: &mut Option<Verdict>,
+        verdict: &mut Option<SettlementHandle>,
     ) {
         let mut hold = |error: &StoreError| {
             if let Some(verdict) = verdict.take() {
@@ -144,7 +151,7 @@ impl AckReceiver {
     async fn on_final_acks(
         self: &Arc<Self>,
         queue: &Arc<OutgoingQueue>,
-        finals: Vec<(FinalAckBody, MessageClass, Peer, Verdict)>,
+        finals: Vec<(FinalAckBody, MessageClass, Peer, SettlementHandle)>,
     ) {
         let (receiver, owned_queue) = (Arc::clone(self), Arc::clone(queue));
         let find_all =
@@ -169,14 +176,18 @@ impl AckReceiver {
         queue: &OutgoingQueue,
         body: FinalAckBody,
         class: MessageClass,
-    ) -> Result<Option<Subject>, StoreError> {
+    ) -> Result<Option<AckedMessage>, StoreError> {
         let Some(arrival) = queue.sequence().arrival(body.sequence_id, body.sequence_number) else { return Ok(None) };
         let position = Position::of_lowest_priority(arrival);
         for queue in [Some(queue.id), queue.sent_queue.get().copied()].into_iter().flatten() {
             if let Some(stored) = self.store.message(queue, position)? {
                 let message = read_packet(&stored.frame).ok();
                 let message = message.filter(|message| message.id() == body.message && message.transaction().is_some());
-                return Ok(message.map(|message| Subject { queue, position, fate: Fate::of(&message, class) }));
+                return Ok(message.map(|message| AckedMessage {
+                    queue,
+                    position,
+                    fate: FinalAckAction::of(&message, class),
+                }));
             }
         }
         Ok(None)
@@ -185,12 +196,12 @@ impl AckReceiver {
     async fn on_final_ack(
         &self,
         queue: &OutgoingQueue,
-        subject: Subject,
+        subject: AckedMessage,
         (body, class): (FinalAckBody, MessageClass),
         peer: Peer,
-        verdict: Verdict,
+        verdict: SettlementHandle,
     ) {
-        let Subject { position, fate, .. } = subject;
+        let AckedMessage { position, fate, .. } = subject;
         if queue.sequence().finish(position.arrival(), self.clock.now()) {
             self.outgoing.count_sent(queue, 1);
         }
@@ -213,7 +224,7 @@ impl AckReceiver {
             };
         }
         let outcome = match fate {
-            Fate::DeadLetter => Outcome::DeadLetter,
+            FinalAckAction::DeadLetter => Outcome::DeadLetter,
             _ if class == MessageClass::ACK_RECEIVE => Outcome::Delivered,
             _ => Outcome::Removed,
         };
@@ -233,18 +244,23 @@ impl AckReceiver {
         verdict.stored();
     }
 
-    async fn dispose(&self, queue: &OutgoingQueue, subject: Subject, class: MessageClass) -> Result<(), StoreError> {
+    async fn dispose(
+        &self,
+        queue: &OutgoingQueue,
+        subject: AckedMessage,
+        class: MessageClass,
+    ) -> Result<(), StoreError> {
         match subject.fate {
-            Fate::Removed => self.store.remove(subject.queue, vec![subject.position]).await,
-            Fate::Journaled => self.keepsakes.journal(subject.queue, subject.position).await,
-            Fate::DeadLetter => {
+            FinalAckAction::Removed => self.store.remove(subject.queue, vec![subject.position]).await,
+            FinalAckAction::Journaled => self.system_queues.journal(subject.queue, subject.position).await,
+            FinalAckAction::DeadLetter => {
                 let why = SetAside {
                     origin: format!("{PREFIX}{}", queue.name),
                     class: class.0,
                     reason: format!("the destination reported: {}", class.meaning()),
                     at: self.clock.unix_now(),
                 };
-                self.keepsakes.bury(subject.queue, subject.position, true, why, Vec::new()).await
+                self.system_queues.dead_letter(subject.queue, subject.position, true, why, Vec::new()).await
             }
         }
     }

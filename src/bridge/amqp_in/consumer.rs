@@ -9,9 +9,9 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use connector_api::{Delivery, Incoming, Receipt};
+use connector_api::{Delivery, IncomingMessage, Receipt};
 
-use crate::bridge::deliveries::Identity;
+use crate::bridge::deliveries::DeliveryIdentity;
 use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, Ledger, Number};
 use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
@@ -45,15 +45,15 @@ pub(crate) struct Options {
 
 /// A new delivery that has to be translated.
 #[derive(Debug)]
-pub(crate) struct Job {
+pub(crate) struct TranslationJob {
     pub(crate) number: Number,
-    pub(crate) message: Incoming,
+    pub(crate) message: IncomingMessage,
     since: Moment,
 }
 
 /// A translated message, ready to be stored. `content` is opaque to the state machine.
 #[derive(Debug)]
-pub(crate) struct Parcel<P> {
+pub(crate) struct PreparedMessage<P> {
     pub(crate) number: Number,
     pub(crate) queue: QueueId,
     pub(crate) bytes: usize,
@@ -63,16 +63,16 @@ pub(crate) struct Parcel<P> {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "the large variant is the common one")]
 pub(crate) enum Event<P> {
-    Delivered(Delivery, Identity),
-    Prepared(Parcel<P>),
+    Delivered(Delivery, DeliveryIdentity),
+    Prepared(PreparedMessage<P>),
     /// The message can never be sent.
     Invalid(Number),
     /// The message can't be translated yet, for example without its destination's key.
-    Deferred(Box<Job>),
+    Deferred(Box<TranslationJob>),
     Stored {
         bytes: usize,
     },
-    StoreFailed(Parcel<P>),
+    StoreFailed(PreparedMessage<P>),
     ChannelLost(String),
     /// The destination of a "confirmed" route can't be reached.
     Unreachable(String),
@@ -82,21 +82,21 @@ pub(crate) enum Event<P> {
 #[derive(Debug)]
 pub(crate) enum Action<P> {
     /// Answer with `Prepared`, `Invalid` or `Deferred` before polling again.
-    Prepare(Box<Job>),
+    Prepare(Box<TranslationJob>),
     /// Answer with `Stored` or `StoreFailed`. After a failure, every later message must fail until the next `Retry`.
-    Store(Parcel<P>),
+    Store(PreparedMessage<P>),
     /// Like `Store`, for messages that failed to be stored.
-    Retry(Vec<Parcel<P>>),
+    Retry(Vec<PreparedMessage<P>>),
     /// Log a duplicate delivery, with its `message-id`.
     ReportRepeat(Option<String>),
     ReportHealthy,
     /// Close the channel. This is the last action.
-    Close(End),
+    Close(CloseReason),
 }
 
 /// Why a channel ends.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum CloseReason {
     Stopped,
     Lost(String),
     Unreachable(String),
@@ -104,21 +104,21 @@ pub(crate) enum End {
     Stalled,
     /// The route is blocked. Consume again only once the cause is gone: each requeue counts against a quorum queue's
     /// delivery limit.
-    Blocked(Obstacle),
+    Blocked(BlockReason),
     /// Deliveries did not fit into memory. Consume again once there is space for many of them.
-    Overflow(Shortfall),
+    Overflow(DroppedDeliveries),
 }
 
 #[derive(Debug)]
-pub(crate) enum Obstacle {
-    Deferred(Box<Job>),
+pub(crate) enum BlockReason {
+    Deferred(Box<TranslationJob>),
     /// The queue of the first message that could not be stored, and the total size of all such messages.
     NoSpace(QueueId, u64),
 }
 
 /// The deliveries whose bodies were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shortfall {
+pub(crate) struct DroppedDeliveries {
     /// The queue that was full; `None` if the route was blocked for another reason.
     pub(crate) queue: Option<QueueId>,
     pub(crate) count: usize,
@@ -129,12 +129,12 @@ pub(crate) struct Shortfall {
 #[derive(Debug)]
 struct Overflow {
     queue: Option<QueueId>,
-    deliveries: Vec<(Receipt, Identity)>,
+    deliveries: Vec<(Receipt, DeliveryIdentity)>,
     bytes: u64,
 }
 
 impl Overflow {
-    fn push(&mut self, delivery: Delivery, identity: Identity) {
+    fn push(&mut self, delivery: Delivery, identity: DeliveryIdentity) {
         self.bytes += size(&delivery.message) as u64;
         self.deliveries.push((delivery.receipt, identity));
     }
@@ -144,12 +144,12 @@ impl Overflow {
 pub(crate) struct Consumer<P> {
     options: Options,
     channel: ChannelId,
-    backlog: VecDeque<(Delivery, Identity, Moment)>,
+    backlog: VecDeque<(Delivery, DeliveryIdentity, Moment)>,
     backlog_bytes: usize,
     overflow: Option<Overflow>,
-    prepared: Option<Parcel<P>>,
-    deferred: Option<Box<Job>>,
-    failed: BTreeMap<Number, Parcel<P>>,
+    prepared: Option<PreparedMessage<P>>,
+    deferred: Option<Box<TranslationJob>>,
+    failed: BTreeMap<Number, PreparedMessage<P>>,
     storing: usize,
     storing_bytes: usize,
     backoff: Backoff,
@@ -159,7 +159,7 @@ pub(crate) struct Consumer<P> {
     healthy_at: Option<Moment>,
     was_full: bool,
     /// Why the channel ends, and the deadline for draining. Set while draining.
-    end: Option<(End, Moment)>,
+    end: Option<(CloseReason, Moment)>,
 }
 
 impl<P> Consumer<P> {
@@ -201,7 +201,7 @@ impl<P> Consumer<P> {
     /// and not stall a shared connection.
     pub(crate) fn wants_delivery(&self) -> bool {
         match &self.end {
-            Some((end, _)) => !matches!(end, End::Lost(_)),
+            Some((end, _)) => !matches!(end, CloseReason::Lost(_)),
             None => self.backlog.is_empty() || self.is_blocked() && self.backlog_bytes < MAX_BACKLOG_BYTES,
         }
     }
@@ -247,9 +247,9 @@ impl<P> Consumer<P> {
                 self.failed.insert(parcel.number, parcel);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
-            Event::ChannelLost(reason) => self.drain(End::Lost(reason), ledger, now),
-            Event::Unreachable(reason) => self.drain(End::Unreachable(reason), ledger, now),
-            Event::Stop => self.drain(End::Stopped, ledger, now),
+            Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), ledger, now),
+            Event::Unreachable(reason) => self.drain(CloseReason::Unreachable(reason), ledger, now),
+            Event::Stop => self.drain(CloseReason::Stopped, ledger, now),
         }
     }
 
@@ -283,20 +283,20 @@ impl<P> Consumer<P> {
         let (Delivery { message, receipt }, identity, since) = self.backlog.pop_front()?;
         self.backlog_bytes -= size(&message);
         Some(match ledger.admit(self.channel, identity, receipt, now) {
-            Some(number) => prepare(Box::new(Job { number, message, since }), now),
+            Some(number) => prepare(Box::new(TranslationJob { number, message, since }), now),
             None => Action::ReportRepeat(message.message_id),
         })
     }
 
-    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<End> {
+    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<CloseReason> {
         if self.stalled_at(ledger).is_some_and(|at| at <= now) {
-            return Some(End::Stalled);
+            return Some(CloseReason::Stalled);
         }
         if !self.is_blocked() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
             let Overflow { queue, deliveries, bytes } = self.overflow.as_ref().filter(|_| self.storing == 0)?;
-            let shortfall = Shortfall { queue: *queue, count: deliveries.len(), bytes: *bytes };
-            return ledger.is_settled(self.channel).then_some(End::Overflow(shortfall));
+            let shortfall = DroppedDeliveries { queue: *queue, count: deliveries.len(), bytes: *bytes };
+            return ledger.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
         }
         let has_just_failed = self.storing == 0 && self.retry_at.is_none();
         if !has_just_failed {
@@ -313,8 +313,8 @@ impl<P> Consumer<P> {
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         ledger.on_tick(now);
         let bytes = self.failed.values().map(|parcel| parcel.bytes as u64).sum();
-        let no_space = queue.map(|queue| Obstacle::NoSpace(queue, bytes));
-        no_space.or_else(|| self.deferred.take().map(Obstacle::Deferred)).map(End::Blocked)
+        let no_space = queue.map(|queue| BlockReason::NoSpace(queue, bytes));
+        no_space.or_else(|| self.deferred.take().map(BlockReason::Deferred)).map(CloseReason::Blocked)
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {
@@ -341,8 +341,8 @@ impl<P> Consumer<P> {
         Some(Action::Retry(parcels))
     }
 
-    fn drain(&mut self, end: End, ledger: &mut Ledger, now: Moment) {
-        let can_complete = matches!(end, End::Stopped | End::Blocked(_));
+    fn drain(&mut self, end: CloseReason, ledger: &mut Ledger, now: Moment) {
+        let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         ledger.drain_channel(self.channel);
     }
@@ -380,7 +380,7 @@ impl<P> Consumer<P> {
         self.deferred.is_some() || !self.failed.is_empty()
     }
 
-    const fn begin_storing(&mut self, parcel: &Parcel<P>) {
+    const fn begin_storing(&mut self, parcel: &PreparedMessage<P>) {
         self.storing += 1;
         self.storing_bytes += parcel.bytes;
     }
@@ -392,13 +392,13 @@ impl<P> Consumer<P> {
 }
 
 /// The broker does not count the time that a delivery waits here, so it is deducted from the expiration.
-fn prepare<P>(mut job: Box<Job>, now: Moment) -> Action<P> {
+fn prepare<P>(mut job: Box<TranslationJob>, now: Moment) -> Action<P> {
     let waited = u64::try_from(now.saturating_since(job.since).as_millis()).unwrap_or(u64::MAX);
     job.message.expiration = job.message.expiration.map(|left| left.saturating_sub(waited));
     job.since = now;
     Action::Prepare(job)
 }
 
-fn size(message: &Incoming) -> usize {
+fn size(message: &IncomingMessage) -> usize {
     message.body.len() + message.headers.table_size()
 }

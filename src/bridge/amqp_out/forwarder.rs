@@ -11,25 +11,25 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Sleep;
 
-use super::in_flight::{InFlight, Ticket};
-use super::machine::{Event, Link, Machine, OnExpiry, OnUnroutable, Settings};
-use super::reading::{Cursors, Decoded};
+use super::in_flight::{InFlight, PublishTicket};
+use super::machine::{BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, Settings};
+use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
-use super::set_aside::Siding;
+use super::set_aside::SetAsideHandler;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::services::Ground;
+use crate::bridge::services::Services;
 use crate::bridge::services::reader_lock::Published;
 use crate::bridge::services::route_state::RouteState;
-use crate::config::{Aside, Unroutable};
+use crate::config::{FailureDestination, Unroutable};
 use crate::net::Stop;
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
 pub(crate) struct Forwarder {
     pub(crate) route: Arc<RouteEntry>,
     pub(crate) connector: Arc<dyn Connector>,
-    pub(crate) ground: Arc<Ground>,
-    pub(crate) siding: Siding,
+    pub(crate) services: Arc<Services>,
+    pub(crate) set_aside_handler: SetAsideHandler,
 }
 
 /// Messages read at once on routes that convert bodies, where even a tiny message can grow to 1 MiB.
@@ -42,33 +42,33 @@ const MANY: usize = 64;
 const GATHERING: Duration = Duration::from_millis(2);
 
 /// The signals and timeout for stopping a forwarder.
-pub(crate) struct Ending {
+pub(crate) struct ForwarderShutdown {
     /// Stops this route; the bridge may keep running.
     pub(crate) stop: Stop,
     /// Signals that the whole bridge is shutting down.
     pub(crate) drain: Stop,
     /// How long to wait for outstanding confirms after a stop.
-    pub(crate) patience: Duration,
+    pub(crate) shutdown_timeout: Duration,
 }
 
 impl Forwarder {
     /// Runs until stopped, then waits for outstanding confirms. Returns `true` if all arrived, so that the next start
     /// need not mark any message as redelivered.
-    pub(crate) async fn run(self, ending: Ending) -> bool {
-        let Ending { stop, mut drain, patience } = ending;
-        let mut driver = Driver::new(&self);
+    pub(crate) async fn run(self, ending: ForwarderShutdown) -> bool {
+        let ForwarderShutdown { stop, mut drain, shutdown_timeout } = ending;
+        let mut driver = ForwarderDriver::new(&self);
         // Only a shutdown of the whole bridge times out on a hanging disk.
         let timeout = async {
             drain.requested().await;
-            self.ground.clock.sleep(patience).await;
+            self.services.clock.sleep(shutdown_timeout).await;
         };
         let is_settled = tokio::select! {
             biased;
-            is_settled = driver.run(stop, patience) => is_settled,
+            is_settled = driver.run(stop, shutdown_timeout) => is_settled,
             () = timeout => false,
         };
         self.route.pace.stopped();
-        self.ground.states.set(&self.route.config.name, RouteState::Stopped);
+        self.services.states.set(&self.route.config.name, RouteState::Stopped);
         let unconfirmed = driver.machine.into_unconfirmed();
         let is_clean = is_settled && unconfirmed.is_empty() && driver.removals.is_clean();
         if let Some(lock) = &mut driver.lock {
@@ -90,21 +90,21 @@ impl Forwarder {
             },
             expiry: match config.dead_letters() {
                 _ if config.from.ignore_expiry => OnExpiry::Ignore,
-                Aside::Exchange(_) => OnExpiry::ToExchange,
-                Aside::DeadLetter | Aside::SubQueue(_) => OnExpiry::ToDisk,
+                FailureDestination::Exchange(_) => OnExpiry::ToExchange,
+                FailureDestination::DeadLetter | FailureDestination::SubQueue(_) => OnExpiry::ToDisk,
             },
             max_deadlines: MAX_DEADLINES,
-            chance: self.ground.chance,
+            chance: self.services.chance,
         }
     }
 }
 
-struct Driver<'a> {
+struct ForwarderDriver<'a> {
     route: &'a RouteEntry,
     connector: &'a dyn Connector,
-    ground: &'a Ground,
-    siding: &'a Siding,
-    machine: Machine<Decoded, Ticket>,
+    services: &'a Services,
+    set_aside_handler: &'a SetAsideHandler,
+    machine: ForwarderMachine<DecodedMessage, PublishTicket>,
     cursors: Cursors,
     in_flight: InFlight,
     removals: Removals,
@@ -118,18 +118,18 @@ struct Driver<'a> {
     was_forwarding: bool,
 }
 
-impl<'a> Driver<'a> {
+impl<'a> ForwarderDriver<'a> {
     fn new(forwarder: &'a Forwarder) -> Self {
-        let Forwarder { route, connector, ground, siding } = forwarder;
-        let (name, store, clock) = (&route.config.name, &ground.store, ground.clock);
+        let Forwarder { route, connector, services, set_aside_handler } = forwarder;
+        let (name, store, clock) = (&route.config.name, &services.store, services.clock);
         let options = OutletOptions { route: name.clone(), max_in_flight: route.config.to.max_in_flight.into() };
         let mut status = connector.status();
         Self {
             route,
             connector: connector.as_ref(),
-            ground,
-            siding,
-            machine: Machine::new(forwarder.settings(), link(&mut status)),
+            services,
+            set_aside_handler,
+            machine: ForwarderMachine::new(forwarder.settings(), link(&mut status)),
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
             in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),
             removals: Removals::new(store.clone(), clock, route.queue, name.clone()).keeping(route.journal),
@@ -138,7 +138,7 @@ impl<'a> Driver<'a> {
             outlet: None,
             status,
             lock: None,
-            askers: route.floor.askers(),
+            askers: route.reader_lock.askers(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             was_forwarding: false,
         }
@@ -155,7 +155,7 @@ impl<'a> Driver<'a> {
                 self.update_link();
             }
             let is_wanted = *self.askers.borrow_and_update() > 0;
-            let now = self.ground.clock.now();
+            let now = self.services.clock.now();
             self.machine.handle(now, Event::LockWanted(is_wanted));
             self.update_pace();
             self.route.counters.in_flight(self.in_flight.len());
@@ -172,7 +172,7 @@ impl<'a> Driver<'a> {
 
     /// Waits for the next event and passes it to the machine.
     async fn wait(&mut self, stop: &mut Stop) {
-        let (route, clock) = (self.route, self.ground.clock);
+        let (route, clock) = (self.route, self.services.clock);
         let deadline = self.machine.deadline().map(|deadline| clock.instant(deadline));
         if let Some(deadline) = deadline.filter(|deadline| *deadline != self.timer.deadline()) {
             self.timer.as_mut().reset(deadline);
@@ -192,14 +192,14 @@ impl<'a> Driver<'a> {
             () = burst, if self.machine.wants_read() => self.handle(Event::Readable),
             () = self.cursors.expiry.wait(), if self.machine.wants_scan() => self.handle(Event::Scannable),
             () = &mut self.timer, if deadline.is_some() => {
-                let depth = self.ground.store.depth(route.queue).messages;
+                let depth = self.services.store.depth(route.queue).messages;
                 self.handle(Event::Timer { depth, unix_now: clock.unix_now() });
             }
             Some(outlet) = OptionFuture::from(self.opening.as_mut()) => {
                 (self.opening, self.outlet) = (None, Some(outlet));
                 self.handle(Event::OutletOpened);
             }
-            mut lock = route.floor.enter(), if self.machine.wants_lock() => {
+            mut lock = route.reader_lock.enter(), if self.machine.wants_lock() => {
                 self.handle(Event::Locked(std::mem::take(&mut *lock)));
                 self.lock = Some(lock);
             }
@@ -209,8 +209,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn handle(&mut self, event: Event<Decoded, Ticket>) {
-        self.machine.handle(self.ground.clock.now(), event);
+    fn handle(&mut self, event: Event<DecodedMessage, PublishTicket>) {
+        self.machine.handle(self.services.clock.now(), event);
     }
 
     fn update_link(&mut self) {
@@ -221,17 +221,17 @@ impl<'a> Driver<'a> {
     fn update_pace(&mut self) {
         let is_forwarding = self.machine.is_forwarding();
         match (std::mem::replace(&mut self.was_forwarding, is_forwarding), is_forwarding) {
-            (false, true) => self.route.pace.started(self.ground.store.depth(self.route.queue).messages > 0),
+            (false, true) => self.route.pace.started(self.services.store.depth(self.route.queue).messages > 0),
             (true, false) => self.route.pace.stopped(),
             _ => {}
         }
     }
 }
 
-fn link(status: &mut watch::Receiver<Status>) -> Link {
+fn link(status: &mut watch::Receiver<Status>) -> BrokerLink {
     match *status.borrow_and_update() {
-        Status::Up { .. } => Link::Up,
-        Status::Blocked { .. } => Link::Blocked,
-        Status::Connecting { .. } | Status::Closed => Link::Down,
+        Status::Up { .. } => BrokerLink::Up,
+        Status::Blocked { .. } => BrokerLink::Blocked,
+        Status::Connecting { .. } | Status::Closed => BrokerLink::Down,
     }
 }

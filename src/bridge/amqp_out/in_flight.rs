@@ -6,34 +6,34 @@ use connector_api::{DeliveryError, Settlement};
 use futures_util::Stream;
 use futures_util::stream::FuturesOrdered;
 
-use super::refusal_exchange::{Diverted, RefusalExchanges};
-use super::set_aside::Misfit;
+use super::refusal_exchange::{DivertedMessage, RefusalExchanges};
+use super::set_aside::UndeliverableMessage;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::store::Position;
 
 /// Published messages that await the broker's confirm, in queue order.
 pub(super) struct InFlight {
-    settlements: FuturesOrdered<Tagged>,
+    settlements: FuturesOrdered<PendingConfirm>,
     refusals: RefusalExchanges,
 }
 
 /// A batch of messages that the broker has confirmed or refused.
-pub(super) struct Settled {
-    pub(super) delivered: Vec<Delivered>,
-    pub(super) diverted: Vec<Diverted>,
+pub(super) struct SettledBatch {
+    pub(super) delivered: Vec<PublishResult>,
+    pub(super) diverted: Vec<DivertedMessage>,
 }
 
 /// The result of publishing one message.
 #[derive(Debug)]
-pub(crate) struct Delivered {
-    pub(crate) ticket: Ticket,
+pub(crate) struct PublishResult {
+    pub(crate) ticket: PublishTicket,
     pub(crate) outcome: Result<(), DeliveryError>,
 }
 
 /// Identifies a published message until the broker settles it.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct PublishTicket {
     pub(crate) position: Position,
     pub(crate) id: MessageId,
     pub(crate) packet: Bytes,
@@ -47,10 +47,10 @@ pub(crate) struct Ticket {
     pub(crate) asks: Option<Box<UserMessage>>,
 }
 
-impl Ticket {
+impl PublishTicket {
     /// Marks the message as undeliverable, with the acknowledgment class for its sender.
-    pub(crate) fn misfit(self, class: MessageClass, reason: String) -> Misfit {
-        Misfit {
+    pub(crate) fn undeliverable(self, class: MessageClass, reason: String) -> UndeliverableMessage {
+        UndeliverableMessage {
             position: self.position,
             id: Some(self.id),
             packet: self.packet,
@@ -62,19 +62,19 @@ impl Ticket {
     }
 }
 
-struct Tagged {
+struct PendingConfirm {
     /// `None` once the result has been returned.
-    ticket: Option<Ticket>,
+    ticket: Option<PublishTicket>,
     settlement: Settlement,
 }
 
-impl Future for Tagged {
-    type Output = Delivered;
+impl Future for PendingConfirm {
+    type Output = PublishResult;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Delivered> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<PublishResult> {
         let Poll::Ready(outcome) = self.settlement.as_mut().poll(context) else { return Poll::Pending };
         match self.ticket.take() {
-            Some(ticket) => Poll::Ready(Delivered { ticket, outcome }),
+            Some(ticket) => Poll::Ready(PublishResult { ticket, outcome }),
             // The result was already returned.
             None => Poll::Pending,
         }
@@ -90,18 +90,18 @@ impl InFlight {
         self.settlements.len() + self.refusals.len()
     }
 
-    pub(crate) fn push(&mut self, ticket: Ticket, settlement: Settlement) {
-        self.settlements.push_back(Tagged { ticket: Some(ticket), settlement });
+    pub(crate) fn push(&mut self, ticket: PublishTicket, settlement: Settlement) {
+        self.settlements.push_back(PendingConfirm { ticket: Some(ticket), settlement });
     }
 
     /// Sends a message to a refusal exchange. It still counts as in flight.
-    pub(crate) fn divert(&mut self, misfit: Misfit, exchange: &str) {
-        self.refusals.push(misfit, exchange);
+    pub(crate) fn divert(&mut self, undeliverable: UndeliverableMessage, exchange: &str) {
+        self.refusals.push(undeliverable, exchange);
     }
 
     /// Waits until the oldest message is settled, and returns it with the settled messages that follow it. Never
     /// resolves while nothing is in flight. Cancel safe.
-    pub(crate) async fn settled(&mut self) -> Settled {
+    pub(crate) async fn settled(&mut self) -> SettledBatch {
         std::future::poll_fn(|context| {
             let mut settled = Vec::new();
             while let Poll::Ready(Some(delivered)) = Pin::new(&mut self.settlements).poll_next(context) {
@@ -111,7 +111,7 @@ impl InFlight {
             if settled.is_empty() && diverted.is_empty() {
                 Poll::Pending
             } else {
-                Poll::Ready(Settled { delivered: settled, diverted })
+                Poll::Ready(SettledBatch { delivered: settled, diverted })
             }
         })
         .await

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::bridge::routes::pace::Pace;
+use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::routes::{RouteEntry, RouteTable};
-use crate::bridge::services::live::Live;
+use crate::bridge::services::live::Reloadable;
 use crate::config::Acknowledge;
 use crate::net::{Clock, Stop};
 use crate::store::{HeadState, QueueId, Store, StoreError};
 
 /// Interval for checking the in-memory queue heads while they hold messages.
-const TICK: Duration = Pace::SOON;
+const TICK: Duration = ConfirmPace::SOON;
 /// Number of ticks after which an unconfirmed message is overdue (100 ms).
-const PATIENCE: usize = 4;
+const OVERDUE_TICKS: usize = 4;
 /// Half a session window. If a stalled head holds this many messages, a sender is about to block.
-const CROWD: usize = 32;
+const STALLED_MESSAGES: usize = 32;
 /// Maximum delay before confirms of unwritten messages are recorded on disk. After a crash, unrecorded ones may be
 /// published twice.
 const CHECKPOINT: Duration = Duration::from_secs(1);
@@ -27,18 +27,18 @@ const CHECKPOINT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The state of a queue head at recent ticks, newest first.
-type Sightings = VecDeque<HeadState>;
+type HeadHistory = VecDeque<HeadState>;
 
 /// Writes overdue messages and checkpoints until `stop`.
-pub(crate) async fn write_overdue(store: Store, routes: Live<RouteTable>, clock: Clock, mut stop: Stop) {
+pub(crate) async fn write_overdue(store: Store, routes: Reloadable<RouteTable>, clock: Clock, mut stop: Stop) {
     tokio::select! {
         () = watch(&store, &routes, clock) => {}
         () = stop.requested() => {}
     }
 }
 
-async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
-    let mut seen: HashMap<QueueId, Sightings> = HashMap::new();
+async fn watch(store: &Store, routes: &Reloadable<RouteTable>, clock: Clock) {
+    let mut seen: HashMap<QueueId, HeadHistory> = HashMap::new();
     let mut checkpoint = None;
     loop {
         if seen.is_empty() {
@@ -62,7 +62,7 @@ async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
                 writes.push(write(store, head, route));
             }
             sightings.push_front(head);
-            sightings.truncate(PATIENCE);
+            sightings.truncate(OVERDUE_TICKS);
         }
         let mut has_failed = join_all(writes).await.iter().any(Result::is_err);
         if clock.now() >= due {
@@ -76,9 +76,9 @@ async fn watch(store: &Store, routes: &Live<RouteTable>, clock: Clock) {
     }
 }
 
-fn is_overdue(head: HeadState, sightings: &Sightings) -> bool {
-    let is_old = sightings.get(PATIENCE - 1).is_some_and(|then| head.oldest <= then.newest);
-    is_old || head.messages >= CROWD && sightings.front().is_some_and(|then| head.oldest == then.oldest)
+fn is_overdue(head: HeadState, sightings: &HeadHistory) -> bool {
+    let is_old = sightings.get(OVERDUE_TICKS - 1).is_some_and(|then| head.oldest <= then.newest);
+    is_old || head.messages >= STALLED_MESSAGES && sightings.front().is_some_and(|then| head.oldest == then.oldest)
 }
 
 async fn write(store: &Store, head: HeadState, route: Option<&Arc<RouteEntry>>) -> Result<(), StoreError> {
@@ -100,7 +100,7 @@ mod tests {
 
     /// Returns the tick at which a head is written, given its oldest and newest message at each tick.
     fn written_at(spans: impl IntoIterator<Item = (u64, u64)>) -> Option<usize> {
-        let mut sightings = Sightings::new();
+        let mut sightings = HeadHistory::new();
         spans.into_iter().position(|(oldest, newest)| {
             let head = HeadState { queue: QueueId(1), messages: (newest - oldest + 1) as usize, oldest, newest };
             let is_overdue = is_overdue(head, &sightings);

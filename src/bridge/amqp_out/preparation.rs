@@ -4,83 +4,92 @@ use std::time::Duration;
 
 use connector_api::{Message, Value};
 
-use super::in_flight::Ticket;
-use super::reading::Decoded;
-use super::set_aside::Misfit;
-use crate::bridge::encryption::opener::Asker;
-use crate::bridge::encryption::resealer::{NotResealed, ResealKey, Resealer};
-use crate::bridge::routes::marks::Marks;
-use crate::bridge::routes::{Handling, RouteEntry};
-use crate::bridge::services::cpu_pool::Processors;
+use super::in_flight::PublishTicket;
+use super::reading::DecodedMessage;
+use super::set_aside::UndeliverableMessage;
+use crate::bridge::encryption::decryptor::DecryptionRequester;
+use crate::bridge::encryption::reencryptor::{ReencryptError, ReencryptionKey, Reencryptor};
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::{BodyHandling, RouteEntry};
+use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::translate::frameworks::UNPARSED;
-use crate::bridge::translate::{Contents, Conversion, Found, Stay, Untranslatable, forwarded};
-use crate::config::{Aside, BodyPolicy};
+use crate::bridge::translate::{ConversionResult, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, forwarded};
+use crate::config::{BodyPolicy, FailureDestination};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
-use crate::security::{Authenticity, Unopened};
+use crate::security::{Authenticity, DecryptError};
 use crate::store::{Position, StoredMessage};
 
 /// The context for preparing the messages of one burst.
-pub(super) struct Preparation<'a> {
+pub(super) struct PublishPreparer<'a> {
     route: &'a RouteEntry,
     clock: Clock,
-    processors: &'a Processors,
-    reseal: Option<(&'a Resealer, ResealKey)>,
+    cpu_pool: &'a CpuPool,
+    reseal: Option<(&'a Reencryptor, ReencryptionKey)>,
     /// Seconds since 1970 (UTC).
     now: u64,
     handed_over: Moment,
 }
 
 /// The reason why a message cannot be published.
-pub(super) enum Unprepared<'a> {
+pub(super) enum PrepareError<'a> {
     /// The message is undeliverable, and goes to the given queue or exchange.
-    Misfit(Misfit, &'a Aside),
+    Misfit(UndeliverableMessage, &'a FailureDestination),
     /// Re-encryption is unavailable. The message and those behind it stay in the queue.
-    NotResealed(NotResealed),
+    NotResealed(ReencryptError),
 }
 
-impl<'a> Preparation<'a> {
+impl<'a> PublishPreparer<'a> {
     pub(super) async fn begin(
         route: &'a RouteEntry,
         clock: Clock,
-        processors: &'a Processors,
-    ) -> Result<Self, NotResealed> {
+        cpu_pool: &'a CpuPool,
+    ) -> Result<Self, ReencryptError> {
         let reseal = match &route.handling {
-            Handling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
+            BodyHandling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
             _ => None,
         };
-        Ok(Self { route, clock, processors, reseal, now: clock.unix_now(), handed_over: clock.now() })
+        Ok(Self { route, clock, cpu_pool, reseal, now: clock.unix_now(), handed_over: clock.now() })
     }
 
     /// Builds the broker's form of a message. `repeated` means that it may have been published before.
     pub(super) async fn prepare(
         &self,
-        Decoded { stored, message }: Decoded,
+        DecodedMessage { stored, message }: DecodedMessage,
         repeated: bool,
-    ) -> Result<(Message, Ticket), Unprepared<'a>> {
+    ) -> Result<(Message, PublishTicket), PrepareError<'a>> {
         let (position, config) = (stored.position, &self.route.config);
-        let misfit = |message: Option<Box<UserMessage>>, class, reason, place| {
+        let undeliverable = |message: Option<Box<UserMessage>>, class, reason, place| {
             let (id, packet) = (message.as_deref().map(UserMessage::id), stored.frame.clone());
-            Unprepared::Misfit(Misfit { position, id, packet, message, class, reason, is_repeat: false }, place)
+            PrepareError::Misfit(
+                UndeliverableMessage { position, id, packet, message, class, reason, is_repeat: false },
+                place,
+            )
         };
-        let message = message.map_err(|reason| misfit(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
+        let message =
+            message.map_err(|reason| undeliverable(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
         let contents = match self.open(position, &message).await {
             Ok(contents) => contents,
             // Decryption succeeded on arrival, so the key has been removed since.
             Err(why) => {
-                return Err(misfit(Some(message), MessageClass::NACK_BAD_ENCRYPTION, why.to_string(), &config.refused));
+                return Err(undeliverable(
+                    Some(message),
+                    MessageClass::NACK_BAD_ENCRYPTION,
+                    why.to_string(),
+                    &config.refused,
+                ));
             }
         };
         let conversion = self.convert(&contents, message.properties.body_type).await;
         let contents = match (contents, &self.reseal) {
-            (Contents::Clear(body), Some((resealer, key))) => {
+            (ForwardedBody::Clear(body), Some((resealer, key))) => {
                 let resealed = resealer.seal(key, &message, &body, conversion.body()).await;
-                Contents::Resealed(resealed.map_err(Unprepared::NotResealed)?)
+                ForwardedBody::Resealed(resealed.map_err(PrepareError::NotResealed)?)
             }
             (contents, _) => contents,
         };
-        let found = Found { contents, marks: Marks::from_bits(stored.marks) };
+        let found = ProcessedBody { contents, marks: AuthenticationFlags::from_bits(stored.marks) };
         let stay = stay(self.route, self.clock, self.now, &stored, &message);
         let translated = match forwarded(&message, self.route, stay, repeated, found, &conversion) {
             Ok(translated) => translated,
@@ -91,37 +100,37 @@ impl<'a> Preparation<'a> {
                     Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
                     Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
                 };
-                return Err(misfit(Some(message), class, why.to_string(), place));
+                return Err(undeliverable(Some(message), class, why.to_string(), place));
             }
         };
         let id = message.id();
-        if let Conversion::Unread { reason } = &conversion {
+        if let ConversionResult::Unread { reason } = &conversion {
             let sets_aside = config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
             if sets_aside || !repeated {
-                self.mention_unread(reason, id);
+                self.warn_unconverted(reason, id);
             }
             if sets_aside {
                 let reason = format!("its body can't be converted: {reason}");
-                return Err(misfit(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
+                return Err(undeliverable(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
             }
         }
         if !repeated {
-            self.mention_unparsed(&translated, id);
+            self.warn_unparsed(&translated, id);
         }
         let asks = wants_answers(&message).then_some(message);
         let StoredMessage { frame: packet, received_at, .. } = stored;
         let size = packet.len().max(translated.body.bytes().len());
-        Ok((translated, Ticket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
+        Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
     }
 
-    async fn convert(&self, contents: &Contents, body_type: u32) -> Conversion {
-        let (Contents::Clear(clear), Some(body)) = (contents, self.route.config.to.body) else {
-            return Conversion::AsIs;
+    async fn convert(&self, contents: &ForwardedBody, body_type: u32) -> ConversionResult {
+        let (ForwardedBody::Clear(clear), Some(body)) = (contents, self.route.config.to.body) else {
+            return ConversionResult::AsIs;
         };
-        Conversion::run(clear.plaintext().clone(), body_type, body.form, self.processors).await
+        ConversionResult::run(clear.plaintext().clone(), body_type, body.form, self.cpu_pool).await
     }
 
-    fn mention_unread(&self, reason: &str, id: MessageId) {
+    fn warn_unconverted(&self, reason: &str, id: MessageId) {
         self.route.counters.unread_body();
         tracing::warn!(
             event = "body_unread", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
@@ -132,7 +141,7 @@ impl<'a> Preparation<'a> {
     }
 
     /// Logs and counts an extension that could not be parsed. The message is still forwarded.
-    fn mention_unparsed(&self, translated: &Message, id: MessageId) {
+    fn warn_unparsed(&self, translated: &Message, id: MessageId) {
         if let Some(Value::Text(reason)) = translated.headers.get(UNPARSED) {
             self.route.counters.unparsed();
             tracing::warn!(
@@ -145,21 +154,21 @@ impl<'a> Preparation<'a> {
     }
 
     /// Returns the body, decrypted unless the route is transparent.
-    async fn open(&self, position: Position, message: &UserMessage) -> Result<Contents, Unopened> {
-        let Handling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
-            return Ok(Contents::AsItCame);
+    async fn open(&self, position: Position, message: &UserMessage) -> Result<ForwardedBody, DecryptError> {
+        let BodyHandling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
+            return Ok(ForwardedBody::AsItCame);
         };
         if message.is_encrypted()
             && let Some(body) = self.route.decrypted.take(position)
         {
-            return Ok(Contents::Clear(body));
+            return Ok(ForwardedBody::Clear(body));
         }
-        let mut body = opener.open(message, ciphers, Asker::Route).await?;
+        let mut body = opener.open(message, ciphers, DecryptionRequester::Route).await?;
         if message.is_encrypted() && message.is_signed() {
             // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
             let _ = Authenticity::of(message, &mut body, &self.route.signatures);
         }
-        Ok(Contents::Clear(body))
+        Ok(ForwardedBody::Clear(body))
     }
 }
 
@@ -170,15 +179,15 @@ pub(super) fn stay(
     unix_now: u64,
     stored: &StoredMessage,
     message: &UserMessage,
-) -> Stay {
+) -> QueueTime {
     let has_limit = message.user.time_to_be_received != BaseHeader::INFINITE;
     let steady = has_limit.then(|| route.counters.latency.at_least(stored.position.arrival(), clock.now())).flatten();
     let by_wall = Duration::from_secs(unix_now.saturating_sub(stored.received_at));
-    Stay { since: stored.received_at, waited: waited(by_wall, steady) }
+    QueueTime { since: stored.received_at, waited: waited(by_wall, steady) }
 }
 
 /// Marks a message that expired in the queue as undeliverable.
-pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Misfit {
+pub(super) fn expired(DecodedMessage { stored, message }: DecodedMessage, unix_now: u64) -> UndeliverableMessage {
     let reason = message.as_ref().map_or_else(String::clone, |message| {
         let limit = message.user.time_to_be_received;
         // The sender's clock may be ahead of ours.
@@ -187,7 +196,15 @@ pub(super) fn expired(Decoded { stored, message }: Decoded, unix_now: u64) -> Mi
     });
     let message = message.ok();
     let (id, class) = (message.as_deref().map(UserMessage::id), MessageClass::NACK_RECEIVE_TIMEOUT);
-    Misfit { position: stored.position, id, packet: stored.frame, message, class, reason, is_repeat: false }
+    UndeliverableMessage {
+        position: stored.position,
+        id,
+        packet: stored.frame,
+        message,
+        class,
+        reason,
+        is_repeat: false,
+    }
 }
 
 /// Returns whether the sender may need an acknowledgment of the outcome.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::machine::{Queued, READ_BYTES};
+use super::machine::{QueuedMessage, READ_BYTES};
 use super::preparation::stay;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::stored::read_packet;
@@ -15,7 +15,7 @@ use crate::store::{Position, Reader, Store, StoreError, StoredMessage};
 /// Number of messages read at once when scanning for expiry deadlines.
 const SCAN_BATCH: usize = 512;
 
-pub(super) struct Decoded {
+pub(super) struct DecodedMessage {
     pub(super) stored: StoredMessage,
     pub(super) message: Result<Box<UserMessage>, String>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Cursors {
     clock: Clock,
 }
 
-type Batch = Result<Vec<Queued<Decoded>>, StoreError>;
+type Batch = Result<Vec<QueuedMessage<DecodedMessage>>, StoreError>;
 
 impl Cursors {
     pub(super) fn new(route: Arc<RouteEntry>, store: Store, clock: Clock) -> Self {
@@ -77,18 +77,18 @@ impl Cursors {
         Ok(self.decode(task.await.map_err(|error| StoreError::Disk(error.to_string()))??))
     }
 
-    fn decode(&self, messages: Vec<StoredMessage>) -> Vec<Queued<Decoded>> {
+    fn decode(&self, messages: Vec<StoredMessage>) -> Vec<QueuedMessage<DecodedMessage>> {
         let unix_now = self.clock.unix_now();
         let decode = |stored: StoredMessage| {
             let message = read_packet(&stored.frame).map(Box::new);
             let valid = message.as_deref().ok();
-            Queued {
+            QueuedMessage {
                 position: stored.position,
                 size: stored.frame.len(),
                 sender: valid.filter(|message| message.transaction().is_some()).map(|message| message.id().source),
                 time_left: valid.and_then(|message| self.time_left(&stored, message, unix_now)),
                 is_repeat: stored.may_be_repeated,
-                message: Decoded { stored, message },
+                message: DecodedMessage { stored, message },
             }
         };
         messages.into_iter().map(decode).collect()

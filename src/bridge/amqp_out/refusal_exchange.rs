@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use connector_api::{Address, Body, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Place, Value};
+use connector_api::{
+    Address, Body, BrokerEntity, Connector, DeliveryError, Headers, Message, Outlet, OutletOptions, Value,
+};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 
-use super::set_aside::Misfit;
+use super::set_aside::UndeliverableMessage;
 use crate::mqqb::Moment;
 use crate::net::Clock;
 
@@ -22,13 +24,13 @@ const CONTENT_TYPE: &str = "application/vnd.msmq.packet";
 /// the message that makes the broker close the channel.
 const ATTEMPTS: u32 = 3;
 /// Timeout for opening an outlet and for checking that an exchange exists. Longer than a connector's back-off.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a missing exchange is cached, because each check costs a connection.
 const MISSING_FOR: Duration = Duration::from_secs(5);
 
 /// The result of publishing a packet to a refusal exchange.
-pub(super) struct Diverted {
-    pub(super) misfit: Misfit,
+pub(super) struct DivertedMessage {
+    pub(super) undeliverable: UndeliverableMessage,
     pub(super) exchange: String,
     /// Only [`DeliveryError::Retry`] is transient.
     pub(super) outcome: Result<(), DeliveryError>,
@@ -40,12 +42,12 @@ pub(super) struct RefusalExchanges {
     options: OutletOptions,
     clock: Clock,
     exchanges: BTreeMap<String, Exchange>,
-    bursts: FuturesUnordered<BoxFuture<'static, (Publisher, Vec<Diverted>)>>,
+    bursts: FuturesUnordered<BoxFuture<'static, (Publisher, Vec<DivertedMessage>)>>,
     len: usize,
 }
 
 struct Exchange {
-    waiting: Vec<Misfit>,
+    waiting: Vec<UndeliverableMessage>,
     /// `None` while a burst is in flight.
     publisher: Option<Publisher>,
 }
@@ -61,7 +63,7 @@ impl RefusalExchanges {
     }
 
     /// Queues a packet for [`Self::poll_settled`] to publish.
-    pub(super) fn push(&mut self, misfit: Misfit, exchange: &str) {
+    pub(super) fn push(&mut self, undeliverable: UndeliverableMessage, exchange: &str) {
         let new = || Publisher {
             connector: Arc::clone(&self.connector),
             // The connector tracks failures by this name; keep them apart from the route's.
@@ -73,12 +75,12 @@ impl RefusalExchanges {
             unsettled: Vec::new(),
         };
         let entry = self.exchanges.entry(exchange.to_owned());
-        entry.or_insert_with(|| Exchange { waiting: Vec::new(), publisher: Some(new()) }).waiting.push(misfit);
+        entry.or_insert_with(|| Exchange { waiting: Vec::new(), publisher: Some(new()) }).waiting.push(undeliverable);
         self.len += 1;
     }
 
     /// Publishes the queued packets and returns those that have a result. If there are none, the task is woken later.
-    pub(super) fn poll_settled(&mut self, context: &mut Context<'_>) -> Vec<Diverted> {
+    pub(super) fn poll_settled(&mut self, context: &mut Context<'_>) -> Vec<DivertedMessage> {
         if self.len == 0 {
             return Vec::new();
         }
@@ -112,21 +114,21 @@ struct Publisher {
     outlet: Option<Box<dyn Outlet>>,
     /// Until when the exchange is considered missing, and the broker's error.
     missing: Option<(Moment, String)>,
-    unsettled: Vec<Misfit>,
+    unsettled: Vec<UndeliverableMessage>,
 }
 
 impl Publisher {
     /// Publishes until at least one packet has a final result.
-    async fn settle_some(&mut self) -> Vec<Diverted> {
+    async fn settle_some(&mut self) -> Vec<DivertedMessage> {
         let mut diverted = Vec::new();
         for attempt in 1..=ATTEMPTS {
             let outcomes = self.publish().await.unwrap_or_else(|error| vec![Err(error); self.unsettled.len()]);
-            let gives_up = attempt == ATTEMPTS && outcomes.iter().all(may_pass);
-            for (misfit, outcome) in std::mem::take(&mut self.unsettled).into_iter().zip(outcomes) {
-                if may_pass(&outcome) && !gives_up {
-                    self.unsettled.push(misfit);
+            let gives_up = attempt == ATTEMPTS && outcomes.iter().all(is_transient);
+            for (undeliverable, outcome) in std::mem::take(&mut self.unsettled).into_iter().zip(outcomes) {
+                if is_transient(&outcome) && !gives_up {
+                    self.unsettled.push(undeliverable);
                 } else {
-                    diverted.push(Diverted { misfit, exchange: self.address.exchange.clone(), outcome });
+                    diverted.push(DivertedMessage { undeliverable, exchange: self.address.exchange.clone(), outcome });
                 }
             }
             if !diverted.is_empty() {
@@ -145,7 +147,7 @@ impl Publisher {
             return Err(DeliveryError::Refused { reason: reason.clone() });
         }
         let mut outlet = self.take_outlet().await?;
-        let burst = self.unsettled.iter().map(|misfit| wrapped(misfit, &self.address)).collect();
+        let burst = self.unsettled.iter().map(|undeliverable| wrapped(undeliverable, &self.address)).collect();
         let settlements = outlet.deliver(burst).await;
         let outcomes = join_all(settlements).await;
         // Any other outcome may have closed the channel.
@@ -164,7 +166,7 @@ impl Publisher {
             biased;
             outlet = self.connector.outlet(self.options.clone()) => Ok(outlet),
             _ = status.wait_for(|status| !status.is_connected()) => Err(DeliveryError::retry("the connection to the broker was lost")),
-            () = self.clock.sleep(PATIENCE) => {
+            () = self.clock.sleep(TIMEOUT) => {
                 let why = self.connector.held_up(&self.options.route);
                 Err(DeliveryError::retry(why.as_deref().unwrap_or("timed out opening a channel to the broker")))
             }
@@ -177,9 +179,9 @@ impl Publisher {
         if !self.connector.status().borrow().is_connected() {
             return;
         }
-        let place = [Place::Exchange(self.address.exchange.clone())];
+        let place = [BrokerEntity::Exchange(self.address.exchange.clone())];
         // If the broker does not answer, the publish error stays as it is.
-        if let Ok(mut missing) = self.connector.missing(&place, PATIENCE).await
+        if let Ok(mut missing) = self.connector.missing(&place, TIMEOUT).await
             && let Some(reason) = missing.pop()
         {
             self.missing = Some((self.clock.now() + MISSING_FOR, reason));
@@ -189,28 +191,28 @@ impl Publisher {
     }
 }
 
-const fn may_pass(outcome: &Result<(), DeliveryError>) -> bool {
+const fn is_transient(outcome: &Result<(), DeliveryError>) -> bool {
     matches!(outcome, Err(DeliveryError::Retry { .. }))
 }
 
 /// Wraps the raw packet in a broker message that never expires.
-fn wrapped(misfit: &Misfit, address: &Address) -> Message {
+fn wrapped(undeliverable: &UndeliverableMessage, address: &Address) -> Message {
     let mut headers = Headers::new();
-    headers.set("msmq-refused-class", Value::Int(i64::from(misfit.class.0)));
-    headers.set("msmq-refused-reason", Value::Text(misfit.reason.clone()));
+    headers.set("msmq-refused-class", Value::Int(i64::from(undeliverable.class.0)));
+    headers.set("msmq-refused-reason", Value::Text(undeliverable.reason.clone()));
     headers.set("msmq-refused-route", Value::Text(address.routing_key.clone()));
-    let unreadable = || format!("unreadable-{:08x}", crc32fast::hash(&misfit.packet));
+    let unreadable = || format!("unreadable-{:08x}", crc32fast::hash(&undeliverable.packet));
     Message {
         address: address.clone(),
-        message_id: misfit.id.map_or_else(unreadable, |id| id.to_string()),
+        message_id: undeliverable.id.map_or_else(unreadable, |id| id.to_string()),
         correlation_id: None,
         reply_to: None,
         timestamp: None,
-        priority: misfit.position.priority(),
+        priority: undeliverable.position.priority(),
         durable: true,
         expiration: None,
         content_type: CONTENT_TYPE.to_owned(),
         headers,
-        body: Body::Clear(misfit.packet.clone()),
+        body: Body::Clear(undeliverable.packet.clone()),
     }
 }

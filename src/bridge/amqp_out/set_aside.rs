@@ -8,21 +8,21 @@ use tracing::field::DisplayValue;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::services::Ground;
+use crate::bridge::services::Services;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// Moves a route's undeliverable messages to a sub-queue or the dead-letter queue.
-pub(crate) struct Siding {
+pub(crate) struct SetAsideHandler {
     pub(crate) route: Arc<RouteEntry>,
-    pub(crate) ground: Arc<Ground>,
+    pub(crate) services: Arc<Services>,
     /// Builds the acknowledgments that senders requested.
     pub(crate) dead_letters: DeadLetters,
     pub(crate) acknowledger: Acknowledger,
 }
 
 /// A message that can't be forwarded.
-pub(crate) struct Misfit {
+pub(crate) struct UndeliverableMessage {
     pub(crate) position: Position,
     pub(crate) id: Option<MessageId>,
     pub(crate) packet: Bytes,
@@ -35,7 +35,7 @@ pub(crate) struct Misfit {
     pub(crate) is_repeat: bool,
 }
 
-impl Siding {
+impl SetAsideHandler {
     /// Builds the acknowledgments of this class for the sender of `message`.
     pub(crate) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
         // The local address only matters for names with an IP address, which were checked on arrival.
@@ -45,89 +45,104 @@ impl Siding {
 
     /// Moves each message to its sub-queue, or to the dead-letter queue if none is given. On error the message stays in
     /// its queue.
-    pub(crate) async fn move_all(&self, misfits: Vec<(Misfit, Option<&str>)>) -> Vec<(Position, Result<(), String>)> {
+    pub(crate) async fn move_all(
+        &self,
+        undeliverables: Vec<(UndeliverableMessage, Option<&str>)>,
+    ) -> Vec<(Position, Result<(), String>)> {
         // All are submitted before any is awaited, so that they keep their order and share a sync.
-        let mut moves = Vec::with_capacity(misfits.len());
-        for (misfit, sub_queue) in misfits {
+        let mut moves = Vec::with_capacity(undeliverables.len());
+        for (undeliverable, sub_queue) in undeliverables {
             let (to, name, answers) = if let Some(sub_queue) = sub_queue {
                 // A sub-queue is part of its queue, so no acknowledgment is sent.
                 let name = self.route.sub_queue(sub_queue);
-                (self.ground.store.queue_when_made(&name).await, name, Vec::new())
+                (self.services.store.queue_when_made(&name).await, name, Vec::new())
             } else {
-                let (queue, name) = self.dead_letters.of(misfit.message.as_deref());
-                (Ok(queue), name.to_owned(), self.answers(misfit.message.as_deref(), misfit.class))
+                let (queue, name) = self.dead_letters.of(undeliverable.message.as_deref());
+                (Ok(queue), name.to_owned(), self.answers(undeliverable.message.as_deref(), undeliverable.class))
             };
-            moves.push((to.map(|to| self.submit(&misfit, to, answers)), misfit, name, sub_queue.is_some()));
+            moves.push((
+                to.map(|to| self.submit(&undeliverable, to, answers)),
+                undeliverable,
+                name,
+                sub_queue.is_some(),
+            ));
         }
         let mut results = Vec::with_capacity(moves.len());
-        for (submitted, misfit, name, is_sub_queue) in moves {
-            let result = async { submitted?.await }.await.map_err(|error| self.note_failure(&misfit, &name, &error));
+        for (submitted, undeliverable, name, is_sub_queue) in moves {
+            let result =
+                async { submitted?.await }.await.map_err(|error| self.note_failure(&undeliverable, &name, &error));
             match result {
-                Ok(()) if is_sub_queue => self.note_set_aside(&misfit, &name),
-                Ok(()) => self.note_dead_letter(&misfit, &name),
+                Ok(()) if is_sub_queue => self.note_set_aside(&undeliverable, &name),
+                Ok(()) => self.note_dead_letter(&undeliverable, &name),
                 Err(_) => {}
             }
-            results.push((misfit.position, result));
+            results.push((undeliverable.position, result));
         }
         results
     }
 
     /// Counts and logs that a message was dead-lettered to the queue or exchange `name`.
-    pub(crate) fn note_dead_letter(&self, misfit: &Misfit, name: &str) {
-        if misfit.class == MessageClass::NACK_RECEIVE_TIMEOUT {
+    pub(crate) fn note_dead_letter(&self, undeliverable: &UndeliverableMessage, name: &str) {
+        if undeliverable.class == MessageClass::NACK_RECEIVE_TIMEOUT {
             self.route.counters.expired();
         }
         self.route.counters.dead_lettered();
         tracing::warn!(
             event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
-            source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
+            source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
             "cannot forward a message; it was dead-lettered"
         );
     }
 
     /// Logs that the refusal exchange also refused a message, and appends that to the message's reason.
-    pub(crate) fn note_untaken(&self, misfit: &mut Misfit, exchange: &str, why: &DeliveryError) {
+    pub(crate) fn note_exchange_refusal(
+        &self,
+        undeliverable: &mut UndeliverableMessage,
+        exchange: &str,
+        why: &DeliveryError,
+    ) {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
-            source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %why,
+            source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %why,
             "the exchange for refused messages did not accept a message; it is kept in the local store only"
         );
-        misfit.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", misfit.reason);
+        undeliverable.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", undeliverable.reason);
     }
 
-    fn note_set_aside(&self, misfit: &Misfit, name: &str) {
+    fn note_set_aside(&self, undeliverable: &UndeliverableMessage, name: &str) {
         self.route.counters.set_aside();
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
-            source_machine = machine(misfit.id), message_id = shown(misfit.id), class = %misfit.class, reason = %misfit.reason,
+            source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
             "cannot forward a message; it was set aside"
         );
     }
 
     fn submit(
         &self,
-        misfit: &Misfit,
+        undeliverable: &UndeliverableMessage,
         to: QueueId,
         answers: Vec<NewMessage>,
     ) -> impl Future<Output = Result<(), StoreError>> + use<> {
         let why = SetAside {
             origin: self.route.queue_name.clone(),
-            class: misfit.class.0,
-            reason: misfit.reason.clone(),
-            at: self.ground.clock.unix_now(),
+            class: undeliverable.class.0,
+            reason: undeliverable.reason.clone(),
+            at: self.services.clock.unix_now(),
         };
-        let item = TransferItem { position: misfit.position, is_repeat: misfit.is_repeat, companions: answers };
-        self.ground.store.move_one(self.route.queue, to, item, Reason::Set(why))
+        let item =
+            TransferItem { position: undeliverable.position, is_repeat: undeliverable.is_repeat, companions: answers };
+        self.services.store.move_one(self.route.queue, to, item, Reason::Set(why))
     }
 
     /// Logs a failed move, and returns the reason for the route's state.
-    fn note_failure(&self, misfit: &Misfit, name: &str, error: &StoreError) -> String {
+    fn note_failure(&self, undeliverable: &UndeliverableMessage, name: &str, error: &StoreError) -> String {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
-            source_machine = machine(misfit.id), message_id = shown(misfit.id), reason = %error,
+            source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %error,
             "cannot forward a message or set it aside; it stays in its queue and blocks the route"
         );
-        format!("cannot forward a message ({}), and cannot move it to {name}: {error}", misfit.reason)
+        format!("cannot forward a message ({}), and cannot move it to {name}: {error}", undeliverable.reason)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Identifies a delivery by its queue, destination and content. Applications omit and reuse `message-id`.
 
-use connector_api::{Headers, Incoming, Value};
+use connector_api::{Headers, IncomingMessage, Value};
 use sha2::{Digest, Sha256};
 
 use crate::config::{Destination, ReturnRoute};
@@ -10,7 +10,7 @@ const REPUBLISHED: &str = "msmq-redelivered";
 
 /// The properties of a delivery that the ledger uses to detect duplicates.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct DeliveryIdentity {
     pub(crate) fingerprint: [u8; 16],
     /// Redeliveries keep their order only within a priority.
     pub(crate) priority: u8,
@@ -45,10 +45,11 @@ impl Fingerprinter {
         self.source
     }
 
-    pub(crate) fn identify(&self, message: &Incoming, marks_redeliveries: bool) -> Identity {
+    pub(crate) fn identify(&self, message: &IncomingMessage, marks_redeliveries: bool) -> DeliveryIdentity {
         // `expiration` is left out: it counts down.
-        let Incoming { address, message_id, correlation_id, reply_to, content_type, content_encoding, .. } = message;
-        let Incoming { kind, app_id, user_id, headers, .. } = message;
+        let IncomingMessage { address, message_id, correlation_id, reply_to, content_type, content_encoding, .. } =
+            message;
+        let IncomingMessage { kind, app_id, user_id, headers, .. } = message;
         let mut digest = Sha256::new_with_prefix(self.source.to_be_bytes());
         for text in [&address.exchange, &address.routing_key] {
             put(&mut digest, b's', text.as_bytes());
@@ -60,7 +61,7 @@ impl Fingerprinter {
         digest.update([message.priority.unwrap_or(0), u8::from(message.durable)]);
         put_table(&mut digest, headers, is_volatile);
         digest.update(&message.body);
-        Identity {
+        DeliveryIdentity {
             fingerprint: truncated(digest),
             priority: message.priority.unwrap_or(0),
             has_id: message_id.as_ref().is_some_and(|id| !id.is_empty()),
@@ -122,8 +123,9 @@ mod tests {
 
     use super::*;
 
-    fn after(change: fn(&mut Incoming)) -> [u8; 16] {
-        let mut message = Incoming::new(Address { exchange: String::new(), routing_key: "q".into() }, "body".into());
+    fn after(change: fn(&mut IncomingMessage)) -> [u8; 16] {
+        let mut message =
+            IncomingMessage::new(Address { exchange: String::new(), routing_key: "q".into() }, "body".into());
         change(&mut message);
         Fingerprinter { source: 1 }.identify(&message, true).fingerprint
     }

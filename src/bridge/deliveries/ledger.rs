@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use connector_api::Receipt;
 
-use self::matching::Replay;
-pub(crate) use self::sending::{Clearance, Outcome};
+use self::matching::RedeliveryProgress;
+pub(crate) use self::sending::{Outcome, SendPermission};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
@@ -73,7 +73,7 @@ pub(crate) struct Ledger {
     /// Recovered rows that were discarded since the last tick.
     not_redelivered: BTreeMap<QueueId, usize>,
     channels: BTreeMap<ChannelId, Channel>,
-    sources: BTreeMap<u64, Source>,
+    sources: BTreeMap<u64, RouteRecord>,
     /// Rows that arrived before this come from a restored copy of the store.
     restored_below: u64,
     next_number: Number,
@@ -87,7 +87,7 @@ pub(crate) struct Ledger {
 #[derive(Debug)]
 struct Entry {
     record: DeliveryRecord,
-    row: Row,
+    row: RowState,
     /// Unsettled deliveries of the message. More than one if a duplicate arrived before settlement.
     receipts: Vec<Receipt>,
     /// The channel of the latest delivery; `None` if that was before this process started.
@@ -104,7 +104,7 @@ struct Entry {
 
 /// The state of a delivery's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Row {
+enum RowState {
     Preparing,
     Storing(QueueId, MessageId),
     Unsent(RowKey),
@@ -122,14 +122,14 @@ struct Channel {
     settling: BTreeSet<Number>,
     /// Deliveries of discarded messages. They are requeued together when the channel ends, to preserve their order.
     to_requeue: Vec<Receipt>,
-    replay: Replay,
+    replay: RedeliveryProgress,
     is_draining: bool,
     progress_at: Moment,
 }
 
 /// The state of one route, shared by all its channels.
 #[derive(Debug, Default)]
-struct Source {
+struct RouteRecord {
     entries: usize,
     routes: usize,
     channels: usize,
@@ -138,7 +138,7 @@ struct Source {
     changed_at: Moment,
 }
 
-impl Row {
+impl RowState {
     const fn key(self) -> Option<RowKey> {
         match self {
             Self::Unsent(key) | Self::Recovered(key) | Self::Sent(key) => Some(key),
@@ -148,7 +148,7 @@ impl Row {
 }
 
 impl Entry {
-    const fn new(record: DeliveryRecord, row: Row, now: Moment) -> Self {
+    const fn new(record: DeliveryRecord, row: RowState, now: Moment) -> Self {
         Self {
             record,
             row,
@@ -167,7 +167,7 @@ impl Entry {
     }
 
     const fn is_discardable(&self) -> bool {
-        matches!(self.row, Row::Unsent(_)) && !self.is_owned()
+        matches!(self.row, RowState::Unsent(_)) && !self.is_owned()
     }
 }
 
@@ -182,7 +182,10 @@ impl Ledger {
             }
             ledger.by_row.extend(row.map(|row| (row, record.number)));
             ledger.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
-            ledger.insert(Entry { is_settled, ..Entry::new(record, row.map_or(Row::Gone, Row::Recovered), now) });
+            ledger.insert(Entry {
+                is_settled,
+                ..Entry::new(record, row.map_or(RowState::Gone, RowState::Recovered), now)
+            });
             ledger.touch(record.source, now);
         }
         ledger
@@ -223,7 +226,7 @@ impl Ledger {
             open: BTreeSet::new(),
             settling: BTreeSet::new(),
             to_requeue: Vec::new(),
-            replay: Replay::default(),
+            replay: RedeliveryProgress::default(),
             is_draining: false,
             progress_at: now,
         };
@@ -250,7 +253,7 @@ impl Ledger {
     /// Whether every delivery that was sent is settled. If not, [`Action::Wake`] follows.
     pub(crate) fn is_drained(&mut self, id: ChannelId) -> bool {
         let Some(channel) = self.channels.get(&id) else { return true };
-        let is_sent = |number| self.entries.get(number).is_some_and(|entry| matches!(entry.row, Row::Sent(_)));
+        let is_sent = |number| self.entries.get(number).is_some_and(|entry| matches!(entry.row, RowState::Sent(_)));
         let is_drained = channel.settling.is_empty() && !channel.open.iter().any(is_sent);
         self.has_waiters |= !is_drained;
         is_drained
@@ -298,14 +301,14 @@ impl Ledger {
     pub(crate) fn on_storing(&mut self, number: Number, queue: QueueId, id: MessageId) -> Option<DeliveryRecord> {
         self.end_replay(number);
         let entry = self.entries.get_mut(&number)?;
-        entry.row = Row::Storing(queue, id);
+        entry.row = RowState::Storing(queue, id);
         self.storing.insert((queue, id), number);
         Some(entry.record)
     }
 
     pub(crate) fn on_stored(&mut self, number: Number, row: RowKey) {
         let Some(entry) = self.entries.get_mut(&number) else { return };
-        let before = std::mem::replace(&mut entry.row, Row::Unsent(row));
+        let before = std::mem::replace(&mut entry.row, RowState::Unsent(row));
         self.end_storing(number, before);
         self.by_row.insert(row, number);
         self.full_queues.remove(&row.0);
@@ -385,7 +388,7 @@ impl Ledger {
     /// Removes an entry whose redelivery is no longer expected, and counts its row if that is discarded.
     fn remove_overdue(&mut self, number: Number) {
         if let Some(entry) = self.entries.get(&number).filter(|entry| !entry.is_owned())
-            && let Row::Recovered((queue, _)) = entry.row
+            && let RowState::Recovered((queue, _)) = entry.row
         {
             *self.not_redelivered.entry(queue).or_default() += 1;
         }
@@ -408,7 +411,7 @@ impl Ledger {
             channel.to_requeue.append(&mut entry.receipts);
         }
         self.end_storing(number, entry.row);
-        if entry.row != Row::Preparing {
+        if entry.row != RowState::Preparing {
             self.update.remove_records.push(number);
         }
         if let Some(row) = entry.row.key() {
@@ -421,8 +424,8 @@ impl Ledger {
         self.wake();
     }
 
-    fn end_storing(&mut self, number: Number, row: Row) {
-        if let Row::Storing(queue, id) = row
+    fn end_storing(&mut self, number: Number, row: RowState) {
+        if let RowState::Storing(queue, id) = row
             && self.storing.get(&(queue, id)) == Some(&number)
         {
             self.storing.remove(&(queue, id));
@@ -437,7 +440,7 @@ impl Ledger {
         id.and_then(|id| self.channels.get(&id)).is_some_and(|channel| !channel.is_draining)
     }
 
-    fn touch(&mut self, source: u64, now: Moment) -> &mut Source {
+    fn touch(&mut self, source: u64, now: Moment) -> &mut RouteRecord {
         let source = self.sources.entry(source).or_default();
         source.changed_at = now;
         source

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
-pub(super) use self::fingerprint::{Fingerprinter, Identity};
+pub(super) use self::fingerprint::{DeliveryIdentity, Fingerprinter};
 use self::ledger::{Action, Ledger, Outcome};
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;

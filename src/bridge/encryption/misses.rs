@@ -16,9 +16,9 @@ const NAMED: usize = 5;
 
 /// Misses by source machine, with its latest address.
 #[derive(Debug)]
-pub(super) struct Misses(Mutex<LruCache<Guid, (u64, IpAddr)>>);
+pub(super) struct KeyCacheMisses(Mutex<LruCache<Guid, (u64, IpAddr)>>);
 
-impl Misses {
+impl KeyCacheMisses {
     pub(super) fn new() -> Self {
         Self(Mutex::new(LruCache::sparse(TRACKED)))
     }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_misses_often_is_named_first_among_many_others() {
-        let (misses, address) = (Misses::new(), IpAddr::from([192, 0, 2, 1]));
+        let (misses, address) = (KeyCacheMisses::new(), IpAddr::from([192, 0, 2, 1]));
         assert_eq!(misses.most(), None);
         let frequent = Guid::derived(Guid::NULL, "frequent");
         for other in 0..10_000 {

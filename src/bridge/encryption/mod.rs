@@ -1,9 +1,9 @@
 //! Decryption of incoming bodies, encryption of outgoing ones, and the limits on their CPU cost.
 
-pub(super) mod allowance;
-pub(super) mod attempts;
 pub(super) mod decrypted;
+pub(super) mod decryptor;
 mod misses;
-pub(super) mod opener;
-pub(super) mod resealer;
-pub(super) mod sealer;
+pub(super) mod protector;
+pub(super) mod rate_limit;
+pub(super) mod reencryptor;
+pub(super) mod throttle;

@@ -7,9 +7,9 @@ use crate::store::Medium;
 
 /// An in-memory store medium, used to build the queues of a configuration without touching the disk.
 #[derive(Debug, Default)]
-pub(super) struct Memory(Mutex<Vec<u8>>);
+pub(super) struct MemoryMedium(Mutex<Vec<u8>>);
 
-impl Memory {
+impl MemoryMedium {
     fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -21,7 +21,7 @@ fn range(offset: u64, length: usize) -> io::Result<std::ops::Range<usize>> {
     Ok(begin..end)
 }
 
-impl Medium for Memory {
+impl Medium for MemoryMedium {
     fn length(&self) -> io::Result<u64> {
         Ok(self.bytes().len() as u64)
     }

@@ -3,9 +3,9 @@
 //! An [`Explainer`] builds the same state from a configuration as a bridge does, but opens no ports or connections. It
 //! passes an example message through admission and translation, without storing or publishing it.
 
+mod descriptions;
 mod memory;
 mod stored;
-mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,23 +14,23 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use self::memory::Memory;
+use self::memory::MemoryMedium;
 pub(crate) use self::stored::StoredNames;
-use crate::bridge::encryption::opener::{Asker, Opener, Repute};
-use crate::bridge::encryption::sealer::Sealer;
-use crate::bridge::msmq_in::examination::{Examiner, NotAdmitted, Session};
+use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionRequester, SenderTrustLevel};
+use crate::bridge::encryption::protector::MessageProtector;
+use crate::bridge::msmq_in::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::routes::admission::Admission;
-use crate::bridge::routes::marks::Marks;
-use crate::bridge::routes::registered::{Records, take_over};
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::registered::{QueueIdRecords, take_over};
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::routes::{
-    FIRST_PRIVATE_ID, Foundation, RouteEntry, RouteTable, RouteTableError, listed_access, private_id,
+    FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
-use crate::bridge::services::live::Live;
+use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::bridge::translate::{Contents, Found, to_amqp};
+use crate::bridge::translate::{ForwardedBody, ProcessedBody, to_amqp};
 use crate::config::{Accepts, BodyConversion, BodyPolicy, Config, Destination, ReturnRoute, Settings, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
@@ -44,7 +44,7 @@ use crate::store::{Store, StoreError, StoreOptions};
 /// Explains how messages would be routed under a configuration.
 pub struct Explainer {
     admission: Admission,
-    examiner: Examiner,
+    checker: SecurityChecker,
     locator: Locator,
     return_routes: Vec<ReturnRoute>,
     /// The names of the routes whose queues have no number yet.
@@ -89,7 +89,7 @@ pub enum ExampleDelivery {
 
 /// The explanation for one format name.
 #[derive(Clone, Debug, Serialize)]
-pub struct Element {
+pub struct NameExplanation {
     /// The format name in its canonical spelling.
     pub format_name: String,
     /// What happens to a message sent to this name.
@@ -97,17 +97,17 @@ pub struct Element {
     /// The reason for the verdict, as a sentence.
     pub because: String,
     /// The route that accepts the message.
-    pub route: Option<RouteShown>,
+    pub route: Option<RouteDescription>,
     /// The queue's admission rules, each with the class used to refuse a violation.
-    pub admits: Vec<Line>,
+    pub admits: Vec<ExplanationRow>,
     /// The result for the example message.
-    pub example: Option<Outcome>,
+    pub example: Option<ExampleOutcome>,
     /// How each kind of response queue maps to `reply-to`.
-    pub replies: Vec<Line>,
+    pub replies: Vec<ExplanationRow>,
     /// What happens when a message cannot be forwarded.
-    pub failures: Vec<Line>,
+    pub failures: Vec<ExplanationRow>,
     /// How the queue is reached, if it is on another machine.
-    pub way: Option<Way>,
+    pub way: Option<RemoteDestination>,
     /// Caveats, such as behaviour that cannot be determined offline.
     pub notes: Vec<String>,
 }
@@ -126,7 +126,7 @@ pub enum Verdict {
 
 /// A description of the route that serves a queue.
 #[derive(Clone, Debug, Serialize)]
-pub struct RouteShown {
+pub struct RouteDescription {
     /// The route name.
     pub name: String,
     /// The MSMQ queue name.
@@ -143,14 +143,14 @@ pub struct RouteShown {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_address: bool,
     /// The meaning of each placeholder in the routing key.
-    pub placeholders: Vec<Line>,
+    pub placeholders: Vec<ExplanationRow>,
     /// `transparent` or `non-transparent`.
     pub mode: &'static str,
 }
 
 /// One row of an explanation: a subject and its description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct ExplanationRow {
     /// The subject of the row.
     pub what: String,
     /// The description of the subject.
@@ -165,7 +165,7 @@ pub struct Line {
 
 /// An AMQP property or header of the example message, and the source of its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Origin {
+pub struct ExplainedProperty {
     /// The property or header name.
     pub name: String,
     /// The value in the example message.
@@ -177,7 +177,7 @@ pub struct Origin {
 /// The result of routing the example message.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "becomes")]
-pub enum Outcome {
+pub enum ExampleOutcome {
     /// The message is published.
     Published {
         /// The target exchange.
@@ -185,9 +185,9 @@ pub enum Outcome {
         /// The routing key.
         routing_key: String,
         /// The AMQP properties.
-        properties: Vec<Origin>,
+        properties: Vec<ExplainedProperty>,
         /// The AMQP headers.
-        headers: Vec<Origin>,
+        headers: Vec<ExplainedProperty>,
     },
     /// The message is refused.
     Refused {
@@ -212,9 +212,9 @@ pub enum Outcome {
 
 /// How the bridge reaches a queue on another machine.
 #[derive(Clone, Debug, Serialize)]
-pub struct Way {
+pub struct RemoteDestination {
     /// The routes that send to the queue.
-    pub routes: Vec<WayRoute>,
+    pub routes: Vec<RemoteRoute>,
     /// How the machine's address is resolved.
     pub found_by: String,
     /// The machine's addresses, as far as they are known without a DNS query.
@@ -223,7 +223,7 @@ pub struct Way {
 
 /// A route to a queue of another machine.
 #[derive(Clone, Debug, Serialize)]
-pub struct WayRoute {
+pub struct RemoteRoute {
     /// The route name.
     pub name: String,
     /// The connector that the route consumes from.
@@ -254,7 +254,7 @@ fn sample_body(body_type: u32) -> (&'static [u8], u32) {
 
 /// An error that prevents an explanation.
 #[derive(Debug, thiserror::Error)]
-pub enum Cannot {
+pub enum ExplainError {
     /// The routes contradict each other.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Routes(Vec<RouteTableError>),
@@ -266,7 +266,7 @@ pub enum Cannot {
     Directory(#[from] Unavailable),
 }
 
-impl From<Vec<RouteTableError>> for Cannot {
+impl From<Vec<RouteTableError>> for ExplainError {
     fn from(errors: Vec<RouteTableError>) -> Self {
         Self::Routes(errors)
     }
@@ -284,7 +284,7 @@ impl Explainer {
         numbers: &BTreeMap<String, u32>,
         directory: Option<Arc<dyn Directory>>,
         clock: Clock,
-    ) -> Result<Self, Cannot> {
+    ) -> Result<Self, ExplainError> {
         Self::with_settings(config.into(), own, &StoredNames::of_numbers(numbers.clone()), directory, clock).await
     }
 
@@ -295,13 +295,13 @@ impl Explainer {
         stored: &StoredNames,
         directory: Option<Arc<dyn Directory>>,
         clock: Clock,
-    ) -> Result<Self, Cannot> {
+    ) -> Result<Self, ExplainError> {
         /// This store never holds a message, so minimal limits suffice.
         const OPTIONS: StoreOptions =
             StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
-        let store = Store::open_on(Arc::new(Memory::default()), OPTIONS)?;
+        let store = Store::open_on(Arc::new(MemoryMedium::default()), OPTIONS)?;
         stored.copy_records(&store).await?;
-        let records = Records::load(&store)?;
+        let records = QueueIdRecords::load(&store)?;
         let mut unnumbered = BTreeSet::new();
         let fixed: BTreeSet<String> = config
             .routes
@@ -327,12 +327,12 @@ impl Explainer {
         }
         let manager = &config.queue_manager;
         let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
-        let opener = Opener::from_config(&config, Keyring::default(), clock);
-        let examiner = Examiner::new(directory.clone(), opener.processors(), clock, Arc::default());
+        let opener = BodyDecryptor::from_config(&config, Keyring::default(), clock);
+        let checker = SecurityChecker::new(directory.clone(), opener.cpu_pool(), clock, Arc::default());
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
-        let sealer = Sealer::new(own, None, locator.clone(), keys, opener.processors(), clock);
-        let foundation = Foundation::from_config(&config, own, &store, &opener, &sealer).await;
+        let sealer = MessageProtector::new(own, None, locator.clone(), keys, opener.cpu_pool(), clock);
+        let foundation = RouteServices::from_config(&config, own, &store, &opener, &sealer).await;
         let routes =
             RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
         match &directory {
@@ -348,16 +348,16 @@ impl Explainer {
             }
             None => {}
         }
-        let admission = Admission::from_config(manager, own, Live::new(routes));
+        let admission = Admission::from_config(manager, own, Reloadable::new(routes));
         let return_routes = config.return_routes;
-        Ok(Self { admission, examiner, locator, return_routes, unnumbered, fixed, own, clock })
+        Ok(Self { admission, checker, locator, return_routes, unnumbered, fixed, own, clock })
     }
 
     /// Explains what happens to the example message if it is sent to `name`.
     ///
     /// # Errors
     /// Fails if the directory is unavailable.
-    pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<Element, Cannot> {
+    pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<NameExplanation, ExplainError> {
         let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         let rejection = match self.admission.find(name, called) {
             Ok(route) => return Ok(self.taken(name, &route, example, called).await),
@@ -366,16 +366,18 @@ impl Explainer {
         let undecided = self.admission.undecided_name(name, &rejection);
         match (self.way(name).await, undecided) {
             (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
-            (_, Some(why)) => {
-                Ok(Element { because: why.clone(), example: Some(Outcome::Held { why }), ..refused(name, &rejection) })
-            }
+            (_, Some(why)) => Ok(NameExplanation {
+                because: why.clone(),
+                example: Some(ExampleOutcome::Held { why }),
+                ..refused(name, &rejection)
+            }),
             (way, None) => way.map(|_| refused(name, &rejection)),
         }
     }
 
-    async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> Element {
+    async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> NameExplanation {
         let config = &route.config;
-        let mut notes = words::notes(config);
+        let mut notes = descriptions::notes(config);
         let mut format_names = route.format_names(self.own);
         // Every route has a `from.private_id` here, which would hide the directory's number.
         let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));
@@ -389,7 +391,7 @@ impl Explainer {
             format_names.retain(|name| !matches!(name, FormatName::Private { .. }));
         }
         let message = self.message(name, route, example);
-        Element {
+        NameExplanation {
             format_name: name.to_string(),
             verdict: Verdict::Taken,
             because: match &route.computer {
@@ -399,7 +401,7 @@ impl Explainer {
                 ),
                 None => self.because(name, called),
             },
-            route: Some(RouteShown {
+            route: Some(RouteDescription {
                 name: config.name.clone(),
                 queue: route.queue_name.clone(),
                 format_names: format_names.iter().map(ToString::to_string).collect(),
@@ -407,13 +409,13 @@ impl Explainer {
                 exchange: config.to.exchange.clone(),
                 routing_key: config.to.routing_key.to_string(),
                 is_address: config.to.is_address,
-                placeholders: words::placeholders(&config.to.routing_key),
-                mode: words::mode(config.mode),
+                placeholders: descriptions::placeholders(&config.to.routing_key),
+                mode: descriptions::mode(config.mode),
             }),
-            admits: words::admits(route, self.admission.max_message()),
+            admits: descriptions::admits(route, self.admission.max_message()),
             example: Some(self.outcome(message, called).await),
-            replies: words::replies(&self.return_routes),
-            failures: words::failures(route),
+            replies: descriptions::replies(&self.return_routes),
+            failures: descriptions::failures(route),
             way: None,
             notes,
         }
@@ -475,48 +477,48 @@ impl Explainer {
     }
 
     /// Passes a message through encoding, admission, the security checks and translation, like a real one.
-    async fn outcome(&self, message: UserMessage, called: IpAddr) -> Outcome {
+    async fn outcome(&self, message: UserMessage, called: IpAddr) -> ExampleOutcome {
         let (mut message, size) = match over_the_wire(&message) {
             Ok(arrived) => arrived,
-            Err(why) => return Outcome::Held { why },
+            Err(why) => return ExampleOutcome::Held { why },
         };
         let now = self.clock.unix_now();
         let route = match self.admission.judge(&message, size, called, now) {
             Ok(route) => route,
-            Err(rejection) => return Outcome::refused(&rejection),
+            Err(rejection) => return ExampleOutcome::refused(&rejection),
         };
-        let marks = if Examiner::is_needed(&message, &route) {
-            let (_open, mut session) = Session::begin();
-            let asker = Asker::Sender { address: called, repute: Repute::Good };
-            match self.examiner.examine(&message, &route, asker, &mut session).await {
+        let marks = if SecurityChecker::is_needed(&message, &route) {
+            let (_open, mut session) = SessionLiveness::begin();
+            let requester = DecryptionRequester::Sender { address: called, trust_level: SenderTrustLevel::Good };
+            match self.checker.examine(&message, &route, requester, &mut session).await {
                 Ok(examined) => examined.marks,
-                Err(NotAdmitted::Refused(rejection)) => return Outcome::refused(&rejection),
-                Err(NotAdmitted::Later(why)) => return Outcome::Held { why },
+                Err(NotAdmitted::Refused(rejection)) => return ExampleOutcome::refused(&rejection),
+                Err(NotAdmitted::Later(why)) => return ExampleOutcome::Held { why },
             }
         } else {
-            Marks::default()
+            AuthenticationFlags::default()
         };
         if let Some(body) = route.config.to.body {
             let (sample, body_type) = sample_body(message.properties.body_type);
             if body.policy == BodyPolicy::SetAside
                 && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
             {
-                return Outcome::SetAside { why: format!("its body can't be converted: {why}") };
+                return ExampleOutcome::SetAside { why: format!("its body can't be converted: {why}") };
             }
             message.properties.set_body(sample.into(), body_type);
         }
         let contents = match (&route.handling, ClearBody::of(&message)) {
-            (super::Handling::NonTransparent { .. }, Some(body)) => Contents::Clear(body),
-            _ => Contents::AsItCame,
+            (super::BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
+            _ => ForwardedBody::AsItCame,
         };
-        match to_amqp(&message, &route, now, false, Found { contents, marks }) {
-            Ok(published) => words::published(&published, route.config.to.is_address),
-            Err(untranslatable) => Outcome::SetAside { why: untranslatable.to_string() },
+        match to_amqp(&message, &route, now, false, ProcessedBody { contents, marks }) {
+            Ok(published) => descriptions::published(&published, route.config.to.is_address),
+            Err(untranslatable) => ExampleOutcome::SetAside { why: untranslatable.to_string() },
         }
     }
 
     /// Returns how a queue on another machine is reached, or `None` if no route can send to it.
-    async fn way(&self, name: &FormatName) -> Result<Option<Way>, Cannot> {
+    async fn way(&self, name: &FormatName) -> Result<Option<RemoteDestination>, ExplainError> {
         if check_sendable(name).is_err() {
             return Ok(None);
         }
@@ -535,21 +537,25 @@ impl Explainer {
                 Destination::ReplyTo => (name, "it sends each message to the queue named in reply-to".to_owned()),
             };
             called.get_or_insert(to);
-            routes.push(WayRoute {
+            routes.push(RemoteRoute {
                 name: route.name.clone(),
                 connector: route.from.connector.clone(),
                 queue: route.from.queue.clone(),
                 because,
                 outgoing_queue: format!("{PREFIX}{to}"),
-                protection: words::protection(route.protection),
-                body: route.to.body.map(BodyConversion::<msmq_bodies::Target>::describe),
+                protection: descriptions::protection(route.protection),
+                body: route.to.body.map(BodyConversion::<msmq_bodies::TargetFormat>::describe),
             });
         }
         // Resolve the machine by the name configured in the route, as the route itself does.
         let Some(called) = called else { return Ok(None) };
         if let Some((name, addresses)) = self.locator.configured(called).await? {
             let found_by = format!("[addresses] lists the machine {name}");
-            return Ok(Some(Way { routes, found_by, addresses: addresses.iter().map(ToString::to_string).collect() }));
+            return Ok(Some(RemoteDestination {
+                routes,
+                found_by,
+                addresses: addresses.iter().map(ToString::to_string).collect(),
+            }));
         }
         let machine = self.locator.machine(called).await?;
         let found_by = match (&machine, called) {
@@ -568,19 +574,19 @@ impl Explainer {
             (None, _) => "the queue is not in the directory, so its machine is unknown".to_owned(),
         };
         let addresses = machine.map(|machine| machine.addresses.iter().map(ToString::to_string).collect());
-        Ok(Some(Way { routes, found_by, addresses: addresses.unwrap_or_default() }))
+        Ok(Some(RemoteDestination { routes, found_by, addresses: addresses.unwrap_or_default() }))
     }
 }
 
-impl Outcome {
+impl ExampleOutcome {
     fn refused(rejection: &Rejection) -> Self {
         let terms = rejection.terms();
         Self::Refused { class: terms.class.to_string(), outcome: terms.reason.to_owned(), why: rejection.to_string() }
     }
 }
 
-fn elsewhere(name: &FormatName, way: Way, rejection: &Rejection) -> Element {
-    Element {
+fn elsewhere(name: &FormatName, way: RemoteDestination, rejection: &Rejection) -> NameExplanation {
+    NameExplanation {
         verdict: Verdict::LeadsElsewhere,
         because: "the queue is on another machine, and a route from a broker sends to it".to_owned(),
         way: Some(way),
@@ -595,14 +601,14 @@ fn elsewhere(name: &FormatName, way: Way, rejection: &Rejection) -> Element {
     }
 }
 
-fn refused(name: &FormatName, rejection: &Rejection) -> Element {
-    Element {
+fn refused(name: &FormatName, rejection: &Rejection) -> NameExplanation {
+    NameExplanation {
         format_name: name.to_string(),
         verdict: Verdict::Refused,
         because: rejection.to_string(),
         route: None,
         admits: Vec::new(),
-        example: Some(Outcome::refused(rejection)),
+        example: Some(ExampleOutcome::refused(rejection)),
         replies: Vec::new(),
         failures: Vec::new(),
         way: None,

@@ -15,7 +15,7 @@ use crate::store::{Store, StoreError};
 /// Allocates IDs for the bridge's own messages. No ID is used twice, even after a crash. IDs are reserved from the
 /// store in blocks, so that allocation needs no commit.
 #[derive(Clone, Debug)]
-pub struct Ordinals {
+pub struct MessageIdAllocator {
     shared: Arc<Shared>,
 }
 
@@ -34,11 +34,11 @@ struct State {
     end: u32,
     filling: bool,
     /// `None` if the store alone decides where blocks begin.
-    gaps: Option<GapWatch>,
+    gaps: Option<ClockGapDetector>,
 }
 
 /// Detects jumps of the wall clock, as after a suspend or a restored snapshot.
-pub(crate) struct GapWatch {
+pub(crate) struct ClockGapDetector {
     clock: Clock,
     last_seen: Duration,
     /// Total length of the gaps since the last ID was allocated.
@@ -61,7 +61,7 @@ pub(crate) fn ids_to_skip(elapsed: Duration) -> u32 {
     (if ids < 1 << 31 { ids } else { (1 << 30) + ids % (1 << 30) }) as u32
 }
 
-impl Ordinals {
+impl MessageIdAllocator {
     /// Creates the allocator for the queue manager `own`, and reserves its first block.
     pub async fn new(own: Guid, store: Store) -> Result<Self, StoreError> {
         let first = store.take_ordinals(BLOCK).await?;
@@ -69,12 +69,17 @@ impl Ordinals {
     }
 
     /// Begins at `first`, and skips ids after each gap. Call [`Self::observe_clock`] about once a second.
-    pub(crate) async fn starting_at(own: Guid, store: Store, first: u32, gaps: GapWatch) -> Result<Self, StoreError> {
+    pub(crate) async fn starting_at(
+        own: Guid,
+        store: Store,
+        first: u32,
+        gaps: ClockGapDetector,
+    ) -> Result<Self, StoreError> {
         let first = store.take_ordinals_from(Some(first), BLOCK).await?;
         Ok(Self::with_block(own, store, first, Some(gaps)))
     }
 
-    fn with_block(own: Guid, store: Store, first: u32, gaps: Option<GapWatch>) -> Self {
+    fn with_block(own: Guid, store: Store, first: u32, gaps: Option<ClockGapDetector>) -> Self {
         let mut state = State { blocks: VecDeque::new(), end: first, filling: false, gaps };
         state.add_block(first);
         Self { shared: Arc::new(Shared { own, store, state: Mutex::new(state), filled: Notify::new() }) }
@@ -126,7 +131,7 @@ impl Ordinals {
 
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(gap) = state.gaps.as_mut().and_then(GapWatch::take_gap) {
+        if let Some(gap) = state.gaps.as_mut().and_then(ClockGapDetector::take_gap) {
             // This block needs no reservation: after a crash, the elapsed time makes the next start skip it.
             let first = state.next().wrapping_add(ids_to_skip(gap));
             state.blocks.clear();
@@ -167,7 +172,7 @@ impl State {
     }
 }
 
-impl GapWatch {
+impl ClockGapDetector {
     /// `on_gap` is called before the first id after a gap is given out.
     pub(crate) fn new(clock: Clock, on_gap: impl Fn() + Send + 'static) -> Self {
         Self { clock, last_seen: clock.since_epoch(), missed: Duration::ZERO, on_gap: Box::new(on_gap) }
@@ -196,8 +201,8 @@ impl GapWatch {
     }
 }
 
-impl fmt::Debug for GapWatch {
+impl fmt::Debug for ClockGapDetector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GapWatch").field("last_seen", &self.last_seen).finish_non_exhaustive()
+        f.debug_struct("ClockGapDetector").field("last_seen", &self.last_seen).finish_non_exhaustive()
     }
 }

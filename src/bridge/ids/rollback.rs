@@ -10,9 +10,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
-use super::ordinals::{GapWatch, Ordinals, ids_to_skip};
+use super::ordinals::{ClockGapDetector, MessageIdAllocator, ids_to_skip};
 use crate::bridge::services::stored::until_written;
-use crate::mqqb::sequence::{Lives, OutgoingSequence};
+use crate::mqqb::sequence::{Epochs, OutgoingSequence};
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Stop};
 use crate::store::{Store, StoreError, Watermark};
@@ -25,18 +25,18 @@ const WATERMARK_INTERVAL: Duration = Duration::from_mins(1);
 pub(crate) struct RollbackGuard {
     store: Store,
     clock: Clock,
-    pub(crate) ordinals: Ordinals,
-    lives: watch::Sender<LivesState>,
+    pub(crate) ordinals: MessageIdAllocator,
+    lives: watch::Sender<EpochState>,
 }
 
 #[derive(Debug)]
-struct LivesState {
+struct EpochState {
     lives: Vec<(u64, u32)>,
     /// The number of new epochs that were requested and are not known to be committed.
     pending: usize,
 }
 
-type NewLife = BoxFuture<'static, Result<Vec<(u64, u32)>, StoreError>>;
+type PendingEpoch = BoxFuture<'static, Result<Vec<(u64, u32)>, StoreError>>;
 
 impl RollbackGuard {
     /// Moves ids and sequences past all that may have been used. The future watches the clock until `stop`.
@@ -57,7 +57,7 @@ impl RollbackGuard {
         }
         let first_id = first_id(watermark, store.take_ordinals(0).await?, now);
         let stamp = next_stamp(clock).max(watermark.map_or(0, |watermark| watermark.life.saturating_add(1)));
-        let lives = watch::Sender::new(LivesState { lives: store.begin_life(stamp).await?, pending: 0 });
+        let lives = watch::Sender::new(EpochState { lives: store.begin_life(stamp).await?, pending: 0 });
         let (requests, requested) = mpsc::unbounded_channel();
         let on_gap = {
             let (store, lives) = (store.clone(), lives.clone());
@@ -67,7 +67,8 @@ impl RollbackGuard {
                 let _ = requests.send(store.begin_life(next_stamp(clock)).boxed());
             }
         };
-        let ordinals = Ordinals::starting_at(own, store.clone(), first_id, GapWatch::new(clock, on_gap)).await?;
+        let ordinals =
+            MessageIdAllocator::starting_at(own, store.clone(), first_id, ClockGapDetector::new(clock, on_gap)).await?;
         let guard = Self { store: store.clone(), clock, ordinals, lives };
         guard.write_watermark(false).await;
         Ok((guard.clone(), async move {
@@ -79,8 +80,8 @@ impl RollbackGuard {
         }))
     }
 
-    pub(crate) fn lives(&self) -> LivesWatch {
-        LivesWatch { state: self.lives.subscribe(), is_current: true }
+    pub(crate) fn lives(&self) -> EpochWatch {
+        EpochWatch { state: self.lives.subscribe(), is_current: true }
     }
 
     /// Writes the watermark. A failure is only logged, because the previous watermark stays valid.
@@ -110,12 +111,12 @@ impl RollbackGuard {
         }
     }
 
-    async fn complete_lives(&self, mut requested: mpsc::UnboundedReceiver<NewLife>) {
+    async fn complete_lives(&self, mut requested: mpsc::UnboundedReceiver<PendingEpoch>) {
         while let Some(attempt) = requested.recv().await {
             let retry = || self.store.begin_life(next_stamp(self.clock)).boxed();
             // The store logs its failures.
             if let Ok(lives) = until_written(self.clock, attempt, retry, |_: &StoreError| ()).await {
-                self.lives.send_modify(|state| *state = LivesState { lives, pending: state.pending - 1 });
+                self.lives.send_modify(|state| *state = EpochState { lives, pending: state.pending - 1 });
             }
         }
     }
@@ -123,14 +124,14 @@ impl RollbackGuard {
 
 /// An outgoing queue's subscription to the store's epochs, which determine its sequence ids.
 #[derive(Clone, Debug)]
-pub(crate) struct LivesWatch {
-    state: watch::Receiver<LivesState>,
+pub(crate) struct EpochWatch {
+    state: watch::Receiver<EpochState>,
     is_current: bool,
 }
 
-impl LivesWatch {
-    pub(crate) fn latest(&self) -> Lives {
-        Lives::new(self.state.borrow().lives.iter().copied())
+impl EpochWatch {
+    pub(crate) fn latest(&self) -> Epochs {
+        Epochs::new(self.state.borrow().lives.iter().copied())
     }
 
     /// Passes new epochs to `sequence`. Returns `false` while one is being committed, because rows cannot be numbered
@@ -138,7 +139,7 @@ impl LivesWatch {
     pub(crate) fn update(&mut self, sequence: &mut OutgoingSequence) -> bool {
         if self.state.has_changed().unwrap_or(false) {
             let state = self.state.borrow_and_update();
-            sequence.add_lives(&Lives::new(state.lives.iter().copied()));
+            sequence.add_lives(&Epochs::new(state.lives.iter().copied()));
             self.is_current = state.pending == 0;
         }
         self.is_current

@@ -3,31 +3,31 @@
 use crate::bridge::routes::rejection::Rejection;
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
-use crate::security::{BadSignature, Unopened, WrongOwner};
-use crate::telemetry::Advice;
+use crate::security::{BadSignature, DecryptError, WrongOwner};
+use crate::telemetry::RefusalAdvice;
 
 /// The explanation of a refusal for the operator.
-pub(crate) struct Diagnosis {
+pub(crate) struct RefusalDiagnosis {
     /// Text for the log and for dead letters.
     pub(crate) reason: String,
     /// For `status` and the page, in place of the general text of the outcome. Contains no text from the message.
-    pub(crate) advice: Option<Advice>,
+    pub(crate) advice: Option<RefusalAdvice>,
 }
 
-impl Diagnosis {
+impl RefusalDiagnosis {
     pub(crate) fn of(rejection: &Rejection, message: &UserMessage, route: Option<&Route>) -> Self {
         let advice = route.and_then(|route| advise(rejection, message, route));
         let reason = match (&advice, rejection) {
             (None, _) => rejection.to_string(),
             // The rejection's own text identifies the certificate.
             (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),
-            (Some(Advice { cause, remedy }), _) => format!("{cause}; {remedy}"),
+            (Some(RefusalAdvice { cause, remedy }), _) => format!("{cause}; {remedy}"),
         };
         Self { reason, advice }
     }
 }
 
-fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<Advice> {
+fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<RefusalAdvice> {
     let allow = |choice| {
         let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));
         format!("to allow it, set {line} in route {}", route.name)
@@ -36,8 +36,8 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
         format!("change the sender's setting, or set from.{key} = \"{value}\" in route {}", route.name)
     };
     let remedy = match rejection {
-        Rejection::Unopened(Unopened::Cipher(cipher)) => allow(CipherChoice::of(*cipher)),
-        Rejection::Unopened(Unopened::ShortKey { found, .. })
+        Rejection::Unopened(DecryptError::Cipher(cipher)) => allow(CipherChoice::of(*cipher)),
+        Rejection::Unopened(DecryptError::ShortKey { found, .. })
         | Rejection::BadSignature(BadSignature::ShortKey { found, .. })
             if *found >= CipherChoice::SHORT_KEY_BITS =>
         {
@@ -51,7 +51,7 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
             "configure the sender to sign with SHA-256".to_owned()
         }
         Rejection::WrongOwner { wrong: WrongOwner::UnknownSender, has_directory: false, .. } => {
-            return Some(Advice {
+            return Some(RefusalAdvice {
                 cause: "the message is signed and has a sender ID, but no [directory] is configured to look up the \
                      sender"
                     .into(),
@@ -63,7 +63,7 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
         Rejection::Unproven { .. }
             if route.mode == SecurityMode::Transparent && message.is_signed() && message.is_encrypted() =>
         {
-            return Some(Advice {
+            return Some(RefusalAdvice {
                 cause:
                     "the message is signed and encrypted, and a transparent route can't verify the signature without \
                         decrypting the body"
@@ -77,5 +77,5 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
         }
         _ => return None,
     };
-    Some(Advice { cause: rejection.to_string(), remedy })
+    Some(RefusalAdvice { cause: rejection.to_string(), remedy })
 }

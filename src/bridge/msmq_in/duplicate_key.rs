@@ -1,6 +1,6 @@
 use crate::mqqb::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
 
-use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 
 /// Returns the key under which a message is recorded for duplicate detection. `queue` is the queue's name in the store.
 ///
@@ -8,18 +8,18 @@ use crate::bridge::routes::marks::Marks;
 /// queue, and the real message would be acknowledged as a duplicate and lost. The key therefore combines the message's
 /// source, its queue and the authenticated sender, so that one sender cannot suppress the messages of another,
 /// authenticated one.
-pub(crate) fn known_as(message: &UserMessage, queue: &str, marks: Marks) -> MessageId {
+pub(crate) fn duplicate_key_of(message: &UserMessage, queue: &str, marks: AuthenticationFlags) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let of_queue = Guid::derived(source, queue);
     let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
     let source = match (marks, &message.security, sender) {
-        (Marks { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
+        (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
             Guid::derived(of_queue, &format!("sender {sid}"))
         }
-        (Marks { authenticated: true, .. }, _, Ok(SenderId::QueueManager(machine))) => {
+        (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::QueueManager(machine))) => {
             Guid::derived(of_queue, &format!("machine {machine}"))
         }
-        (Marks { certificate_verified: true, .. }, Some(security), _) => {
+        (AuthenticationFlags { certificate_verified: true, .. }, Some(security), _) => {
             Guid::derived(of_queue, &format!("certificate {:x}", security.sender_certificate.data))
         }
         _ => of_queue,
@@ -50,22 +50,25 @@ mod tests {
             message
         };
         let queue = |name: &str| format!("private$\\{name}");
-        let (nothing, proven) = (Marks::default(), Marks { authenticated: true, ..Marks::default() });
-        let verified = Marks { certificate_verified: true, ..Marks::default() };
+        let (nothing, proven) = (
+            AuthenticationFlags::default(),
+            AuthenticationFlags { authenticated: true, ..AuthenticationFlags::default() },
+        );
+        let verified = AuthenticationFlags { certificate_verified: true, ..AuthenticationFlags::default() };
         let (a, b) = ("S-1-5-21-1-2-3-1", "S-1-5-21-1-2-3-2");
         let different = [
-            known_as(&message(1, a, b"x"), &queue("orders"), nothing),
-            known_as(&message(2, a, b"x"), &queue("orders"), nothing),
-            known_as(&message(1, a, b"x"), &queue("open"), nothing),
-            known_as(&message(1, a, b"x"), &queue("orders"), proven),
-            known_as(&message(1, b, b"x"), &queue("orders"), proven),
-            known_as(&message(1, a, b"x"), &queue("orders"), verified),
-            known_as(&message(1, a, b"y"), &queue("orders"), verified),
+            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), nothing),
+            duplicate_key_of(&message(2, a, b"x"), &queue("orders"), nothing),
+            duplicate_key_of(&message(1, a, b"x"), &queue("open"), nothing),
+            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), proven),
+            duplicate_key_of(&message(1, b, b"x"), &queue("orders"), proven),
+            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), verified),
+            duplicate_key_of(&message(1, a, b"y"), &queue("orders"), verified),
         ];
         assert_eq!(different.iter().map(|id| id.source).collect::<BTreeSet<_>>().len(), different.len());
         assert!(different.iter().all(|id| id.ordinal == 7));
         // An unverified sender ID or certificate does not affect the key.
-        let first = known_as(&message(1, a, b"x"), &queue("orders"), nothing);
-        assert_eq!(known_as(&message(1, b, b"y"), &queue("orders"), nothing), first);
+        let first = duplicate_key_of(&message(1, a, b"x"), &queue("orders"), nothing);
+        assert_eq!(duplicate_key_of(&message(1, b, b"y"), &queue("orders"), nothing), first);
     }
 }

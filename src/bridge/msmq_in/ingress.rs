@@ -5,89 +5,89 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::BoxFuture;
 
 use super::SESSION_WINDOW;
-use super::duplicate_key::known_as;
-use super::examination::{Examined, Examiner};
-use super::outcome::{Offered, Particulars, Reply};
-use super::session::SessionDesk;
-use super::unreadable::Sightings;
+use super::duplicate_key::duplicate_key_of;
+use super::outcome::{OfferDetails, OfferedMessage, PendingAck};
+use super::security_checks::{SecurityCheckResult, SecurityChecker};
+use super::session::SessionIngress;
+use super::unreadable::UnreadablePacketCounts;
 use crate::bridge::acks::Acknowledger;
-use crate::bridge::acks::answers_first::{AnswersFirst, Hold};
+use crate::bridge::acks::delayed_acks::{DelayedAckSlot, DelayedAcks};
 use crate::bridge::acks::delivery_wait::DeliveryWait;
-use crate::bridge::acks::ordered::{DestinationKeys, OrderAcks, in_sequence};
+use crate::bridge::acks::order_acks::{DestinationKeys, OrderAcks, in_sequence};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::acks::trace_report::report_queue;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::services::Ground;
+use crate::bridge::services::Services;
 use crate::config::{Acknowledge, OnQuota};
 use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, UserMessage};
-use crate::net::{Arrival, Intake, Peer, Reception, Verdict};
-use crate::store::{InSequence, Instead, NewMessage, Offer, SetAside, Stream, Writing};
+use crate::net::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
+use crate::store::{InSequence, NewMessage, Offer, OverflowAction, SetAside, Stream, WritePolicy};
 
 /// Entry point for incoming messages: runs the admission checks, stores admitted messages and acknowledges them.
 #[derive(Clone)]
-pub struct Desk {
-    pub(crate) ground: Arc<Ground>,
+pub struct Ingress {
+    pub(crate) services: Arc<Services>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) acknowledger: Acknowledger,
     ack_receiver: Arc<AckReceiver>,
     pub(crate) order_acks: OrderAcks,
     pub(crate) dead_letters: DeadLetters,
-    pub(crate) examiner: Examiner,
-    pub(crate) unreadable: Sightings,
+    pub(crate) checker: SecurityChecker,
+    pub(crate) unreadable: UnreadablePacketCounts,
     delivery_wait: Arc<DeliveryWait>,
     /// Holds back acknowledgments until the related acknowledgment messages are sent. One per session.
-    answers_first: AnswersFirst,
+    answers_first: DelayedAcks,
     /// Number of messages that the session has offered to the store.
     offered: Arc<AtomicU64>,
 }
 
-impl Desk {
+impl Ingress {
     /// Creates the ingress for a store.
     pub(crate) fn new(
-        ground: Arc<Ground>,
+        services: Arc<Services>,
         acknowledger: Acknowledger,
         ack_receiver: Arc<AckReceiver>,
         dead_letters: DeadLetters,
-        examiner: Examiner,
+        checker: SecurityChecker,
     ) -> Self {
-        let unreadable = Sightings::default();
+        let unreadable = UnreadablePacketCounts::default();
         Self {
-            delivery_wait: Arc::new(DeliveryWait::new(ground.store.clone(), ground.clock)),
-            order_acks: OrderAcks::new(ground.clock, Arc::clone(&ground.counters)),
+            delivery_wait: Arc::new(DeliveryWait::new(services.store.clone(), services.clock)),
+            order_acks: OrderAcks::new(services.clock, Arc::clone(&services.counters)),
             admission: Arc::clone(&acknowledger.admission),
-            ground,
+            services,
             acknowledger,
             ack_receiver,
             dead_letters,
-            examiner,
+            checker,
             unreadable,
-            answers_first: AnswersFirst::default(),
+            answers_first: DelayedAcks::default(),
             offered: Arc::default(),
         }
     }
 }
 
-impl fmt::Debug for Desk {
+impl fmt::Debug for Ingress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ingress").finish_non_exhaustive()
     }
 }
 
-impl Reception for Desk {
+impl SessionHandler for Ingress {
     fn ready(&self) -> BoxFuture<'static, ()> {
-        Box::pin(self.ground.store.ready())
+        Box::pin(self.services.store.ready())
     }
 
     fn stands_in_for(&self, server: Guid) -> bool {
         self.admission.stands_in_for(server)
     }
 
-    fn begin(&self) -> Box<dyn Intake> {
-        Box::new(SessionDesk::new(Self {
-            answers_first: AnswersFirst::default(),
+    fn begin(&self) -> Box<dyn MessageHandler> {
+        Box::new(SessionIngress::new(Self {
+            answers_first: DelayedAcks::default(),
             offered: Arc::default(),
             ..self.clone()
         }))
@@ -98,27 +98,27 @@ impl Reception for Desk {
 pub(super) const QUEUE_WAS_FULL: &str = "its queue was full";
 
 /// An incoming message with the result of its admission checks.
-pub(crate) struct Judged {
-    pub(crate) arrival: Arrival,
+pub(crate) struct CheckedMessage {
+    pub(crate) arrival: ReceivedMessage,
     /// The route that accepts the message, or the reason for refusing it.
     pub(crate) outcome: Result<Arc<RouteEntry>, Rejection>,
     /// Set, with the reason, if it is not known yet whether the queue belongs to this machine.
     pub(crate) undecided: Option<String>,
     /// Sequence position; `None` unless transactional.
     pub(crate) sequence: Option<InSequence>,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: SettlementHandle,
     pub(crate) now: u64,
 }
 
-impl Desk {
+impl Ingress {
     /// Runs the admission checks that need no I/O. Returns `None` if the message is already settled.
     pub(crate) fn judge(
         &self,
-        arrival: Arrival,
-        verdict: Verdict,
+        arrival: ReceivedMessage,
+        verdict: SettlementHandle,
         destinations: &mut DestinationKeys,
-    ) -> Option<Judged> {
-        let Arrival { message, frame, peer } = &arrival;
+    ) -> Option<CheckedMessage> {
+        let ReceivedMessage { message, frame, peer } = &arrival;
         let peer = *peer;
         if message.kind() != UserKind::Message {
             self.ack_receiver.receive(message, peer, verdict);
@@ -126,8 +126,8 @@ impl Desk {
         }
         destinations.note_machine(&self.acknowledger.return_addresses, peer);
         self.note_acknowledgment(message, peer);
-        self.note_asker(message, peer);
-        let now = self.ground.clock.unix_now();
+        self.note_requester(message, peer);
+        let now = self.services.clock.unix_now();
         let outcome = match self.admission.judge(message, frame.bytes().len(), peer.local.ip(), now) {
             Ok(route) => Ok(route),
             Err(_) if self.is_for_acks(message, peer) => {
@@ -138,12 +138,12 @@ impl Desk {
         };
         let undecided = outcome.as_ref().err().and_then(|rejection| self.admission.undecided(message, rejection));
         let sequence = in_sequence(message, peer, destinations);
-        Some(Judged { arrival, outcome, undecided, sequence, verdict, now })
+        Some(CheckedMessage { arrival, outcome, undecided, sequence, verdict, now })
     }
 
     /// Closes the session without acknowledging the message, so that the sender keeps it.
-    pub(crate) fn hold(judged: Judged, reason: &str) {
-        let Judged { arrival: Arrival { message, peer, .. }, outcome, verdict, .. } = judged;
+    pub(crate) fn hold(judged: CheckedMessage, reason: &str) {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, verdict, .. } = judged;
         if let Ok(route) = &outcome {
             route.counters.held();
         }
@@ -157,9 +157,15 @@ impl Desk {
     }
 
     /// Puts a message into its queue. The session acknowledges it once it is written or confirmed.
-    pub(crate) fn store(&self, judged: Judged, route: Arc<RouteEntry>, examined: Examined, stream: &Stream) {
-        let Examined { marks, decrypted } = examined;
-        let Judged { arrival: Arrival { message, frame, peer }, sequence, verdict, now, .. } = judged;
+    pub(crate) fn store(
+        &self,
+        judged: CheckedMessage,
+        route: Arc<RouteEntry>,
+        examined: SecurityCheckResult,
+        stream: &Stream,
+    ) {
+        let SecurityCheckResult { marks, decrypted } = examined;
+        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, sequence, verdict, now, .. } = judged;
         let size = frame.bytes().len();
         let mut new = NewMessage {
             queue: route.queue,
@@ -167,7 +173,7 @@ impl Desk {
             priority: if sequence.is_some() { 0 } else { message.base.priority() },
             frame: frame.bytes().clone(),
             received_at: now,
-            duplicate_key: sequence.is_none().then(|| known_as(&message, &route.path, marks)),
+            duplicate_key: sequence.is_none().then(|| duplicate_key_of(&message, &route.path, marks)),
             sequence,
             foreign: None,
             marks: marks.to_bits(),
@@ -182,26 +188,26 @@ impl Desk {
             let answers = self.everything(&message, class, peer);
             let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
             let why = SetAside { origin, class: class.0, reason, at: now };
-            let known_as = known_as(&message, &route.path, marks);
-            let dead_letter = self.dead_letters.letter(&message, frame.bytes(), known_as, why);
-            new.if_full = Some(Instead { answers, dead_letter });
+            let duplicate_key_of = duplicate_key_of(&message, &route.path, marks);
+            let dead_letter = self.dead_letters.letter(&message, frame.bytes(), duplicate_key_of, why);
+            new.if_full = Some(OverflowAction { answers, dead_letter });
         }
         let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
         let writing = writing(&route);
         // Another bridge may already have published the first messages of a session.
         let is_early = self.offered.fetch_add(1, Ordering::Relaxed) < u64::from(SESSION_WINDOW);
-        let may_be_repeated = writing == Writing::Never && is_early;
+        let may_be_repeated = writing == WritePolicy::Never && is_early;
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
-        let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.ground.counters), self.ground.clock);
-        let decrypted = decrypted.filter(|_| writing != Writing::AtOnce);
+        let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.services.counters), self.services.clock);
+        let decrypted = decrypted.filter(|_| writing != WritePolicy::AtOnce);
         let particulars =
-            Some(Particulars { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
-        self.ground.store.offer(Offer {
+            Some(OfferDetails { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
+        self.services.store.offer(Offer {
             message: new,
             id,
             writing,
             may_be_repeated,
-            waiter: Box::new(Offered { particulars, decrypted: None, reply }),
+            waiter: Box::new(OfferedMessage { particulars, decrypted: None, reply }),
         });
     }
 
@@ -212,29 +218,29 @@ impl Desk {
         message: &UserMessage,
         peer: Peer,
         sequence: Option<InSequence>,
-        verdict: Verdict,
-    ) -> Reply {
+        verdict: SettlementHandle,
+    ) -> PendingAck {
         let is_confirmed = route.is_some_and(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
         let answers_in = is_confirmed.then(|| self.acknowledger.answers_queue(message, peer.local.ip())).flatten();
         if answers_in.is_some() {
             self.answers_first.begin(&self.delivery_wait, &verdict);
         }
-        let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { Hold::default() };
+        let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { DelayedAckSlot::default() };
         let computer = sequence.and_then(|_| self.admission.addressed_computer(message));
-        Reply { verdict, sequence, computer, order_acks: self.order_acks.clone(), hold, is_confirmed }
+        PendingAck { verdict, sequence, computer, order_acks: self.order_acks.clone(), hold, is_confirmed }
     }
 }
 
 /// Decides when the route's next message is written to disk. A route with a journal always needs it written.
-fn writing(route: &RouteEntry) -> Writing {
+fn writing(route: &RouteEntry) -> WritePolicy {
     match route.config.from.acknowledge {
-        Acknowledge::Confirmed => Writing::Never,
-        Acknowledge::Safe if route.journal.is_none() && route.pace.keeps_up() => Writing::Late,
-        Acknowledge::Safe | Acknowledge::Stored => Writing::AtOnce,
+        Acknowledge::Confirmed => WritePolicy::Never,
+        Acknowledge::Safe if route.journal.is_none() && route.pace.keeps_up() => WritePolicy::Late,
+        Acknowledge::Safe | Acknowledge::Stored => WritePolicy::AtOnce,
     }
 }
 
-impl Desk {
+impl Ingress {
     /// Builds the acknowledgment message of this class, if the sender requested it.
     pub(crate) fn companions(&self, message: &UserMessage, class: MessageClass, peer: Peer) -> Vec<NewMessage> {
         self.acknowledger.companion(message, class, peer.local.ip()).into_iter().collect()
@@ -254,11 +260,11 @@ impl Desk {
 
     /// Records which peer requested acknowledgments or reports to which queues, so that outgoing queues are shared
     /// fairly among peers.
-    fn note_asker(&self, message: &UserMessage, peer: Peer) {
+    fn note_requester(&self, message: &UserMessage, peer: Peer) {
         let asks = message.properties.ack_request != AckRequest::default();
         let admin = if asks { message.admin_queue() } else { None };
         for queue in admin.into_iter().chain(report_queue(message)) {
-            self.acknowledger.outgoing.note_asker(&queue, peer.address.ip());
+            self.acknowledger.outgoing.note_requester(&queue, peer.address.ip());
         }
     }
 

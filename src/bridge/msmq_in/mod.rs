@@ -2,13 +2,13 @@
 
 mod diagnosis;
 pub(super) mod duplicate_key;
-pub(super) mod examination;
 pub(super) mod ingress;
+pub(super) mod log_events;
 mod outcome;
 pub(super) mod ports;
 pub(super) mod refusal;
+pub(super) mod security_checks;
 pub(super) mod session;
-pub(super) mod traces;
 pub(super) mod unreadable;
 
 /// `WindowSize` (MS-MQQB 3.1.3.2).

@@ -2,33 +2,33 @@
 
 use std::sync::Arc;
 
-use super::diagnosis::Diagnosis;
+use super::diagnosis::RefusalDiagnosis;
 use super::ingress::QUEUE_WAS_FULL;
+use super::log_events::MessageLogFields;
 use super::refusal::note_dead_letter;
-use super::traces::Traces;
-use crate::bridge::acks::answers_first::Hold;
-use crate::bridge::acks::ordered::OrderAcks;
+use crate::bridge::acks::delayed_acks::DelayedAckSlot;
+use crate::bridge::acks::order_acks::OrderAcks;
 use crate::bridge::encryption::decrypted::HeldBody;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
-use crate::mqqb::sequence::{IncomingSequence, Turn};
+use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
-use crate::net::{Clock, Peer, Verdict};
+use crate::net::{Clock, Peer, SettlementHandle};
 use crate::security::ClearBody;
-use crate::store::{Enqueued, InSequence, Position, StoreError, Stream, Waiter};
+use crate::store::{Enqueued, InSequence, OfferCallback, Position, StoreError, Stream};
 use crate::telemetry::{Counters, Kind};
 
 /// A message that was offered to the store.
-pub(super) struct Offered {
+pub(super) struct OfferedMessage {
     /// Dropped once the message is queued, so that a waiting message does not keep its route alive.
-    pub(super) particulars: Option<Particulars>,
+    pub(super) particulars: Option<OfferDetails>,
     /// The decrypted body, cached from when the message is queued until it is written or confirmed.
     pub(super) decrypted: Option<HeldBody>,
-    pub(super) reply: Reply,
+    pub(super) reply: PendingAck,
 }
 
 /// The details of an offered message that counters and logging need.
-pub(super) struct Particulars {
+pub(super) struct OfferDetails {
     pub(super) route: Arc<RouteEntry>,
     pub(super) message: Box<UserMessage>,
     pub(super) decrypted: Option<ClearBody>,
@@ -42,26 +42,26 @@ pub(super) struct Particulars {
 }
 
 /// The pending acknowledgment of a message to its sender.
-pub(super) struct Reply {
-    pub(super) verdict: Verdict,
+pub(super) struct PendingAck {
+    pub(super) verdict: SettlementHandle,
     pub(super) sequence: Option<InSequence>,
     /// The foreign computer in whose name the sequence is acknowledged.
     pub(super) computer: Option<Guid>,
     pub(super) order_acks: OrderAcks,
-    pub(super) hold: Hold,
+    pub(super) hold: DelayedAckSlot,
     /// Whether the route has `acknowledge = "confirmed"`.
     pub(super) is_confirmed: bool,
 }
 
-impl Reply {
+impl PendingAck {
     /// Acknowledges the message and all earlier ones in its sequence, so that the sender can delete them.
-    pub(super) fn done(self, say: fn(Verdict)) {
+    pub(super) fn done(self, say: fn(SettlementHandle)) {
         let last = self.sequence.map(|sequence| IncomingSequence::after(sequence.place));
         self.up_to(last.unwrap_or_default(), say);
     }
 
     /// Acknowledges the message, and its sequence up to `last`.
-    pub(super) fn up_to(self, mut last: IncomingSequence, say: fn(Verdict)) {
+    pub(super) fn up_to(self, mut last: IncomingSequence, say: fn(SettlementHandle)) {
         let Self { verdict, sequence, computer, order_acks, hold, is_confirmed } = self;
         // A duplicate must not acknowledge later messages, whose acknowledgment messages may not have been sent yet.
         if let Some(own) = sequence.filter(|own| is_confirmed && own.place.id == last.id) {
@@ -76,9 +76,9 @@ impl Reply {
     }
 }
 
-impl Waiter for Offered {
+impl OfferCallback for OfferedMessage {
     fn taken(&mut self, position: Position) {
-        let Some(Particulars { route, message, decrypted, size, peer, stream, clock, .. }) = self.particulars.take()
+        let Some(OfferDetails { route, message, decrypted, size, peer, stream, clock, .. }) = self.particulars.take()
         else {
             return;
         };
@@ -91,12 +91,12 @@ impl Waiter for Offered {
         route.counters.received(kind, size);
         route.counters.latency.stored(position.arrival(), clock.now());
         if tracing::enabled!(tracing::Level::DEBUG) {
-            Traces::of(&message, peer).stored(&route.config.name);
+            MessageLogFields::of(&message, peer).stored(&route.config.name);
         }
         if let Some(sequence) = &self.reply.sequence
             && let Some(last) = stream.began_late(sequence)
         {
-            Traces::of(&message, peer).resumed(&route.config.name, sequence, last);
+            MessageLogFields::of(&message, peer).resumed(&route.config.name, sequence, last);
         }
     }
 
@@ -106,20 +106,20 @@ impl Waiter for Offered {
             particulars.not_taken(&outcome, reply.sequence.as_ref());
         }
         match outcome {
-            Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(Verdict::stored),
-            Ok(Enqueued::Refused { .. }) => reply.done(Verdict::rejected),
+            Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(SettlementHandle::stored),
+            Ok(Enqueued::Refused { .. }) => reply.done(SettlementHandle::rejected),
             // Another bridge may have accepted the missing messages. In a new session the sender restarts from its
             // oldest message.
-            Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if reply.is_confirmed => {
+            Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)) if reply.is_confirmed => {
                 reply.up_to(last, |verdict| verdict.hold("a transactional message arrived out of order".to_owned()));
             }
-            Ok(Enqueued::OutOfTurn(_, last)) => reply.up_to(last, Verdict::rejected),
+            Ok(Enqueued::OutOfTurn(_, last)) => reply.up_to(last, SettlementHandle::rejected),
             Err(error) => reply.verdict.hold(error.to_string()),
         }
     }
 }
 
-impl Particulars {
+impl OfferDetails {
     /// Counts and logs why the message is not in its queue.
     fn not_taken(&self, outcome: &Result<Enqueued, StoreError>, sequence: Option<&InSequence>) {
         let Self { route, message, peer, counters, .. } = self;
@@ -135,17 +135,28 @@ impl Particulars {
                 );
             }
             Ok(Enqueued::OutOfTurn(turn, last)) => {
-                if turn == Turn::Past {
+                if turn == OrderCheck::Past {
                     route.counters.duplicate();
                 }
                 if let Some(sequence) = sequence {
-                    Traces::of(message, peer).out_of_turn(counters, Some(&route.config.name), sequence, turn, last);
+                    MessageLogFields::of(message, peer).out_of_turn(
+                        counters,
+                        Some(&route.config.name),
+                        sequence,
+                        turn,
+                        last,
+                    );
                 }
             }
             Ok(Enqueued::Refused { used, quota, kept }) => {
                 let rejection = Rejection::QueueFull(StoreError::QueueFull { used, quota }.to_string());
-                let traces = Traces { peer, id, destination: route.queue_name.clone(), sender: None };
-                traces.refused(counters, &route.config.name, &rejection, &Diagnosis::of(&rejection, message, None));
+                let traces = MessageLogFields { peer, id, destination: route.queue_name.clone(), sender: None };
+                traces.refused(
+                    counters,
+                    &route.config.name,
+                    &rejection,
+                    &RefusalDiagnosis::of(&rejection, message, None),
+                );
                 if self.is_to_be_kept {
                     note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
                 }

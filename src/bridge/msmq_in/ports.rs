@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::bridge::routes::roster::Roster;
-use crate::bridge::services::live::Live;
+use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::services::live::Reloadable;
 use crate::config::QueueManagerConfig;
-use crate::net::{Clock, LinkSettings, ListenError, Listener, PingResponder, Reception, Sessions, Stop, StopSwitch};
+use crate::net::{
+    Clock, LinkSettings, ListenError, Listener, PingResponder, SessionHandler, Sessions, Stop, StopSwitch,
+};
 
 /// How often broker connections are checked, and a port that is in use is retried.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long all brokers may be unreachable before the ports close. A failover to another node takes less.
 const GRACE: Duration = Duration::from_secs(2);
 const CUT_OFF: &str = "all routes from MSMQ have acknowledge = \"confirmed\", and none reaches its broker";
@@ -38,17 +40,17 @@ impl PortState {
 }
 
 /// The dependencies needed to serve sessions on the ports.
-pub(crate) struct Service {
+pub(crate) struct ListenerContext {
     pub(crate) clock: Clock,
     pub(crate) settings: LinkSettings,
-    pub(crate) reception: Arc<dyn Reception>,
+    pub(crate) reception: Arc<dyn SessionHandler>,
     pub(crate) sessions: Sessions,
 }
 
 /// Ports that are open and not served yet.
 pub(crate) struct Ports {
     sockets: Sockets,
-    keeper: Keeper,
+    keeper: PortSupervisor,
 }
 
 impl Ports {
@@ -56,17 +58,22 @@ impl Ports {
         let sockets = Sockets::bind(&manager.listen, &manager.ping)?;
         let listen: Vec<_> = sockets.listeners.iter().map(Listener::address).collect();
         let ping = sockets.responders.iter().map(PingResponder::address).collect();
-        Ok(Self { sockets, keeper: Keeper { state: Live::new(PortState::open(&listen)), listen, ping } })
+        Ok(Self { sockets, keeper: PortSupervisor { state: Reloadable::new(PortState::open(&listen)), listen, ping } })
     }
 
-    pub(crate) fn state(&self) -> Live<PortState> {
+    pub(crate) fn state(&self) -> Reloadable<PortState> {
         self.keeper.state.clone()
     }
 
     /// Serves until `stop`. The task ends earlier only if a listener ends unexpectedly.
-    pub(crate) fn serve(self, service: Service, roster: Live<Roster>, stop: &Stop) -> JoinSet<()> {
+    pub(crate) fn serve(
+        self,
+        service: ListenerContext,
+        active_routes: Reloadable<ActiveRoutes>,
+        stop: &Stop,
+    ) -> JoinSet<()> {
         let serving = self.sockets.serve(&service);
-        JoinSet::from_iter([self.keeper.run(serving, service, roster, stop.clone())])
+        JoinSet::from_iter([self.keeper.run(serving, service, active_routes, stop.clone())])
     }
 }
 
@@ -80,7 +87,7 @@ impl Sockets {
         Ok(Self { listeners: Listener::bind_all(listen)?, responders: PingResponder::bind_all(ping)? })
     }
 
-    fn serve(self, Service { clock, settings, reception, sessions }: &Service) -> Serving {
+    fn serve(self, ListenerContext { clock, settings, reception, sessions }: &ListenerContext) -> ListenerTasks {
         let (switch, closing) = StopSwitch::new();
         let mut tasks = JoinSet::new();
         for listener in self.listeners {
@@ -91,16 +98,16 @@ impl Sockets {
             tracing::info!(event = "listening", address = %responder.address(), protocol = "udp", "ready for pings");
             tasks.spawn(responder.run(*clock, settings.session.local, sessions.clone(), closing.clone()));
         }
-        Serving { tasks, switch }
+        ListenerTasks { tasks, switch }
     }
 }
 
-struct Serving {
+struct ListenerTasks {
     tasks: JoinSet<()>,
     switch: StopSwitch,
 }
 
-impl Serving {
+impl ListenerTasks {
     /// Closes the ports and the sessions that came through them.
     async fn close(mut self) {
         self.switch.stop();
@@ -109,17 +116,23 @@ impl Serving {
 }
 
 /// Closes and reopens the ports. It keeps the addresses as first bound, including ports that the system assigned.
-struct Keeper {
+struct PortSupervisor {
     listen: Vec<SocketAddr>,
     ping: Vec<SocketAddr>,
-    state: Live<PortState>,
+    state: Reloadable<PortState>,
 }
 
-impl Keeper {
-    async fn run(self, mut serving: Serving, service: Service, roster: Live<Roster>, mut stop: Stop) {
+impl PortSupervisor {
+    async fn run(
+        self,
+        mut serving: ListenerTasks,
+        service: ListenerContext,
+        active_routes: Reloadable<ActiveRoutes>,
+        mut stop: Stop,
+    ) {
         loop {
             let is_cut_off = tokio::select! {
-                () = cut_off(&roster, service.clock) => true,
+                () = cut_off(&active_routes, service.clock) => true,
                 Some(_) = serving.tasks.join_next() => false,
                 () = stop.requested() => false,
             };
@@ -135,15 +148,15 @@ impl Keeper {
             serving = tokio::select! {
                 biased;
                 () = stop.requested() => return,
-                sockets = self.reopen(&roster, service.clock) => sockets.serve(&service),
+                sockets = self.reopen(&active_routes, service.clock) => sockets.serve(&service),
             };
             self.state.replace(PortState::open(&self.listen));
         }
     }
 
-    async fn reopen(&self, roster: &Live<Roster>, clock: Clock) -> Sockets {
+    async fn reopen(&self, active_routes: &Reloadable<ActiveRoutes>, clock: Clock) -> Sockets {
         loop {
-            if roster.now().is_cut_off() {
+            if active_routes.now().is_cut_off() {
                 self.state.replace(PortState::closed(CUT_OFF));
             } else {
                 match Sockets::bind(&self.listen, &self.ping) {
@@ -151,7 +164,7 @@ impl Keeper {
                     Err(error) => self.not_opened(&error),
                 }
             }
-            clock.sleep(LOOK).await;
+            clock.sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -165,10 +178,10 @@ impl Keeper {
 }
 
 /// Resolves once no route has reached its broker for longer than the grace period.
-async fn cut_off(roster: &Live<Roster>, clock: Clock) {
+async fn cut_off(active_routes: &Reloadable<ActiveRoutes>, clock: Clock) {
     let mut lasted = Duration::ZERO;
     while lasted <= GRACE {
-        clock.sleep(LOOK).await;
-        lasted = if roster.now().is_cut_off() { lasted + LOOK } else { Duration::ZERO };
+        clock.sleep(CHECK_INTERVAL).await;
+        lasted = if active_routes.now().is_cut_off() { lasted + CHECK_INTERVAL } else { Duration::ZERO };
     }
 }

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use super::diagnosis::Diagnosis;
-use super::ingress::{Desk, Judged};
-use super::traces::Traces;
+use super::diagnosis::RefusalDiagnosis;
+use super::ingress::{CheckedMessage, Ingress};
+use super::log_events::MessageLogFields;
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::queue_names::DEAD_LETTERS;
-use crate::mqqb::sequence::Turn;
+use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
-use crate::net::{Arrival, Verdict};
-use crate::store::{Enqueued, InSequence, Instead, Refusal, SetAside, Stream};
+use crate::net::{ReceivedMessage, SettlementHandle};
+use crate::store::{Enqueued, InSequence, OverflowAction, Refusal, SetAside, Stream};
 
-impl Desk {
+impl Ingress {
     /// Refuses a message, notifies its sender, and dead-letters it if the sender requested that. A refused
     /// transactional message consumes its sequence number, in order with stored messages, unless it is addressed to
     /// another machine: then it stays with its sender.
-    pub(crate) fn turn_away(&self, judged: Judged, rejection: Rejection, stream: &Stream) {
+    pub(crate) fn refuse_message(&self, judged: CheckedMessage, rejection: Rejection, stream: &Stream) {
         if let Some(reason) = judged.undecided.clone() {
             // Later messages must not overtake this one.
             stream.break_off();
@@ -29,25 +29,25 @@ impl Desk {
         }
         let route = self.route_of(&judged);
         match judged.sequence.filter(|_| rejection.takes_its_turn()) {
-            Some(sequence) => self.refuse_in_turn(judged, &sequence, route, rejection, stream),
+            Some(sequence) => self.refuse_in_sequence(judged, &sequence, route, rejection, stream),
             None => self.refuse(judged, route, &rejection, stream),
         }
     }
 
     /// Returns the route of a message's queue, even if it refused the message.
-    fn route_of(&self, judged: &Judged) -> Option<Arc<RouteEntry>> {
-        let Judged { arrival: Arrival { message, peer, .. }, outcome, .. } = judged;
+    fn route_of(&self, judged: &CheckedMessage) -> Option<Arc<RouteEntry>> {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, .. } = judged;
         let found = || self.admission.find(&message.destination()?, peer.local.ip()).ok();
         outcome.as_ref().ok().cloned().or_else(found)
     }
 
     /// Sends only the session acknowledgment. A negative acknowledgment would make the sender delete the message,
     /// although the name may just be missing from the configuration.
-    fn leave_with_sender(&self, arrival: &Arrival, rejection: &Rejection, verdict: Verdict) {
-        let Arrival { message, peer, .. } = arrival;
-        let Traces { peer, id, destination, .. } = Traces::of(message, *peer);
+    fn leave_with_sender(&self, arrival: &ReceivedMessage, rejection: &Rejection, verdict: SettlementHandle) {
+        let ReceivedMessage { message, peer, .. } = arrival;
+        let MessageLogFields { peer, id, destination, .. } = MessageLogFields::of(message, *peer);
         let terms = rejection.terms();
-        self.ground.counters.rejected("", terms.reason, terms.class);
+        self.services.counters.rejected("", terms.reason, terms.class);
         if self.admission.left_behind.note(peer, &destination, || verdict.session_end()) {
             tracing::warn!(
                 event = "message_left_with_sender", queue = %destination, peer = %peer, source_machine = %id.source,
@@ -66,84 +66,84 @@ impl Desk {
 
     /// Refuses a message outside any sequence. The session acknowledges it only after its negative acknowledgment and
     /// dead letter are on disk.
-    fn refuse(&self, judged: Judged, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
-        let Judged { arrival: Arrival { message, frame, peer }, verdict, now, .. } = judged;
-        let traces = Traces::of(&message, peer);
-        let diagnosis = Diagnosis::of(rejection, &message, route.as_ref().map(|route| &route.config));
-        traces.refused(&self.ground.counters, name_of(route.as_ref()), rejection, &diagnosis);
+    fn refuse(&self, judged: CheckedMessage, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
+        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, verdict, now, .. } = judged;
+        let traces = MessageLogFields::of(&message, peer);
+        let diagnosis = RefusalDiagnosis::of(rejection, &message, route.as_ref().map(|route| &route.config));
+        traces.refused(&self.services.counters, name_of(route.as_ref()), rejection, &diagnosis);
         let class = rejection.terms().class;
         let answers = self.companions(&message, class, peer);
         let dead_letter = rejection.leaves_dead_letter().then(|| {
             let queue = route.as_ref().map(|route| route.queue_name.clone());
             let origin = shortened(queue.unwrap_or_else(|| traces.destination.clone()));
             let why = SetAside { origin, class: class.0, reason: shortened(diagnosis.reason.clone()), at: now };
-            self.dead_letters.letter(&message, frame.bytes(), refused_as(&message), why)
+            self.dead_letters.letter(&message, frame.bytes(), dead_letter_key(&message), why)
         });
         let dead_letter = dead_letter.flatten();
         if answers.is_empty() && dead_letter.is_none() {
             return verdict.rejected();
         }
         let letter = dead_letter.is_some().then_some((traces.id, class, diagnosis.reason));
-        let instead = Instead { answers, dead_letter };
+        let instead = OverflowAction { answers, dead_letter };
         let reply = self.reply(route.as_ref(), &message, peer, None, verdict);
-        self.ground.store.replace(instead, Some(stream.clone()), move |outcome| match outcome {
+        self.services.store.replace(instead, Some(stream.clone()), move |outcome| match outcome {
             Ok(outcome) => {
                 if let (Some((id, class, reason)), Enqueued::Refused { kept, .. }) = (letter, outcome) {
                     note_dead_letter(route.as_deref(), id, class, &reason, kept);
                 }
-                reply.done(Verdict::rejected);
+                reply.done(SettlementHandle::rejected);
             }
             Err(error) => reply.verdict.hold(error.to_string()),
         });
     }
 
-    fn refuse_in_turn(
+    fn refuse_in_sequence(
         &self,
-        judged: Judged,
+        judged: CheckedMessage,
         sequence: &InSequence,
         route: Option<Arc<RouteEntry>>,
         rejection: Rejection,
         stream: &Stream,
     ) {
-        let Judged { arrival: Arrival { message, peer, .. }, verdict, now, .. } = judged;
-        let (sequence, traces) = (*sequence, Traces::of(&message, peer));
-        let diagnosis = Diagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = judged;
+        let (sequence, traces) = (*sequence, MessageLogFields::of(&message, peer));
+        let diagnosis = RefusalDiagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
         let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));
-        self.acknowledger.outgoing.note_asker(&queue, peer.address.ip());
+        self.acknowledger.outgoing.note_requester(&queue, peer.address.ip());
         let answers = self.acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from);
         // If the sender cannot be notified, it keeps the message, so the sequence must not advance.
         let Some(companions) = answers else {
-            traces.refused(&self.ground.counters, name_of(route.as_ref()), &rejection, &diagnosis);
+            traces.refused(&self.services.counters, name_of(route.as_ref()), &rejection, &diagnosis);
             return verdict.rejected();
         };
-        let (counters, stream) = (Arc::clone(&self.ground.counters), stream.clone());
+        let (counters, stream) = (Arc::clone(&self.services.counters), stream.clone());
         let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions };
         let reply = self.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
         if rejection.has_no_queue() {
             traces.refused(&counters, name_of(route.as_ref()), &rejection, &diagnosis);
-            return self.ground.store.refuse_without_queue(refusal, move |outcome| match outcome {
-                Ok(_) => reply.done(Verdict::rejected),
+            return self.services.store.refuse_without_queue(refusal, move |outcome| match outcome {
+                Ok(_) => reply.done(SettlementHandle::rejected),
                 Err(error) => reply.verdict.hold(error.to_string()),
             });
         }
-        self.ground.store.refuse(refusal, move |outcome| {
+        self.services.store.refuse(refusal, move |outcome| {
             let route = name_of(route.as_ref());
             match outcome {
                 // A refused message cannot advance another sender's sequence. Log the refusal rather than a gap.
-                Ok(Enqueued::OutOfTurn(Turn::NotYet, last)) if stream.has_seen(&sequence) => {
+                Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)) if stream.has_seen(&sequence) => {
                     traces.refused(&counters, route, &rejection, &diagnosis);
-                    reply.up_to(last, Verdict::rejected);
+                    reply.up_to(last, SettlementHandle::rejected);
                 }
                 Ok(Enqueued::OutOfTurn(turn, last)) => {
                     traces.out_of_turn(&counters, (!route.is_empty()).then_some(route), &sequence, turn, last);
-                    reply.up_to(last, Verdict::rejected);
+                    reply.up_to(last, SettlementHandle::rejected);
                 }
                 Ok(_) => {
                     if let Some(last) = stream.began_late(&sequence) {
                         traces.resumed(route, &sequence, last);
                     }
                     traces.refused(&counters, route, &rejection, &diagnosis);
-                    reply.done(Verdict::rejected);
+                    reply.done(SettlementHandle::rejected);
                 }
                 Err(error) => reply.verdict.hold(error.to_string()),
             }
@@ -157,7 +157,7 @@ fn name_of(route: Option<&Arc<RouteEntry>>) -> &str {
 
 /// Returns the duplicate key for a refused message's dead letter. It differs from every key of an accepted message, so
 /// that a forged, refused message cannot turn the real one into a duplicate.
-fn refused_as(message: &UserMessage) -> MessageId {
+fn dead_letter_key(message: &UserMessage) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let destination = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
     MessageId { source: Guid::derived(source, &format!("refused {destination}")), ordinal }

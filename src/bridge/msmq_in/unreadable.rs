@@ -9,14 +9,14 @@ use lru::LruCache;
 use sha2::{Digest, Sha256};
 use tracing::field::DisplayValue;
 
-use super::ingress::Desk;
-use super::traces::Traces;
-use crate::bridge::acks::ordered::{DestinationKeys, in_sequence};
+use super::ingress::Ingress;
+use super::log_events::MessageLogFields;
+use crate::bridge::acks::order_acks::{DestinationKeys, in_sequence};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::queue_names::UNREADABLE;
-use crate::mqqb::sequence::Turn;
-use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, Unreadable, UserMessage};
-use crate::net::{Peer, Verdict};
+use crate::mqqb::sequence::OrderCheck;
+use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
+use crate::net::{Peer, SettlementHandle};
 use crate::store::{Enqueued, InSequence, NewMessage, Refusal, SetAside, StoreError, Stream};
 
 /// How many times a packet must arrive before it is stored. A packet damaged in transit is resent intact.
@@ -31,15 +31,15 @@ type Fingerprint = [u8; 32];
 
 /// Counts how often each unparsable packet has arrived, across sessions. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Sightings(Arc<Mutex<LruCache<IpAddr, LruCache<Fingerprint, u8>>>>);
+pub(crate) struct UnreadablePacketCounts(Arc<Mutex<LruCache<IpAddr, LruCache<Fingerprint, u8>>>>);
 
-impl Default for Sightings {
+impl Default for UnreadablePacketCounts {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(LruCache::new(ADDRESSES))))
     }
 }
 
-impl Sightings {
+impl UnreadablePacketCounts {
     /// Counts a packet. Returns `true` if it has arrived often enough to be stored.
     fn note(&self, address: IpAddr, packet: Fingerprint) -> bool {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +50,7 @@ impl Sightings {
     }
 }
 
-fn fingerprint(packet: &Unreadable, machine: Guid) -> Fingerprint {
+fn fingerprint(packet: &UndecodableMessage, machine: Guid) -> Fingerprint {
     let flags = packet.frame().base().flags & !BaseHeader::SESSION_HEADER;
     let mut hash = Sha256::new_with_prefix(machine.to_wire());
     hash.update(flags.to_le_bytes());
@@ -61,8 +61,8 @@ fn fingerprint(packet: &Unreadable, machine: Guid) -> Fingerprint {
 }
 
 /// An unparsable packet that is about to be stored.
-pub(crate) struct Unread {
-    packet: Unreadable,
+pub(crate) struct UnreadablePacket {
+    packet: UndecodableMessage,
     fingerprint: Fingerprint,
     /// The leading headers, if they can be parsed.
     beginning: Option<UserMessage>,
@@ -72,30 +72,30 @@ pub(crate) struct Unread {
     /// Sequence position; `None` unless the packet is transactional and has a route.
     sequence: Option<InSequence>,
     peer: Peer,
-    verdict: Verdict,
+    verdict: SettlementHandle,
 }
 
-impl Unread {
+impl UnreadablePacket {
     /// Returns `None` if the packet has not arrived often enough yet; the session must then be closed.
     pub(crate) fn new(
-        desk: &Desk,
-        packet: Unreadable,
+        ingress: &Ingress,
+        packet: UndecodableMessage,
         peer: Peer,
-        verdict: Verdict,
+        verdict: SettlementHandle,
         destinations: &mut DestinationKeys,
     ) -> Option<Self> {
         let fingerprint = fingerprint(&packet, peer.queue_manager);
-        if !desk.unreadable.note(peer.address.ip(), fingerprint) {
+        if !ingress.unreadable.note(peer.address.ip(), fingerprint) {
             return None;
         }
-        destinations.note_machine(&desk.acknowledger.return_addresses, peer);
+        destinations.note_machine(&ingress.acknowledger.return_addresses, peer);
         let beginning = packet.beginning();
         let (mut origin, mut route, mut sequence) = (None, None, None);
         if let Some(message) = &beginning
             && let Some(name) = message.destination()
         {
-            route = desk.admission.find(&name, peer.local.ip()).ok();
-            if route.is_some() && has_credible_place(message, desk.ground.clock.unix_now()) {
+            route = ingress.admission.find(&name, peer.local.ip()).ok();
+            if route.is_some() && has_plausible_sequence(message, ingress.services.clock.unix_now()) {
                 sequence = in_sequence(message, peer, destinations);
             }
             let queue = route.as_ref().map(|route| route.queue_name.clone());
@@ -105,26 +105,26 @@ impl Unread {
     }
 
     /// Stores and acknowledges the packet. Returns `false` if storing failed, which ends the session.
-    pub(crate) async fn keep(self, desk: &Desk, stream: &Stream) -> bool {
-        let now = desk.ground.clock.unix_now();
-        let stored = match desk.ground.store.queue_when_made(UNREADABLE).await {
+    pub(crate) async fn keep(self, ingress: &Ingress, stream: &Stream) -> bool {
+        let now = ingress.services.clock.unix_now();
+        let stored = match ingress.services.store.queue_when_made(UNREADABLE).await {
             Ok(queue) => {
                 let message = NewMessage {
                     queue,
                     priority: self.packet.frame().base().priority(),
                     frame: self.packet.frame().bytes().clone(),
                     received_at: now,
-                    duplicate_key: Some(self.known_as()),
+                    duplicate_key: Some(self.duplicate_key_of()),
                     sequence: None,
                     foreign: None,
                     marks: 0,
-                    queue_quota: desk.dead_letters.quota,
+                    queue_quota: ingress.dead_letters.quota,
                     counts_too: None,
                     stream: Some(stream.clone()),
                     companions: Vec::new(),
                     if_full: None,
                 };
-                desk.ground.store.restore(message, Some(self.reason(now))).await
+                ingress.services.store.restore(message, Some(self.reason(now))).await
             }
             Err(error) => Err(error),
         };
@@ -136,28 +136,28 @@ impl Unread {
         if let Ok(Enqueued::Stored(_)) = stored {
             self.note_kept();
         }
-        self.acknowledge(desk, stream, now);
+        self.acknowledge(ingress, stream, now);
         true
     }
 
     /// Acknowledges the packet. A transactional one advances its sequence only as a refused message does, because its
     /// sender is not verified.
-    fn acknowledge(self, desk: &Desk, stream: &Stream, now: u64) {
+    fn acknowledge(self, ingress: &Ingress, stream: &Stream, now: u64) {
         let Self { beginning, sequence, peer, verdict, .. } = self;
         let Some((sequence, message)) = sequence.zip(beginning) else { return verdict.stored() };
         let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions: Vec::new() };
-        let (counters, stream) = (Arc::clone(&desk.ground.counters), stream.clone());
-        let route = message.destination().and_then(|name| desk.admission.find(&name, peer.local.ip()).ok());
-        let reply = desk.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
-        desk.ground.store.refuse(refusal, move |outcome| match outcome {
+        let (counters, stream) = (Arc::clone(&ingress.services.counters), stream.clone());
+        let route = message.destination().and_then(|name| ingress.admission.find(&name, peer.local.ip()).ok());
+        let reply = ingress.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
+        ingress.services.store.refuse(refusal, move |outcome| match outcome {
             Ok(Enqueued::OutOfTurn(turn, last)) => {
                 // An unverified packet cannot advance another sender's sequence; that is not a gap.
-                if turn != Turn::NotYet || !stream.has_seen(&sequence) {
-                    Traces::of(&message, peer).out_of_turn(&counters, None, &sequence, turn, last);
+                if turn != OrderCheck::NotYet || !stream.has_seen(&sequence) {
+                    MessageLogFields::of(&message, peer).out_of_turn(&counters, None, &sequence, turn, last);
                 }
-                reply.up_to(last, Verdict::rejected);
+                reply.up_to(last, SettlementHandle::rejected);
             }
-            Ok(_) => reply.done(Verdict::stored),
+            Ok(_) => reply.done(SettlementHandle::stored),
             Err(error) => reply.verdict.hold(error.to_string()),
         });
     }
@@ -193,7 +193,7 @@ impl Unread {
     }
 
     /// Returns a duplicate key that cannot collide with that of a message.
-    fn known_as(&self) -> MessageId {
+    fn duplicate_key_of(&self) -> MessageId {
         let [a, b, c, d, rest @ ..] = self.fingerprint;
         let source = Guid::derived(self.peer.queue_manager, &format!("unreadable {rest:?}"));
         MessageId { source, ordinal: u32::from_le_bytes([a, b, c, d]) }
@@ -212,7 +212,7 @@ impl Unread {
 
 /// Returns whether the transaction header is plausible. In a malformed packet it may be arbitrary bytes, and advancing
 /// to a position that the sender never used would block the sequence. Sequence IDs contain their start time.
-fn has_credible_place(message: &UserMessage, now: u64) -> bool {
+fn has_plausible_sequence(message: &UserMessage, now: u64) -> bool {
     const DAY: u64 = 24 * 60 * 60;
     message.transaction().is_some_and(|header| {
         let began = u64::from(header.sequence_id.timestamp);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     /// Returns the packet as a session reports it when it cannot parse it, here because of a reserved delivery mode.
-    fn unreadable(message: &Bytes) -> Unreadable {
+    fn unreadable(message: &Bytes) -> UndecodableMessage {
         let now = Moment::default();
         let mut session = Session::acceptor(SessionSettings::new(Guid::from_wire([1; 16])), now);
         let mut bytes = bytes::BytesMut::new();
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn nobody_makes_the_bridge_forget_the_packets_of_others() {
-        let sightings = Sightings::default();
+        let sightings = UnreadablePacketCounts::default();
         let address = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
         assert!(!sightings.note(address(1), [1; 32]));
         assert!(!sightings.note(address(1), [1; 32]));
@@ -301,8 +301,8 @@ mod tests {
     #[test]
     fn a_sequence_does_not_move_to_where_broken_bytes_would_lead_it() {
         const NOW: u64 = 1_700_000_100;
-        assert!(has_credible_place(&transactional(9, 8, 1_700_000_000), NOW));
-        assert!(!has_credible_place(&transactional(9, 9, 1_700_000_000), NOW));
-        assert!(!has_credible_place(&transactional(9, 8, 0xFFFF_0000), NOW));
+        assert!(has_plausible_sequence(&transactional(9, 8, 1_700_000_000), NOW));
+        assert!(!has_plausible_sequence(&transactional(9, 9, 1_700_000_000), NOW));
+        assert!(!has_plausible_sequence(&transactional(9, 8, 0xFFFF_0000), NOW));
     }
 }

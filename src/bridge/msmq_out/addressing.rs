@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::mqqb::sequence::Place;
+use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, QueueField, UserMessage, WideText};
-use crate::net::Lane;
+use crate::net::SessionHandle;
 
 /// Returns the packet to send on this session, with the fields that are known only now:
 /// * the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`)
@@ -13,8 +13,8 @@ use crate::net::Lane;
 pub(super) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
-    place: Option<Place>,
-    lane: &Lane,
+    place: Option<SequencePosition>,
+    lane: &SessionHandle,
     queue: &FormatName,
 ) -> Result<Bytes, String> {
     let is_addressed =

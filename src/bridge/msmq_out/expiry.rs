@@ -8,17 +8,17 @@ use crate::mqqb::Moment;
 /// and scans take at most a twentieth of the time. Expiry uses the wall clock, which can jump; the pause between scans
 /// uses the monotonic clock.
 #[derive(Debug, Default)]
-pub(super) struct Sweeps {
+pub(super) struct ExpiryScanSchedule {
     /// The earliest deadline among the messages scanned.
     first: Option<u64>,
     /// The earliest time for the next full scan.
     not_before: Moment,
 }
 
-impl Sweeps {
+impl ExpiryScanSchedule {
     /// The pause after a scan, as a multiple of the scan's duration.
-    const REST: u32 = 20;
-    const SHORTEST_REST: Duration = Duration::from_secs(2);
+    const PAUSE_FACTOR: u32 = 20;
+    const MIN_PAUSE: Duration = Duration::from_secs(2);
 
     /// Whether a full scan is due: a message has expired by `unix_now`, and the pause is over.
     pub(super) fn is_due(&self, unix_now: u64, now: Moment) -> bool {
@@ -39,7 +39,7 @@ impl Sweeps {
 
     /// Records the end of a scan, and starts the pause.
     pub(super) fn ended(&mut self, began: Moment, now: Moment) {
-        self.not_before = now + (now - began).saturating_mul(Self::REST).max(Self::SHORTEST_REST);
+        self.not_before = now + (now - began).saturating_mul(Self::PAUSE_FACTOR).max(Self::MIN_PAUSE);
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn a_queue_is_looked_through_when_something_has_expired_and_not_all_the_time() {
         let at = |seconds| Moment::from_start(Duration::from_secs(seconds));
-        let mut sweeps = Sweeps::default();
+        let mut sweeps = ExpiryScanSchedule::default();
         assert!(!sweeps.is_due(100, at(0)));
         sweeps.saw(None);
         sweeps.saw(Some(150));

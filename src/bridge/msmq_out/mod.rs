@@ -4,33 +4,33 @@ mod addressing;
 mod expiry;
 mod sender;
 pub(super) mod transmitter;
-mod unsent;
+mod undeliverable;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use self::sender::Courier;
+use self::sender::OutgoingSender;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::deliveries::Deliveries;
-use crate::bridge::ids::rollback::LivesWatch;
+use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::connections::Connections;
-use crate::bridge::queues::outgoing::{OpenedQueues, Outgoing};
-use crate::bridge::queues::system::Keepsakes;
+use crate::bridge::queues::outgoing::{OpenedQueues, OutgoingQueues};
+use crate::bridge::queues::system::SystemQueues;
 use crate::net::{Clock, Stop};
 use crate::store::Store;
 use crate::telemetry::Counters;
 
 /// The dependencies that all sender tasks share.
 pub(crate) struct SenderContext {
-    pub(crate) outgoing: Outgoing,
+    pub(crate) outgoing: OutgoingQueues,
     pub(crate) connections: Arc<Connections>,
     pub(crate) store: Store,
     pub(crate) clock: Clock,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) keepsakes: Keepsakes,
-    pub(crate) lives: LivesWatch,
+    pub(crate) system_queues: SystemQueues,
+    pub(crate) lives: EpochWatch,
     pub(crate) deliveries: Deliveries,
     /// Notifies the original senders of messages that expire.
     pub(crate) acknowledger: Acknowledger,
@@ -74,7 +74,7 @@ impl SenderTasks {
                 () = drain.requested() => return,
                 Some(queue) = opened.recv() => queue,
             };
-            let sender = Courier::new(Arc::clone(&context), queue);
+            let sender = OutgoingSender::new(Arc::clone(&context), queue);
             let mut tasks = self.locked();
             while tasks.try_join_next().is_some() {}
             tasks.spawn(sender.run());

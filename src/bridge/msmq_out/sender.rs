@@ -10,16 +10,16 @@ use tokio::sync::{mpsc, watch};
 
 use super::SenderContext;
 use super::addressing::addressed;
-use super::expiry::Sweeps;
-use super::transmitter::{Action, Context, Disposal, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
+use super::expiry::ExpiryScanSchedule;
+use super::transmitter::{Action, AfterAck, Context, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
 use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::ids::rollback::LivesWatch;
-use crate::bridge::peers::locator::{Configured, known_machine};
+use crate::bridge::ids::rollback::EpochWatch;
+use crate::bridge::peers::locator::{AddressTable, known_machine};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::services::reader_lock::asked_for;
 use crate::mqqb::wire::UserKind;
-use crate::net::{Consignment, Lane, Stop, Unreachable, Way};
+use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop, Unreachable};
 use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.
@@ -27,27 +27,27 @@ pub(super) const READ_BYTES: usize = 4 << 20;
 /// How often a failing queue is checked for expired messages, and a failed read is retried.
 const TICK: Duration = Duration::from_secs(1);
 
-pub(super) struct Courier {
+pub(super) struct OutgoingSender {
     pub(super) context: Arc<SenderContext>,
     pub(super) queue: Arc<OutgoingQueue>,
     /// Queues of one machine share their session under this key.
     key: String,
-    addresses: watch::Receiver<Configured>,
+    addresses: watch::Receiver<AddressTable>,
     transmitter: Transmitter,
     reader: Reader,
     /// A second reader, which scans for expired messages while nothing can be sent.
     pub(super) watcher: Reader,
-    pub(super) sweeps: Sweeps,
+    pub(super) sweeps: ExpiryScanSchedule,
     removals: Removals,
     wakeups: watch::Receiver<()>,
-    lives: LivesWatch,
+    lives: EpochWatch,
     stop: Stop,
 }
 
 struct Session {
-    lane: Lane,
+    lane: SessionHandle,
     /// A message for which the session has no capacity yet.
-    waiting: Option<Consignment>,
+    waiting: Option<SendRequest>,
     acknowledge: mpsc::UnboundedSender<u64>,
     acknowledgments: mpsc::UnboundedReceiver<u64>,
 }
@@ -59,7 +59,7 @@ enum SessionEvent {
 }
 
 /// Why sending on a session has paused.
-enum Pause {
+enum PauseReason {
     /// An operator wants to move or purge messages.
     Operator,
     /// The machine has moved to another session.
@@ -70,7 +70,7 @@ enum Pause {
     Dropped,
 }
 
-impl Courier {
+impl OutgoingSender {
     pub(super) fn new(context: Arc<SenderContext>, queue: Arc<OutgoingQueue>) -> Self {
         Self {
             addresses: context.connections.locator.changes(),
@@ -78,7 +78,7 @@ impl Courier {
             transmitter: Transmitter::new(queue.id, context.store.restored_below()),
             reader: context.store.reader(queue.id),
             watcher: context.store.reader(queue.id),
-            sweeps: Sweeps::default(),
+            sweeps: ExpiryScanSchedule::default(),
             removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
             wakeups: context.deliveries.wakeups(),
             lives: context.lives.clone(),
@@ -112,7 +112,7 @@ impl Courier {
                 Err(unreachable) => Err(unreachable),
             };
             match result {
-                Ok(Pause::Dropped) => return,
+                Ok(PauseReason::Dropped) => return,
                 Ok(_) => self.queue.state.hung_up(),
                 Err(unreachable) => self.wait_for_retry(&unreachable).await,
             }
@@ -121,7 +121,7 @@ impl Courier {
     }
 
     /// Sends on a session until it ends. `last_ip` is the machine's last known address when the session was chosen.
-    async fn serve(&mut self, lane: Lane, last_ip: Option<IpAddr>) -> Result<Pause, Unreachable> {
+    async fn serve(&mut self, lane: SessionHandle, last_ip: Option<IpAddr>) -> Result<PauseReason, Unreachable> {
         let (context, queue, mut stop) = (Arc::clone(&self.context), Arc::clone(&self.queue), self.stop.clone());
         queue.lane().set(lane.clone(), last_ip);
         self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
@@ -129,24 +129,24 @@ impl Courier {
         let mut session = Session { lane, waiting: None, acknowledge, acknowledgments };
         let pause = loop {
             let _lock = tokio::select! {
-                lock = queue.floor.enter() => lock,
-                () = stop.requested() => return Ok(Pause::Stop),
+                lock = queue.reader_lock.enter() => lock,
+                () = stop.requested() => return Ok(PauseReason::Stop),
             };
             let pause = self.transmit(&mut session).await;
             tokio::select! {
                 () = self.drain(&mut session) => {}
-                () = stop.requested().then(|()| context.clock.sleep(context.shutdown_timeout)) => return Ok(Pause::Stop),
+                () = stop.requested().then(|()| context.clock.sleep(context.shutdown_timeout)) => return Ok(PauseReason::Stop),
             }
             match pause {
-                Pause::Operator | Pause::Moved => self.transmitter.rewind(),
-                Pause::Closed => break pause,
-                Pause::Stop | Pause::Dropped => return Ok(pause),
+                PauseReason::Operator | PauseReason::Moved => self.transmitter.rewind(),
+                PauseReason::Closed => break pause,
+                PauseReason::Stop | PauseReason::Dropped => return Ok(pause),
             }
-            if matches!(pause, Pause::Moved) || !session.lane.is_open() {
+            if matches!(pause, PauseReason::Moved) || !session.lane.is_open() {
                 break pause;
             }
         };
-        let orderly = matches!(pause, Pause::Moved) || session.lane.was_idle();
+        let orderly = matches!(pause, PauseReason::Moved) || session.lane.was_idle();
         let has_failed = self.transmitter.on_session_closed(orderly, &mut queue.sequence());
         if has_failed {
             Err(context.connections.lanes.failed(&self.key, session.lane.reason()).await)
@@ -155,11 +155,11 @@ impl Courier {
         }
     }
 
-    async fn transmit(&mut self, session: &mut Session) -> Pause {
-        let mut operators = self.queue.floor.askers();
+    async fn transmit(&mut self, session: &mut Session) -> PauseReason {
+        let mut operators = self.queue.reader_lock.askers();
         while !self.stop.is_requested() {
             if self.follow_address() || self.has_better_session(&session.lane).await {
-                return Pause::Moved;
+                return PauseReason::Moved;
             }
             self.act(Some(session)).await;
             if !self.transmitter.is_quiet() || self.queue.sequence().unacknowledged() > 0 {
@@ -170,18 +170,18 @@ impl Courier {
             let can_send = session.waiting.is_none();
             tokio::select! {
                 biased;
-                () = asked_for(&mut operators) => return Pause::Operator,
+                () = asked_for(&mut operators) => return PauseReason::Operator,
                 event = session.event() => match event {
                     SessionEvent::Acknowledged(token) => self.on_acknowledged(token, session).await,
                     SessionEvent::Writable => {}
-                    SessionEvent::Closed => return Pause::Closed,
+                    SessionEvent::Closed => return PauseReason::Closed,
                 },
                 () = self.wait_for_work(can_send) => if self.drop_if_unused().await {
-                    return Pause::Dropped;
+                    return PauseReason::Dropped;
                 },
             }
         }
-        Pause::Stop
+        PauseReason::Stop
     }
 
     /// Carries out the transmitter's actions until it or the session has to wait. Returns whether it asks for a session.
@@ -275,7 +275,7 @@ impl Courier {
             *self.queue.recipient() = Some(session.lane.peer());
         }
         let (recoverable, alone) = (message.is_recoverable(), message.kind() != UserKind::Message);
-        let consignment = Consignment { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
+        let consignment = SendRequest { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
         if hand_over(&session.lane, Some(&consignment)).now_or_never() != Some(true) {
             session.waiting = Some(consignment);
         }
@@ -289,13 +289,14 @@ impl Courier {
         for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
             self.queue.log_sent(ticket.id, peer, now - ticket.sent_at);
             match ticket.disposal {
-                Disposal::Remove => positions.push(ticket.position),
-                Disposal::Journal => {
-                    let (keepsakes, queue) = (context.keepsakes.clone(), self.queue.id);
-                    self.removals.add(ticket.position, async move { keepsakes.journal(queue, ticket.position).await });
+                AfterAck::Remove => positions.push(ticket.position),
+                AfterAck::Journal => {
+                    let (system_queues, queue) = (context.system_queues.clone(), self.queue.id);
+                    self.removals
+                        .add(ticket.position, async move { system_queues.journal(queue, ticket.position).await });
                     context.outgoing.count_sent(&self.queue, 1);
                 }
-                Disposal::AwaitOrderAck => {}
+                AfterAck::AwaitOrderAck => {}
             }
         }
         self.queue.note_use(now);
@@ -339,14 +340,14 @@ impl Courier {
     }
 
     /// Whether the machine has since sent from another address, and has a better session than `lane`.
-    async fn has_better_session(&mut self, lane: &Lane) -> bool {
+    async fn has_better_session(&mut self, lane: &SessionHandle) -> bool {
         let (connections, queue) = (&self.context.connections, &self.queue);
         let last = connections.locator.last_ip(&queue.name);
         if !queue.lane().is_in_doubt(last) {
             return false;
         }
         let way = connections.way(&queue.name).await;
-        let has_better = matches!(way, Ok(Way::Open(other)) if other.peer() != lane.peer());
+        let has_better = matches!(way, Ok(SessionChoice::Open(other)) if other.peer() != lane.peer());
         if !has_better {
             queue.lane().set(lane.clone(), last);
         }
@@ -396,9 +397,9 @@ impl Session {
 }
 
 /// Passes a message to the session, and returns whether the session accepted it. Cancel safe.
-async fn hand_over(lane: &Lane, consignment: Option<&Consignment>) -> bool {
+async fn hand_over(lane: &SessionHandle, consignment: Option<&SendRequest>) -> bool {
     let Some(next) = consignment else { return false };
-    lane.send(Consignment { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
+    lane.send(SendRequest { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
         .await
         .is_ok()
 }

@@ -7,11 +7,11 @@ mod tests;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use crate::bridge::deliveries::ledger::{Clearance, Ledger};
-use crate::bridge::routes::marks::Marks;
+use crate::bridge::deliveries::ledger::{Ledger, SendPermission};
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::{OutgoingSequence, Place, Step};
+use crate::mqqb::sequence::{OutgoingSequence, SendAction, SequencePosition};
 use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 use crate::store::{Position, QueueId, StoredMessage};
 
@@ -63,7 +63,7 @@ pub(crate) struct Transmission {
     pub(crate) stored: StoredMessage,
     pub(crate) message: UserMessage,
     /// Sequence position; `None` unless transactional.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<SequencePosition>,
 }
 
 /// A message that will not be sent.
@@ -81,17 +81,17 @@ pub(crate) struct Undeliverable {
 
 /// A message in flight.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct InFlightMessage {
     pub(crate) position: Position,
     pub(crate) id: MessageId,
     pub(crate) sent_at: Moment,
-    pub(crate) disposal: Disposal,
+    pub(crate) disposal: AfterAck,
     bytes: usize,
 }
 
 /// What to do with a row once the session has acknowledged it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Disposal {
+pub(crate) enum AfterAck {
     Remove,
     /// Move the row to the system journal (3.1.5.5.4).
     Journal,
@@ -116,7 +116,7 @@ pub(crate) struct Transmitter {
     pending: VecDeque<StoredMessage>,
     /// When the session opened.
     session: Option<Moment>,
-    in_flight: HashMap<u64, Ticket>,
+    in_flight: HashMap<u64, InFlightMessage>,
     bytes_in_flight: usize,
     next_token: u64,
     /// Acknowledged rows whose removal is not committed.
@@ -147,7 +147,8 @@ impl Undeliverable {
             class: MessageClass::NACK_REACH_QUEUE_TIMEOUT,
             reason: "it expired before it reached its queue".to_owned(),
             message: Some(Box::new(message.clone())),
-            keep: stored.marks == Marks::KEEP_EXPIRED || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL),
+            keep: stored.marks == AuthenticationFlags::KEEP_EXPIRED
+                || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL),
             is_in_doubt: false,
         })
     }
@@ -285,14 +286,14 @@ impl Transmitter {
     }
 
     /// Handles a session acknowledgment. Dispose of the row as the ticket specifies, then call [`Self::on_removed`].
-    pub(crate) fn on_acknowledged(&mut self, token: u64) -> Option<Ticket> {
+    pub(crate) fn on_acknowledged(&mut self, token: u64) -> Option<InFlightMessage> {
         let ticket = self.cancel(token)?;
-        self.removing += usize::from(ticket.disposal != Disposal::AwaitOrderAck);
+        self.removing += usize::from(ticket.disposal != AfterAck::AwaitOrderAck);
         Some(ticket)
     }
 
     /// Removes a transmission from those in flight, for example because it could not be encoded.
-    pub(crate) fn cancel(&mut self, token: u64) -> Option<Ticket> {
+    pub(crate) fn cancel(&mut self, token: u64) -> Option<InFlightMessage> {
         let ticket = self.in_flight.remove(&token)?;
         self.bytes_in_flight -= ticket.bytes;
         Some(ticket)
@@ -316,7 +317,7 @@ impl Transmitter {
         }
         if from_start {
             context.sequence.begin();
-            let plain = self.in_flight.values().filter(|ticket| ticket.disposal != Disposal::AwaitOrderAck);
+            let plain = self.in_flight.values().filter(|ticket| ticket.disposal != AfterAck::AwaitOrderAck);
             self.skip = plain.map(|ticket| ticket.position).collect();
         }
         context.ledger.on_read(self.queue);
@@ -326,30 +327,30 @@ impl Transmitter {
     fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut Context<'_>) -> Decision {
         let row = (self.queue, stored.position);
         let mut clearance = context.ledger.clearance(row, message.id());
-        if clearance == Clearance::Suspended && context.ledger.delays_others(self.queue, context.depth) {
+        if clearance == SendPermission::Suspended && context.ledger.delays_others(self.queue, context.depth) {
             let Some(opened) = self.session else { return Decision::Connect };
             context.ledger.end_suspension(row, opened, context.now);
             clearance = context.ledger.clearance(row, message.id());
         }
         match clearance {
-            Clearance::Discarded => return Decision::Skip,
-            Clearance::Pending | Clearance::Suspended => {
+            SendPermission::Discarded => return Decision::Skip,
+            SendPermission::Pending | SendPermission::Suspended => {
                 self.recheck_at = Some(context.now + RECHECK_INTERVAL);
                 return Decision::Wait;
             }
-            Clearance::Send if self.session.is_none() => return Decision::Connect,
-            Clearance::Send => {}
+            SendPermission::Send if self.session.is_none() => return Decision::Connect,
+            SendPermission::Send => {}
         }
         let arrival = stored.position.arrival();
         let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
             Some(_) if context.sequence.is_in_doubt(arrival) => return Decision::InDoubt,
-            Some(Step::Skip) => return Decision::Skip,
-            Some(Step::Wait) => {
+            Some(SendAction::Skip) => return Decision::Skip,
+            Some(SendAction::Wait) => {
                 self.time_restored_rows(context);
                 return Decision::Wait;
             }
-            Some(Step::Send(place)) if self.is_early(place.id.timestamp, context) => return Decision::Wait,
-            Some(Step::Send(place)) => Some(place),
+            Some(SendAction::Send(place)) if self.is_early(place.id.timestamp, context) => return Decision::Wait,
+            Some(SendAction::Send(place)) => Some(place),
             None => None,
         };
         Undeliverable::if_expired(stored, message, context.unix_now).map_or(Decision::Send(place), Decision::GiveUp)
@@ -401,7 +402,7 @@ impl Transmitter {
             && let Ok(message) = read_packet(&next.frame)
             && message.transaction().is_some()
             && context.sequence.is_in_doubt(next.position.arrival())
-            && context.ledger.clearance((self.queue, next.position), message.id()) == Clearance::Send
+            && context.ledger.clearance((self.queue, next.position), message.id()) == SendPermission::Send
         {
             rows.push(Undeliverable::in_doubt(next.position, message));
             self.pending.pop_front();
@@ -413,7 +414,7 @@ impl Transmitter {
         &mut self,
         stored: StoredMessage,
         message: UserMessage,
-        place: Option<Place>,
+        place: Option<SequencePosition>,
         context: &mut Context<'_>,
     ) -> Action {
         let (position, bytes) = (stored.position, stored.frame.len());
@@ -423,16 +424,18 @@ impl Transmitter {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);
                 context.sequence.sent(position.arrival(), awaits_final, context.now);
                 self.has_sent = true;
-                Disposal::AwaitOrderAck
+                AfterAck::AwaitOrderAck
             }
-            None if is_journaled => Disposal::Journal,
-            None => Disposal::Remove,
+            None if is_journaled => AfterAck::Journal,
+            None => AfterAck::Remove,
         };
         context.ledger.on_sent((self.queue, position));
         self.next_token += 1;
         self.bytes_in_flight += bytes;
-        self.in_flight
-            .insert(self.next_token, Ticket { position, id: message.id(), sent_at: context.now, disposal, bytes });
+        self.in_flight.insert(
+            self.next_token,
+            InFlightMessage { position, id: message.id(), sent_at: context.now, disposal, bytes },
+        );
         Action::Send(Transmission { token: self.next_token, stored, message, place })
     }
 }
@@ -442,7 +445,7 @@ enum Decision {
     Skip,
     Wait,
     Connect,
-    Send(Option<Place>),
+    Send(Option<SequencePosition>),
     GiveUp(Undeliverable),
     InDoubt,
 }

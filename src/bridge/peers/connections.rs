@@ -3,7 +3,7 @@
 use super::locator::{Locator, known_machine, unknown};
 use super::order_queue::{acknowledging_computer, is_order_queue};
 use crate::mqqb::wire::{FormatName, Guid};
-use crate::net::{Clock, Lane, Lanes, Located, Unreachable, Way};
+use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
 
 /// Sessions to other machines. A peer can claim any queue manager GUID when it opens a session, so the choice matters:
 ///
@@ -12,7 +12,7 @@ use crate::net::{Clock, Lane, Lanes, Located, Unreachable, Way};
 ///   machine that is in no directory, use an open session with the machine, or else its last known address. Among
 ///   several sessions, one from a directory address is preferred, then the one that the machine last sent on.
 pub(crate) struct Connections {
-    pub(crate) lanes: Lanes,
+    pub(crate) lanes: SessionPool,
     pub(crate) locator: Locator,
     pub(crate) clock: Clock,
     /// The GUID of this queue manager.
@@ -21,7 +21,7 @@ pub(crate) struct Connections {
 
 impl Connections {
     /// Returns a session for the queue `name`. Queues with the same `key` share connection failures.
-    pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<Lane, Unreachable> {
+    pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
                 self.lanes.open_as(self.local(name), key, *machine, || self.way(name)).await
@@ -36,7 +36,7 @@ impl Connections {
     }
 
     /// Returns the best open session for the queue `name`, or else the addresses to connect to.
-    pub(crate) async fn way(&self, name: &FormatName) -> Result<Way, String> {
+    pub(crate) async fn way(&self, name: &FormatName) -> Result<SessionChoice, String> {
         let (machine, is_answer) = (known_machine(name), is_order_queue(name));
         let sessions = self.lanes.sessions_between(self.local(name), machine);
         // Skip the directory when there is no choice, so that an unresponsive one does not delay acknowledgments.
@@ -44,25 +44,25 @@ impl Connections {
             && let [first, others @ ..] = &sessions[..]
             && others.iter().all(|other| other.ip() == first.ip())
         {
-            return Ok(Way::Open(first.clone()));
+            return Ok(SessionChoice::Open(first.clone()));
         }
         let (known, reason) = match self.locator.addresses_of(machine).await {
             Ok(known) => (known, None),
             Err(reason) => (None, Some(reason)),
         };
         let is_listed = known.is_some();
-        let mut located = Located { addresses: known.unwrap_or_default(), server: machine };
+        let mut located = PeerLocation { addresses: known.unwrap_or_default(), server: machine };
         let last = self.locator.last_address(machine).filter(|_| is_answer || !is_listed);
         // A failed directory lookup does not prove that the machine is unlisted.
         let anywhere = is_answer || !is_listed && reason.is_none();
-        let rank = |lane: &Lane| match lane.ip() {
+        let rank = |lane: &SessionHandle| match lane.ip() {
             ip if located.is_at(ip) => 0,
             ip if last.is_some_and(|last| last.ip() == ip) => 1,
             _ => 2,
         };
         let best = sessions.iter().min_by_key(|lane| rank(lane)).filter(|lane| anywhere || rank(lane) < 2);
         if let Some(lane) = best {
-            return Ok(Way::Open(lane.clone()));
+            return Ok(SessionChoice::Open(lane.clone()));
         }
         // If the directory lists the same IP address, its entry wins, because it may have another port.
         if let Some(last) = last.filter(|last| !located.is_at(last.ip())) {
@@ -71,6 +71,6 @@ impl Connections {
         if located.addresses.is_empty() {
             return Err(reason.unwrap_or_else(|| unknown(machine)));
         }
-        Ok(Way::Call(located))
+        Ok(SessionChoice::Call(located))
     }
 }

@@ -9,7 +9,7 @@ use super::return_addresses::ReturnAddresses;
 use crate::config::{Addresses, Options};
 use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol};
-use crate::net::{Located, resolve};
+use crate::net::{PeerLocation, resolve};
 
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;
@@ -37,12 +37,12 @@ pub(crate) const fn known_machine(name: &FormatName) -> Guid {
 pub(crate) struct Locator {
     directory: Option<Arc<dyn Directory>>,
     return_addresses: ReturnAddresses,
-    configured: watch::Sender<Configured>,
+    configured: watch::Sender<AddressTable>,
 }
 
 /// The `[addresses]` table, with a version that counts its changes.
 #[derive(Debug, Default)]
-pub(crate) struct Configured {
+pub(crate) struct AddressTable {
     addresses: Addresses,
     version: u64,
 }
@@ -64,14 +64,14 @@ impl Locator {
         self.configured.send_if_modified(|current| {
             let is_new = current.addresses != addresses;
             if is_new {
-                *current = Configured { addresses, version: current.version.wrapping_add(1) };
+                *current = AddressTable { addresses, version: current.version.wrapping_add(1) };
             }
             is_new
         });
     }
 
     /// Subscribes to changes of `[addresses]`.
-    pub(crate) fn changes(&self) -> watch::Receiver<Configured> {
+    pub(crate) fn changes(&self) -> watch::Receiver<AddressTable> {
         self.configured.subscribe()
     }
 
@@ -134,32 +134,32 @@ impl Locator {
     ///
     /// # Errors
     /// Fails if the machine is unknown, or the directory or DNS lookup fails.
-    pub(crate) async fn locate(&self, name: FormatName) -> Result<Located, String> {
+    pub(crate) async fn locate(&self, name: FormatName) -> Result<PeerLocation, String> {
         match name {
             FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
                 if let Some((_, addresses)) = self.entry(&address) {
-                    return Ok(Located { addresses: resolve_all(&addresses).await?, server: Guid::NULL });
+                    return Ok(PeerLocation { addresses: resolve_all(&addresses).await?, server: Guid::NULL });
                 }
                 let machine = self.machine_by_name(&address).await.map_err(|error| error.to_string())?;
                 let addresses = match machine {
                     Some(machine) => self.addresses(&machine).await?,
                     None => resolve_machine(bare(&address)).await?,
                 };
-                Ok(Located { addresses, server: Guid::NULL })
+                Ok(PeerLocation { addresses, server: Guid::NULL })
             }
             FormatName::Private { machine: guid, .. } => {
                 let addresses = match self.addresses_of(guid).await? {
                     Some(addresses) => addresses,
                     None => vec![self.last_address(guid).ok_or_else(|| unknown(guid))?],
                 };
-                Ok(Located { addresses, server: guid })
+                Ok(PeerLocation { addresses, server: guid })
             }
             other => {
                 let machine = self.machine_of(&other).await.map_err(|error| error.to_string())?;
                 let machine = machine.ok_or_else(|| {
                     format!("cannot find the machine that hosts {other}: the queue is not in the directory")
                 })?;
-                Ok(Located { addresses: self.addresses(&machine).await?, server: machine.guid })
+                Ok(PeerLocation { addresses: self.addresses(&machine).await?, server: machine.guid })
             }
         }
     }

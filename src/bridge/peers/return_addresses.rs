@@ -12,32 +12,32 @@ use super::locator::known_machine;
 use super::network::network;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Peer;
-use crate::store::{Note, Store, StoreError, Subject};
+use crate::store::{Note, NoteCategory, Store, StoreError};
 
 /// The most machines that are remembered.
-const MOST_MACHINES: usize = 100_000;
+const MAX_MACHINES: usize = 100_000;
 /// The format version of a stored entry. It is the first byte, followed by the address as IPv6.
 const VERSION: u8 = 1;
 
 /// The last address of each machine that has sent something. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ReturnAddresses {
-    book: Arc<Mutex<Book>>,
+    book: Arc<Mutex<AddressCache>>,
     store: Store,
 }
 
 /// A flag held by a session: whether its machine's latest message came on this session. Cheap to read.
 #[derive(Debug)]
-pub(crate) struct Presence(Arc<AtomicBool>);
+pub(crate) struct LatestSessionFlag(Arc<AtomicBool>);
 
-impl Presence {
+impl LatestSessionFlag {
     pub(crate) fn is_latest(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 #[derive(Debug)]
-struct Whereabouts {
+struct LastKnownAddress {
     ip: IpAddr,
     /// The address that is persisted in the store.
     stored: Option<IpAddr>,
@@ -45,7 +45,7 @@ struct Whereabouts {
     latest: Arc<AtomicBool>,
 }
 
-impl Whereabouts {
+impl LastKnownAddress {
     fn new(ip: IpAddr, stored: Option<IpAddr>) -> Self {
         Self { ip, stored, latest: Arc::default() }
     }
@@ -58,9 +58,9 @@ impl Whereabouts {
 /// An LRU cache of machine addresses. A peer can claim any GUID, so entries are shared out by network: none may hold
 /// more than remain free.
 #[derive(Debug)]
-struct Book {
+struct AddressCache {
     most: usize,
-    machines: LruCache<Guid, Whereabouts>,
+    machines: LruCache<Guid, LastKnownAddress>,
     networks: HashMap<IpAddr, LruCache<Guid, ()>>,
 }
 
@@ -73,17 +73,17 @@ impl ReturnAddresses {
 
     /// Loads the addresses from the store.
     pub(crate) fn load(store: &Store) -> Result<Self, StoreError> {
-        let mut book = Book::new(MOST_MACHINES);
+        let mut book = AddressCache::new(MAX_MACHINES);
         // A store of an older version knows only where transactional messages came from.
         let mut sequences = store.sequences()?;
         sequences.sort_by_key(|(_, state)| state.seen);
         for (key, state) in sequences.into_iter().filter(|(_, state)| state.from.is_known()) {
-            book.enter(key.source, Whereabouts::new(state.from.ip, None));
+            book.enter(key.source, LastKnownAddress::new(state.from.ip, None));
         }
-        let rows = store.notes(Subject::Machine)?;
+        let rows = store.notes(NoteCategory::Machine)?;
         let stored = rows.iter().filter_map(|(key, value)| decode(key, value));
         let forgotten: Vec<_> =
-            stored.filter_map(|(machine, ip)| book.enter(machine, Whereabouts::new(ip, Some(ip)))).collect();
+            stored.filter_map(|(machine, ip)| book.enter(machine, LastKnownAddress::new(ip, Some(ip)))).collect();
         if !forgotten.is_empty() {
             drop(store.note(forgotten.into_iter().map(|machine| note(machine, None)).collect()));
         }
@@ -91,13 +91,13 @@ impl ReturnAddresses {
     }
 
     /// Records a message from a peer. `before` is the session's flag from its previous message, if any.
-    pub(crate) fn heard(&self, peer: Peer, before: Option<Presence>) -> Presence {
+    pub(crate) fn heard(&self, peer: Peer, before: Option<LatestSessionFlag>) -> LatestSessionFlag {
         let is_first = before.is_none();
-        let presence = before.unwrap_or_else(|| Presence(Arc::default()));
+        let presence = before.unwrap_or_else(|| LatestSessionFlag(Arc::default()));
         let (machine, ip) = (peer.queue_manager, peer.address.ip().to_canonical());
         let mut book = self.locked();
         let known = book.remove(machine);
-        let is_connected = known.as_ref().is_some_and(Whereabouts::is_connected);
+        let is_connected = known.as_ref().is_some_and(LastKnownAddress::is_connected);
         let (previous, stored) = known.map_or((None, None), |known| {
             known.latest.store(false, Ordering::Relaxed);
             (Some(known.ip), known.stored)
@@ -110,7 +110,7 @@ impl ReturnAddresses {
         let is_written = stored != Some(ip) && (is_first || !is_connected);
         let latest = Arc::clone(&presence.0);
         let stored = if is_written { Some(ip) } else { stored };
-        let forgotten = book.enter(machine, Whereabouts { ip, stored, latest });
+        let forgotten = book.enter(machine, LastKnownAddress { ip, stored, latest });
         drop(book);
         let notes: Vec<_> = is_written
             .then(|| note(machine, Some(ip)))
@@ -136,17 +136,17 @@ impl ReturnAddresses {
         self.locked().machines.peek(&machine).map(|known| known.ip)
     }
 
-    fn locked(&self) -> MutexGuard<'_, Book> {
+    fn locked(&self) -> MutexGuard<'_, AddressCache> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Book {
+impl AddressCache {
     fn new(most: usize) -> Self {
         Self { most, machines: LruCache::unbounded(), networks: HashMap::new() }
     }
 
-    fn remove(&mut self, machine: Guid) -> Option<Whereabouts> {
+    fn remove(&mut self, machine: Guid) -> Option<LastKnownAddress> {
         let known = self.machines.pop(&machine)?;
         let network = network(known.ip);
         if let Some(held) = self.networks.get_mut(&network) {
@@ -160,7 +160,7 @@ impl Book {
 
     /// Inserts a machine as the most recently seen. Returns the evicted machine, if that must be deleted from the
     /// store.
-    fn enter(&mut self, machine: Guid, whereabouts: Whereabouts) -> Option<Guid> {
+    fn enter(&mut self, machine: Guid, whereabouts: LastKnownAddress) -> Option<Guid> {
         self.remove(machine);
         let network = network(whereabouts.ip);
         let own = self.networks.get(&network);
@@ -186,7 +186,7 @@ fn note(machine: Guid, ip: Option<IpAddr>) -> Note {
         };
         [&[VERSION][..], &ip.octets()].concat()
     });
-    Note::new(Subject::Machine, &machine.to_wire(), value)
+    Note::new(NoteCategory::Machine, &machine.to_wire(), value)
 }
 
 /// Decodes a stored entry. Returns `None` for another format version; the address is then learned again.
@@ -226,7 +226,7 @@ mod tests {
     /// Waits for pending writes, and returns the stored addresses.
     async fn stored(store: &Store) -> Vec<(Guid, IpAddr)> {
         store.note(Vec::new()).await.unwrap();
-        let rows = store.notes(Subject::Machine).unwrap();
+        let rows = store.notes(NoteCategory::Machine).unwrap();
         rows.iter().map(|(key, value)| decode(key, value).unwrap()).collect()
     }
 
@@ -272,8 +272,8 @@ mod tests {
     /// A peer that keeps claiming new GUIDs gets half of the free entries, and then evicts only its own.
     #[test]
     fn an_address_pushes_out_its_own_machines_and_not_those_of_others() {
-        let mut book = Book::new(100);
-        let mut enter = |machine: u32, host| book.enter(guid(machine), Whereabouts::new(ip(host), Some(ip(host))));
+        let mut book = AddressCache::new(100);
+        let mut enter = |machine: u32, host| book.enter(guid(machine), LastKnownAddress::new(ip(host), Some(ip(host))));
         for honest in 0..10 {
             assert_eq!(enter(honest, 1), None);
         }

@@ -4,55 +4,55 @@
 //! Operations run in steps of one store transaction each. A step that removes messages from a route queue or an
 //! outgoing queue holds that queue's reader lock, so that messages in flight are settled first.
 
-mod aside;
-mod exchange;
+mod export_import;
 mod filter;
-mod fitness;
+mod move_checks;
 mod moving;
 mod naming;
 mod preview;
 mod purging;
 mod readable;
+mod set_aside;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::naming::Named;
+use self::naming::ResolvedQueue;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::deliveries::Deliveries;
-use crate::bridge::queues::outgoing::Outgoing;
+use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::admission::Admission;
-use crate::bridge::services::cpu_pool::Processors;
-use crate::bridge::services::reader_lock::Taken;
+use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::wire::{Frame, MessageClass, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{Reader, Store, StoreError, StoredMessage};
 use serde::{Deserialize, Serialize};
 
-pub use self::aside::{AsideMessage, AsideQueue, Disclosure};
-pub use self::exchange::{Export, Import, Imported, Record, RecordReason};
+pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
 pub use self::filter::{BadCondition, Condition};
-pub use self::moving::{Move, MoveOrder};
+pub use self::moving::{Move, MoveRequest};
 pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
+pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
 
-pub(super) use self::naming::Kind;
+pub(super) use self::naming::QueueKind;
 
 /// A handle for inspecting and changing the queues in the store. Cheap to clone.
 #[derive(Clone)]
-pub struct InternalQueues {
+pub struct QueueAdmin {
     pub(super) store: Store,
     pub(super) admission: Arc<Admission>,
-    pub(super) outgoing: Outgoing,
+    pub(super) outgoing: OutgoingQueues,
     pub(super) acknowledger: Acknowledger,
     pub(super) deliveries: Deliveries,
     pub(super) dead_letter_quota: u64,
     pub(super) clock: Clock,
-    pub(super) processors: Processors,
+    pub(super) cpu_pool: CpuPool,
     /// Ends running operations when the bridge stops.
     pub(super) stop: Stop,
 }
@@ -76,16 +76,16 @@ pub enum QueueError {
     Senseless(String),
     /// The broker did not confirm the messages in flight in time.
     #[error(
-        "messages of {0} are in flight to the broker, which has not confirmed them for {patience} s; try again, \
+        "messages of {0} are in flight to the broker, which has not confirmed them for {timeout} s; try again, \
          or close the broker connection first so that they return to the queue",
-        patience = PATIENCE.as_secs()
+        timeout = LOCK_TIMEOUT.as_secs()
     )]
     Busy(String),
     /// The destination machine did not acknowledge the messages in flight in time.
     #[error(
-        "messages of {0} are in flight to the destination, which has not acknowledged them for {patience} s; \
+        "messages of {0} are in flight to the destination, which has not acknowledged them for {timeout} s; \
          try again later",
-        patience = PATIENCE.as_secs()
+        timeout = LOCK_TIMEOUT.as_secs()
     )]
     Underway(String),
     /// The store failed.
@@ -98,7 +98,7 @@ pub enum QueueError {
 
 /// The progress of a move or purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Tally {
+pub struct OperationCounts {
     /// The number of messages moved or purged.
     pub messages: u64,
     /// The total size of those messages, in bytes.
@@ -114,51 +114,51 @@ pub struct Tally {
 }
 
 /// How long an operation waits for messages in flight to be settled.
-const PATIENCE: Duration = Duration::from_secs(20);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most messages, and bytes, that one step reads.
 const STEP: usize = 128;
 const STEP_BYTES: usize = 4 << 20;
 /// How many bytes of an undecodable packet are shown. This covers the headers of most packets.
 const PACKET_SHOWN: usize = 256;
 
-impl InternalQueues {
+impl QueueAdmin {
     /// Starts reading a queue from its head, without removing anything.
     pub fn peek(&self, queue: &str) -> Result<Peek, QueueError> {
         let queue = self.find(queue)?;
-        let messages = Messages::of(self, &queue)?;
-        Ok(Peek { messages, processors: self.processors.clone(), left: self.store.depth(queue.id).messages })
+        let messages = QueueSnapshot::of(self, &queue)?;
+        Ok(Peek { messages, cpu_pool: self.cpu_pool.clone(), left: self.store.depth(queue.id).messages })
     }
 
     /// Takes the reader lock of a queue that messages are sent from. A queue without a route is locked too: its old
     /// route may still have messages in flight, and a reload may add a new one.
-    async fn floor(&self, queue: &Named) -> Result<Option<Taken>, QueueError> {
+    async fn reader_lock(&self, queue: &ResolvedQueue) -> Result<Option<OperatorLockGuard>, QueueError> {
         let busy = match queue.kind {
-            Kind::Route | Kind::NoRoute => QueueError::Busy,
-            Kind::Outgoing => QueueError::Underway,
-            Kind::SubQueue | Kind::Journal | Kind::DeadLetter | Kind::Sent => return Ok(None),
+            QueueKind::Route | QueueKind::NoRoute => QueueError::Busy,
+            QueueKind::Outgoing => QueueError::Underway,
+            QueueKind::SubQueue | QueueKind::Journal | QueueKind::DeadLetter | QueueKind::Sent => return Ok(None),
         };
         let taken = async {
             match queue.kind {
-                Kind::Outgoing => self.outgoing.take_floor(queue.id).await,
-                _ => Some(self.admission.routes().floors().of(queue.id).take().await),
+                QueueKind::Outgoing => self.outgoing.lock_reader(queue.id).await,
+                _ => Some(self.admission.routes().reader_locks().of(queue.id).take().await),
             }
         };
-        tokio::time::timeout(PATIENCE, taken).await.map_err(|_| busy(queue.name.clone()))
+        tokio::time::timeout(LOCK_TIMEOUT, taken).await.map_err(|_| busy(queue.name.clone()))
     }
 
-    fn go_on(&self) -> Result<(), QueueError> {
+    fn check_not_stopping(&self) -> Result<(), QueueError> {
         if self.stop.is_requested() { Err(QueueError::Stopping) } else { Ok(()) }
     }
 }
 
 /// An ordered snapshot of the messages in a queue.
-struct Messages {
+struct QueueSnapshot {
     reader: Reader,
     unreadable: u64,
 }
 
-impl Messages {
-    fn of(queues: &InternalQueues, queue: &Named) -> Result<Self, StoreError> {
+impl QueueSnapshot {
+    fn of(queues: &QueueAdmin, queue: &ResolvedQueue) -> Result<Self, StoreError> {
         Ok(Self { reader: queues.store.snapshot(queue.id)?, unreadable: 0 })
     }
 
@@ -201,8 +201,8 @@ pub struct PeekRow {
 
 /// A read-only cursor over the messages of a queue.
 pub struct Peek {
-    messages: Messages,
-    processors: Processors,
+    messages: QueueSnapshot,
+    cpu_pool: CpuPool,
     left: u64,
 }
 
@@ -229,7 +229,7 @@ impl Peek {
             Some(message) if message.is_encrypted() => Some(ReadableBody::unread("it is encrypted")),
             Some(UserMessage { properties, .. }) => {
                 let read = move || ReadableBody::or_raw(&properties.body, properties.body_type);
-                Some(self.processors.run(read).await.ok_or(QueueError::Stopping)?)
+                Some(self.cpu_pool.run(read).await.ok_or(QueueError::Stopping)?)
             }
             None => None,
         };

@@ -4,16 +4,16 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use super::naming::{Kind, Named};
-use super::{Condition, InternalQueues, Messages, QueueError, STEP, Tally, decode, decode_beginning};
+use super::naming::{QueueKind, ResolvedQueue};
+use super::{Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning};
 use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::services::reader_lock::Taken;
+use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
 
 /// A request to move messages between queues.
 #[derive(Clone, Debug, Default)]
-pub struct MoveOrder {
+pub struct MoveRequest {
     /// The source queue.
     pub from: String,
     /// The target queue.
@@ -30,49 +30,49 @@ pub struct MoveOrder {
 
 /// A move in progress. Dropping it ends the move; messages already moved stay in the target.
 pub struct Move {
-    queues: InternalQueues,
-    from: Named,
-    to: Named,
-    order: MoveOrder,
-    messages: Messages,
+    queues: QueueAdmin,
+    from: ResolvedQueue,
+    to: ResolvedQueue,
+    order: MoveRequest,
+    messages: QueueSnapshot,
     /// The messages that were read but not yet filtered. One that has since left its queue is not moved.
     read: VecDeque<StoredMessage>,
     /// Bytes that the target may hold.
     quota: u64,
-    tally: Tally,
+    tally: OperationCounts,
 }
 
 /// A message that is to be moved.
-struct Candidate {
+struct MoveCandidate {
     stored: StoredMessage,
     message: Option<UserMessage>,
 }
 
-impl InternalQueues {
+impl QueueAdmin {
     /// Starts moving the messages that are currently in a queue, in order. Later arrivals are not moved.
-    pub fn begin_move(&self, order: MoveOrder) -> Result<Move, QueueError> {
+    pub fn begin_move(&self, order: MoveRequest) -> Result<Move, QueueError> {
         let from = self.find(&order.from)?;
         let to = self.find_or_make(&order.to)?;
-        self.makes_sense(&from, &to)?;
+        self.check_move(&from, &to)?;
         Ok(Move {
-            messages: Messages::of(self, &from)?,
+            messages: QueueSnapshot::of(self, &from)?,
             read: VecDeque::new(),
             quota: self.quota(&to),
             queues: self.clone(),
             from,
             to,
             order,
-            tally: Tally::default(),
+            tally: OperationCounts::default(),
         })
     }
 
     /// Returns the size in bytes up to which an operator may fill a queue.
-    pub(super) fn quota(&self, queue: &Named) -> u64 {
+    pub(super) fn quota(&self, queue: &ResolvedQueue) -> u64 {
         let quota = match queue.kind {
-            Kind::Route | Kind::SubQueue => self.route(queue).map(|route| route.config.from.quota),
-            Kind::Journal => self.route(queue).and_then(|route| route.config.from.journal),
-            Kind::DeadLetter => Some(self.dead_letter_quota),
-            Kind::Outgoing | Kind::Sent | Kind::NoRoute => None,
+            QueueKind::Route | QueueKind::SubQueue => self.route(queue).map(|route| route.config.from.quota),
+            QueueKind::Journal => self.route(queue).and_then(|route| route.config.from.journal),
+            QueueKind::DeadLetter => Some(self.dead_letter_quota),
+            QueueKind::Outgoing | QueueKind::Sent | QueueKind::NoRoute => None,
         };
         quota.unwrap_or(u64::MAX)
     }
@@ -80,13 +80,13 @@ impl InternalQueues {
 
 impl Move {
     /// Returns the counts of messages moved so far, or that a dry run would have moved.
-    pub const fn tally(&self) -> &Tally {
+    pub const fn tally(&self) -> &OperationCounts {
         &self.tally
     }
 
     /// Moves the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
-        self.queues.go_on()?;
+        self.queues.check_not_stopping()?;
         let left = self.order.limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.tally.messages));
         // Ten steps a second, so that the rate is even.
         let by_rate = self.order.rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
@@ -98,12 +98,12 @@ impl Move {
             let Some(candidates) = self.candidates(most)? else { return Ok(false) };
             self.count(&candidates)
         } else {
-            let mut floor = self.queues.floor(&self.from).await?;
+            let mut reader_lock = self.queues.reader_lock(&self.from).await?;
             let Some(candidates) = self.candidates(most)? else { return Ok(false) };
-            if (self.from.kind, self.to.kind) == (Kind::DeadLetter, Kind::Outgoing) {
+            if (self.from.kind, self.to.kind) == (QueueKind::DeadLetter, QueueKind::Outgoing) {
                 self.replay(candidates).await?
             } else {
-                self.transfer(candidates, floor.as_mut()).await?
+                self.transfer(candidates, reader_lock.as_mut()).await?
             }
         };
         if let Some(rate) = self.order.rate.filter(|_| !self.order.dry_run && moved > 0) {
@@ -118,7 +118,7 @@ impl Move {
     }
 
     /// Returns up to `most` matching messages from one read of the queue; `None` at the end.
-    fn candidates(&mut self, most: usize) -> Result<Option<Vec<Candidate>>, QueueError> {
+    fn candidates(&mut self, most: usize) -> Result<Option<Vec<MoveCandidate>>, QueueError> {
         if self.read.is_empty() {
             self.read = self.messages.next(STEP)?.into();
             self.tally.unreadable = self.messages.unreadable;
@@ -140,7 +140,7 @@ impl Move {
             }
             let reason = stored.reason.as_ref();
             match self.queues.fits(reason, message.as_ref(), Some(&self.from), &self.to, conditions) {
-                Ok(()) => candidates.push(Candidate { stored, message }),
+                Ok(()) => candidates.push(MoveCandidate { stored, message }),
                 Err(why) => {
                     self.tally.unfit += 1;
                     self.tally.unfit_reason.get_or_insert(why);
@@ -150,20 +150,24 @@ impl Move {
         Ok(Some(candidates))
     }
 
-    fn count(&mut self, candidates: &[Candidate]) -> u64 {
+    fn count(&mut self, candidates: &[MoveCandidate]) -> u64 {
         self.tally.messages += candidates.len() as u64;
         self.tally.bytes += candidates.iter().map(|candidate| candidate.stored.frame.len() as u64).sum::<u64>();
         candidates.len() as u64
     }
 
-    async fn transfer(&mut self, candidates: Vec<Candidate>, floor: Option<&mut Taken>) -> Result<u64, QueueError> {
+    async fn transfer(
+        &mut self,
+        candidates: Vec<MoveCandidate>,
+        reader_lock: Option<&mut OperatorLockGuard>,
+    ) -> Result<u64, QueueError> {
         let sizes: Vec<_> = candidates.iter().map(|one| (one.stored.position, one.stored.frame.len() as u64)).collect();
         // Mark possible duplicates: a sent but unacknowledged message may have arrived, and a journal copy was
         // forwarded.
-        let always = matches!(self.from.kind, Kind::Outgoing | Kind::Sent | Kind::Journal);
+        let always = matches!(self.from.kind, QueueKind::Outgoing | QueueKind::Sent | QueueKind::Journal);
         let items = candidates.into_iter().map(|candidate| {
             let position = candidate.stored.position;
-            let published = floor.as_ref().is_some_and(|floor| floor.published.contains(&position));
+            let published = reader_lock.as_ref().is_some_and(|reader_lock| reader_lock.published.contains(&position));
             TransferItem { position, is_repeat: always || published, companions: self.answers(&candidate) }
         });
         let transfer = Transfer {
@@ -171,7 +175,7 @@ impl Move {
             to: self.to.id,
             items: items.collect(),
             reason: match self.to.kind {
-                Kind::Route | Kind::Outgoing => Reason::None,
+                QueueKind::Route | QueueKind::Outgoing => Reason::None,
                 _ => Reason::KeepOr(SetAside {
                     origin: self.from.whole().to_owned(),
                     class: MessageClass::NORMAL.0,
@@ -183,9 +187,9 @@ impl Move {
             if_full: IfFull::Stop,
         };
         let done = self.queues.store.transfer(transfer).await?;
-        if let Some(floor) = floor {
+        if let Some(reader_lock) = reader_lock {
             for position in &done.moved {
-                floor.published.remove(position);
+                reader_lock.published.remove(position);
             }
         }
         self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Removed);
@@ -197,10 +201,10 @@ impl Move {
     }
 
     /// Sends dead letters to their destination again.
-    async fn replay(&mut self, candidates: Vec<Candidate>) -> Result<u64, QueueError> {
-        let InternalQueues { outgoing, store, .. } = &self.queues;
+    async fn replay(&mut self, candidates: Vec<MoveCandidate>) -> Result<u64, QueueError> {
+        let QueueAdmin { outgoing, store, .. } = &self.queues;
         let mut moves = Vec::new();
-        for Candidate { stored, message } in candidates {
+        for MoveCandidate { stored, message } in candidates {
             // Only readable messages fit into an outgoing queue.
             let Some(message) = message else { continue };
             match outgoing.replayed(self.to.id, &stored, message) {
@@ -222,9 +226,9 @@ impl Move {
     }
 
     /// Returns the negative acknowledgments for a message that this move dead-letters.
-    fn answers(&self, candidate: &Candidate) -> Vec<NewMessage> {
-        let waited = matches!(self.from.kind, Kind::Route | Kind::SubQueue | Kind::NoRoute);
-        if self.to.kind != Kind::DeadLetter || !waited {
+    fn answers(&self, candidate: &MoveCandidate) -> Vec<NewMessage> {
+        let waited = matches!(self.from.kind, QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute);
+        if self.to.kind != QueueKind::DeadLetter || !waited {
             return Vec::new();
         }
         let class = candidate.stored.reason.as_ref().map(|why| MessageClass(why.class));
@@ -249,7 +253,7 @@ impl Drop for Move {
     }
 }
 
-impl InternalQueues {
+impl QueueAdmin {
     /// Returns the acknowledgments of this class to send for a message.
     pub(super) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
         // A placeholder: the address that the sender connected to was checked at admission.

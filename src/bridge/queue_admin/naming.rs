@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::{InternalQueues, QueueError};
-use crate::bridge::queues::outgoing::Purpose;
+use super::{QueueAdmin, QueueError};
+use crate::bridge::queues::outgoing::QueuePurpose;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{
@@ -18,7 +18,7 @@ use crate::store::QueueId;
 
 /// The purpose of a queue in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bridge) enum Kind {
+pub(in crate::bridge) enum QueueKind {
     /// A route's queue.
     Route,
     /// A sub-queue that holds set-aside messages.
@@ -35,7 +35,7 @@ pub(in crate::bridge) enum Kind {
     NoRoute,
 }
 
-impl Kind {
+impl QueueKind {
     /// Classifies a queue by its name in the store.
     pub(in crate::bridge) fn of(name: &str, admission: &Admission) -> Self {
         if starts_with(name, PREFIX) {
@@ -72,44 +72,46 @@ const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// A queue name from an operator, resolved to a queue in the store.
 #[derive(Clone, Debug)]
-pub(super) struct Named {
+pub(super) struct ResolvedQueue {
     /// The canonical name in the store.
     pub(super) name: String,
-    pub(super) kind: Kind,
+    pub(super) kind: QueueKind,
     pub(super) id: QueueId,
 }
 
-impl Named {
+impl ResolvedQueue {
     /// Returns the parent queue of a sub-queue or journal, or else the queue's own name.
     pub(super) fn whole(&self) -> &str {
         match self.kind {
-            Kind::SubQueue | Kind::Journal => whole_of(&self.name),
+            QueueKind::SubQueue | QueueKind::Journal => parent_of(&self.name),
             _ => &self.name,
         }
     }
 }
 
-impl InternalQueues {
+impl QueueAdmin {
     /// Looks up a queue by any spelling of its name.
-    pub(super) fn find(&self, text: &str) -> Result<Named, QueueError> {
+    pub(super) fn find(&self, text: &str) -> Result<ResolvedQueue, QueueError> {
         let name = self.canonical(text)?;
         match self.store.find(&name) {
-            Some(id) => Ok(Named { kind: Kind::of(&name, &self.admission), name, id }),
+            Some(id) => Ok(ResolvedQueue { kind: QueueKind::of(&name, &self.admission), name, id }),
             // This queue is created on first use.
-            None if name == UNREADABLE => Ok(Named { kind: Kind::DeadLetter, id: self.store.queue(&name)?, name }),
+            None if name == UNREADABLE => {
+                Ok(ResolvedQueue { kind: QueueKind::DeadLetter, id: self.store.queue(&name)?, name })
+            }
             None => Err(self.unknown(text, &name)),
         }
     }
 
     /// Like `find`, but creates a missing sub-queue of a route, outgoing queue or dead-letter queue.
-    pub(super) fn find_or_make(&self, text: &str) -> Result<Named, QueueError> {
+    pub(super) fn find_or_make(&self, text: &str) -> Result<ResolvedQueue, QueueError> {
         let name = self.canonical(text)?;
-        let kind = Kind::of(&name, &self.admission);
+        let kind = QueueKind::of(&name, &self.admission);
         if let Some(id) = self.store.find(&name) {
-            return Ok(Named { name, kind, id });
+            return Ok(ResolvedQueue { name, kind, id });
         }
         let id = match kind {
-            Kind::SubQueue => {
+            QueueKind::SubQueue => {
                 let Some((whole, sub_queue)) = name.split_once(';') else { return Err(self.unknown(text, &name)) };
                 if route_of(whole, &self.admission).is_none() {
                     return Err(self.unknown(text, &name));
@@ -118,18 +120,18 @@ impl InternalQueues {
                     .map_err(|why| QueueError::Senseless(format!("\";{sub_queue}\" can't be a sub-queue: {why}")))?;
                 self.store.queue(&name)?
             }
-            Kind::Outgoing => {
-                let made = self.outgoing.queue(&destination(&name)?, Purpose::Messages);
+            QueueKind::Outgoing => {
+                let made = self.outgoing.queue(&destination(&name)?, QueuePurpose::Messages);
                 made.map_err(|why| QueueError::Senseless(why.to_string()))?
             }
-            Kind::DeadLetter => self.store.queue(&name)?,
+            QueueKind::DeadLetter => self.store.queue(&name)?,
             _ => return Err(self.unknown(text, &name)),
         };
-        Ok(Named { name, kind, id })
+        Ok(ResolvedQueue { name, kind, id })
     }
 
     /// Returns the route of this queue or of its parent queue.
-    pub(super) fn route(&self, queue: &Named) -> Option<Arc<RouteEntry>> {
+    pub(super) fn route(&self, queue: &ResolvedQueue) -> Option<Arc<RouteEntry>> {
         route_of(queue.whole(), &self.admission)
     }
 
@@ -183,15 +185,19 @@ impl InternalQueues {
 
     /// Logs a warning for each queue that holds messages but has no route, which would otherwise go unnoticed.
     /// `concerns` selects the queues by their parent queue name.
-    pub(in crate::bridge) fn warn_of_forsaken(&self, concerns: impl Fn(&str) -> bool) {
+    pub(in crate::bridge) fn warn_of_orphaned_queues(&self, concerns: impl Fn(&str) -> bool) {
         for (name, queue) in self.store.queues() {
-            if !concerns(whole_of(&name)) {
+            if !concerns(parent_of(&name)) {
                 continue;
             }
-            let waits = match Kind::of(&name, &self.admission) {
-                Kind::NoRoute => true,
-                Kind::SubQueue => Kind::of(whole_of(&name), &self.admission) == Kind::NoRoute,
-                Kind::Route | Kind::Journal | Kind::DeadLetter | Kind::Outgoing | Kind::Sent => false,
+            let waits = match QueueKind::of(&name, &self.admission) {
+                QueueKind::NoRoute => true,
+                QueueKind::SubQueue => QueueKind::of(parent_of(&name), &self.admission) == QueueKind::NoRoute,
+                QueueKind::Route
+                | QueueKind::Journal
+                | QueueKind::DeadLetter
+                | QueueKind::Outgoing
+                | QueueKind::Sent => false,
             };
             let messages = self.store.depth(queue).messages;
             if messages > 0 && waits {
@@ -205,11 +211,11 @@ impl InternalQueues {
 
     /// Deletes empty queues that have no route, with their sub-queues and journals. Call it only during startup, when
     /// nothing can write to them.
-    pub(in crate::bridge) async fn drop_forsaken(&self) {
+    pub(in crate::bridge) async fn drop_orphaned_queues(&self) {
         let queues = self.store.queues();
-        let forsaken = queues.iter().filter(|(name, _)| Kind::of(name, &self.admission) == Kind::NoRoute);
+        let forsaken = queues.iter().filter(|(name, _)| QueueKind::of(name, &self.admission) == QueueKind::NoRoute);
         let dropped = forsaken.map(|(whole, _)| {
-            let parts = queues.iter().filter(|(name, _)| whole_of(name) == whole).map(|(_, queue)| *queue);
+            let parts = queues.iter().filter(|(name, _)| parent_of(name) == whole).map(|(_, queue)| *queue);
             self.store.drop_queues(parts.collect(), Box::new(|| true))
         });
         // A disk failure is reported by the next write that matters; the queues then stay until the next start.
@@ -236,7 +242,7 @@ fn unreadable(error: &FormatNameError) -> QueueError {
 }
 
 /// Strips the sub-queue or journal suffix from a queue name.
-fn whole_of(name: &str) -> &str {
+fn parent_of(name: &str) -> &str {
     name.split_once(';').map_or(name, |(whole, _)| whole)
 }
 

@@ -1,50 +1,50 @@
 //! Removes all messages from a queue for `queue purge`.
 
-use super::naming::{Kind, Named};
-use super::{InternalQueues, Messages, QueueError, STEP, Tally, decode};
+use super::naming::{QueueKind, ResolvedQueue};
+use super::{OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
 use crate::bridge::deliveries::ledger::Outcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge in progress. Dropping it ends the purge; messages already removed are not restored.
 pub struct Purge {
-    queues: InternalQueues,
-    queue: Named,
-    messages: Messages,
-    tally: Tally,
+    queues: QueueAdmin,
+    queue: ResolvedQueue,
+    messages: QueueSnapshot,
+    tally: OperationCounts,
 }
 
-impl InternalQueues {
+impl QueueAdmin {
     /// Starts removing the messages that are currently in a queue. Senders of waiting messages get `NACK_Q_PURGED`
     /// (MS-MQMQ 2.2.18.1.6); dead letters and journal copies cause no acknowledgment.
     pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
         let queue = self.find(queue)?;
-        let messages = Messages::of(self, &queue)?;
-        Ok(Purge { queues: self.clone(), queue, messages, tally: Tally::default() })
+        let messages = QueueSnapshot::of(self, &queue)?;
+        Ok(Purge { queues: self.clone(), queue, messages, tally: OperationCounts::default() })
     }
 }
 
 impl Purge {
     /// Returns the counts of messages removed so far.
-    pub const fn tally(&self) -> &Tally {
+    pub const fn tally(&self) -> &OperationCounts {
         &self.tally
     }
 
     /// Removes the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
-        self.queues.go_on()?;
-        let mut floor = self.queues.floor(&self.queue).await?;
+        self.queues.check_not_stopping()?;
+        let mut reader_lock = self.queues.reader_lock(&self.queue).await?;
         let messages = self.messages.next(STEP)?;
         self.tally.unreadable = self.messages.unreadable;
         if messages.is_empty() {
             return Ok(false);
         }
-        let waited = matches!(self.queue.kind, Kind::Route | Kind::SubQueue | Kind::NoRoute);
+        let waited = matches!(self.queue.kind, QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute);
         let (mut positions, mut companions, mut bytes) = (Vec::new(), Vec::new(), 0);
         for stored in messages {
             let message = decode(&stored);
             let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
-            if self.queue.kind == Kind::Outgoing && is_transactional {
+            if self.queue.kind == QueueKind::Outgoing && is_transactional {
                 self.tally.unfit += 1;
                 let why =
                     || format!("it is transactional; move it to {TRANSACTIONAL_DEAD_LETTERS}, and purge it there");
@@ -59,9 +59,9 @@ impl Purge {
         }
         let count = positions.len() as u64;
         self.queues.store.remove_with(self.queue.id, positions.clone(), companions).await?;
-        if let Some(floor) = &mut floor {
+        if let Some(reader_lock) = &mut reader_lock {
             for position in &positions {
-                floor.published.remove(position);
+                reader_lock.published.remove(position);
             }
         }
         self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Removed);

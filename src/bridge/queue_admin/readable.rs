@@ -1,6 +1,6 @@
 //! Decodes a message body for `decode --body` and `queue peek --body`.
 
-use msmq_bodies::{Unread, Wanted, read};
+use msmq_bodies::{BodyDecodeError, OutputFormat, read};
 use serde::{Deserialize, Serialize};
 
 use super::preview::{BodyPreview, preview};
@@ -26,8 +26,8 @@ pub(crate) struct ReadableBody {
 
 impl ReadableBody {
     pub(crate) fn of(body: &[u8], body_type: u32) -> Self {
-        let read = match read(body, body_type, Wanted::Text) {
-            Err(Unread::Unsupported(_)) => read(body, body_type, Wanted::Json),
+        let read = match read(body, body_type, OutputFormat::Text) {
+            Err(BodyDecodeError::Unsupported(_)) => read(body, body_type, OutputFormat::Json),
             text => text,
         };
         let read = match read {

@@ -7,10 +7,10 @@ use futures_util::stream::FuturesUnordered;
 
 use crate::mqqb::Moment;
 use crate::net::Clock;
-use crate::store::{Keep, NewMessage, Position, QueueId, Store, StoreError};
+use crate::store::{NewMessage, Position, QueueId, RetentionQueue, Store, StoreError};
 
 /// Maximum number of messages per retried removal.
-const PIECE: usize = 32;
+const RETRY_BATCH: usize = 32;
 /// Delay before retrying a failed removal.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time and size limits for batching removals that no sender waits for, so that they share one sync.
@@ -24,7 +24,7 @@ pub(crate) struct Removals {
     clock: Clock,
     queue: QueueId,
     /// The journal that receives copies of removed messages.
-    journal: Option<Keep>,
+    journal: Option<RetentionQueue>,
     /// The route or the destination, for the log.
     name: String,
     running: FuturesUnordered<BoxFuture<'static, Removal>>,
@@ -38,7 +38,7 @@ pub(crate) struct Removals {
 struct Removal {
     positions: Vec<Position>,
     companions: Vec<NewMessage>,
-    journal: Option<Keep>,
+    journal: Option<RetentionQueue>,
     /// On success, the number of messages that did not fit into the journal.
     result: Result<u64, StoreError>,
 }
@@ -50,7 +50,7 @@ impl Removals {
     }
 
     /// Copies removed messages to this journal, up to its quota.
-    pub(crate) fn keeping(self, journal: Option<Keep>) -> Self {
+    pub(crate) fn keeping(self, journal: Option<RetentionQueue>) -> Self {
         Self { journal, ..self }
     }
 
@@ -64,7 +64,7 @@ impl Removals {
         self.start_keeping(positions, companions, None);
     }
 
-    fn start_keeping(&self, positions: Vec<Position>, companions: Vec<NewMessage>, journal: Option<Keep>) {
+    fn start_keeping(&self, positions: Vec<Position>, companions: Vec<NewMessage>, journal: Option<RetentionQueue>) {
         let removal = self.store.remove_keeping(self.queue, positions.clone(), companions.clone(), journal);
         self.running.push(Box::pin(async move { Removal { positions, companions, journal, result: removal.await } }));
     }
@@ -133,7 +133,7 @@ impl Removals {
         };
         match result {
             Ok(not_kept) => {
-                if let Some(Keep { quota, .. }) = self.journal.filter(|_| not_kept > 0) {
+                if let Some(RetentionQueue { quota, .. }) = self.journal.filter(|_| not_kept > 0) {
                     tracing::warn!(
                         event = "journal_full", route = %self.name, count = not_kept, quota,
                         "the journal is full; messages were forwarded without a journal copy"
@@ -162,12 +162,12 @@ impl Removals {
     }
 
     /// Retries in small batches: on a full disk a small removal may succeed and free space for the next.
-    fn try_again(&self, positions: &[Position], companions: Vec<NewMessage>, journal: Option<Keep>) {
+    fn try_again(&self, positions: &[Position], companions: Vec<NewMessage>, journal: Option<RetentionQueue>) {
         // Removing an unwritten message acknowledges it, which must not happen before its acknowledgment messages are
         // on disk.
         let is_one = !companions.is_empty() && self.store.is_any_in_head(self.queue, positions);
         let mut companions = Some(companions);
-        for piece in positions.chunks(if is_one { positions.len() } else { PIECE }) {
+        for piece in positions.chunks(if is_one { positions.len() } else { RETRY_BATCH }) {
             let (store, clock, queue) = (self.store.clone(), self.clock, self.queue);
             let positions = piece.to_vec();
             let companions = companions.take().unwrap_or_default();

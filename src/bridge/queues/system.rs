@@ -8,22 +8,22 @@ use crate::bridge::services::queue_names::SYSTEM_JOURNAL;
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
 use crate::net::Clock;
-use crate::store::{Keep, NewMessage, Position, QueueId, SetAside, Store, StoreError};
+use crate::store::{NewMessage, Position, QueueId, RetentionQueue, SetAside, Store, StoreError};
 
 /// The system queues for outgoing messages: the journal for delivered ones, and the dead-letter queues for
 /// undeliverable ones (`SystemJournalQueue`, `SystemDeadletterQueue`, `SystemTransactionalDeadletterQueue`). Cheap to
 /// clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Keepsakes {
+pub(crate) struct SystemQueues {
     store: Store,
     clock: Clock,
-    journal: Keep,
+    journal: RetentionQueue,
     dead_letters: DeadLetters,
     /// When the last warning about a full queue was logged.
-    complained: Arc<Mutex<Option<Moment>>>,
+    last_warning: Arc<Mutex<Option<Moment>>>,
 }
 
-impl Keepsakes {
+impl SystemQueues {
     /// Opens the system journal, creating it if necessary, with a quota in bytes.
     pub(crate) fn open(
         store: &Store,
@@ -31,8 +31,8 @@ impl Keepsakes {
         dead_letters: DeadLetters,
         journal_quota: u64,
     ) -> Result<Self, StoreError> {
-        let journal = Keep { queue: store.queue(SYSTEM_JOURNAL)?, quota: journal_quota };
-        Ok(Self { store: store.clone(), clock, journal, dead_letters, complained: Arc::default() })
+        let journal = RetentionQueue { queue: store.queue(SYSTEM_JOURNAL)?, quota: journal_quota };
+        Ok(Self { store: store.clone(), clock, journal, dead_letters, last_warning: Arc::default() })
     }
 
     /// Moves a delivered message to the journal, or removes it if the journal is full. Retries until it succeeds or the
@@ -43,13 +43,13 @@ impl Keepsakes {
             tracing::debug!(event = "removal_failed", position = %position, reason = %error, "cannot move a delivered message to the journal; retrying");
         };
         if until_written(self.clock, remove(), remove, failed).await? > 0 {
-            self.complain(SYSTEM_JOURNAL, "sent messages are not journaled");
+            self.warn_queue_full(SYSTEM_JOURNAL, "sent messages are not journaled");
         }
         Ok(())
     }
 
     /// Moves an undeliverable message to its dead-letter queue. If that is full, the message stays where it is.
-    pub(crate) async fn bury(
+    pub(crate) async fn dead_letter(
         &self,
         from: QueueId,
         position: Position,
@@ -60,18 +60,18 @@ impl Keepsakes {
         let (queue, name) = self.dead_letters.of_kind(is_transactional);
         let moved = self.store.set_aside_with(from, position, queue, why, companions).await;
         if let Err(StoreError::QueueFull { .. }) = &moved {
-            self.complain(name, "undeliverable messages stay in their current queue");
+            self.warn_queue_full(name, "undeliverable messages stay in their current queue");
         }
         moved
     }
 
     /// Warns that a queue is full, at most once a minute.
-    fn complain(&self, queue: &str, outcome: &str) {
+    fn warn_queue_full(&self, queue: &str, outcome: &str) {
         const EVERY: Duration = Duration::from_mins(1);
         let now = self.clock.now();
-        let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
-        if complained.is_none_or(|before| now.saturating_since(before) >= EVERY) {
-            *complained = Some(now);
+        let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_warning.is_none_or(|before| now.saturating_since(before) >= EVERY) {
+            *last_warning = Some(now);
             tracing::warn!(event = "keepsakes_full", queue, outcome, "a system journal or dead-letter queue is full");
         }
     }

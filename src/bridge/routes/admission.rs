@@ -2,11 +2,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::foreign::Computer;
-use super::left_behind::LeftBehind;
-use super::rejection::{Aim, Rejection};
+use super::foreign::ForeignComputerEntry;
+use super::misaddressed::MisaddressedSessions;
+use super::rejection::{Rejection, TimeLimitKind};
 use super::{RouteEntry, RouteTable, is_destination};
-use crate::bridge::services::live::Live;
+use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::{Accepts, Privacy, QueueManagerConfig};
 use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
@@ -16,18 +16,24 @@ use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
 #[derive(Debug)]
 pub struct Admission {
     own: Guid,
-    names: Live<OwnNames>,
-    routes: Live<RouteTable>,
+    names: Reloadable<OwnNames>,
+    routes: Reloadable<RouteTable>,
     max_message: u32,
     clock_skew: Duration,
     /// Sessions whose transactional messages were left with the sender because they name another machine.
-    pub(crate) left_behind: LeftBehind,
+    pub(crate) left_behind: MisaddressedSessions,
 }
 
 impl Admission {
     /// `own` is this queue manager's GUID. `clock_skew` is the tolerance for the sender's clock in the expiry check.
-    pub fn new(own: Guid, names: OwnNames, routes: Live<RouteTable>, max_message: u32, clock_skew: Duration) -> Self {
-        let (names, left_behind) = (Live::new(names), LeftBehind::default());
+    pub fn new(
+        own: Guid,
+        names: OwnNames,
+        routes: Reloadable<RouteTable>,
+        max_message: u32,
+        clock_skew: Duration,
+    ) -> Self {
+        let (names, left_behind) = (Reloadable::new(names), MisaddressedSessions::default());
         Self { own, names, routes, max_message, clock_skew, left_behind }
     }
 
@@ -35,7 +41,7 @@ impl Admission {
         self.own
     }
 
-    pub(crate) fn from_config(manager: &QueueManagerConfig, own: Guid, routes: Live<RouteTable>) -> Self {
+    pub(crate) fn from_config(manager: &QueueManagerConfig, own: Guid, routes: Reloadable<RouteTable>) -> Self {
         let names = OwnNames::new(&manager.name, manager.accept_as.iter().map(String::as_str));
         Self::new(own, names, routes, manager.max_message, manager.clock_skew)
     }
@@ -86,7 +92,7 @@ impl Admission {
             return None;
         }
         self.names.replace(names);
-        Some(self.left_behind.call_again(
+        Some(self.left_behind.close_sessions(
             "queue_manager.accept_as changed; messages refused as addressed to another machine are \
                      checked again",
         ))
@@ -148,7 +154,7 @@ impl Admission {
         Ok(route)
     }
 
-    fn computer(&self, machine: Guid) -> Result<Arc<Computer>, Rejection> {
+    fn computer(&self, machine: Guid) -> Result<Arc<ForeignComputerEntry>, Rejection> {
         self.routes().foreign().by_guid(machine).cloned().ok_or(Rejection::OtherQueueManager { machine, own: self.own })
     }
 
@@ -200,8 +206,10 @@ impl Admission {
     /// queue yet (MS-MQMQ 2.2.18.1.6, `NACK_REACH_QUEUE_TIMEOUT`).
     fn in_time(&self, message: &UserMessage, now: u64) -> Result<(), Rejection> {
         let age = Duration::from_secs(now.saturating_sub(u64::from(message.user.sent_time)));
-        let limits =
-            [(message.base.time_to_reach_queue, Aim::ReachQueue), (message.user.time_to_be_received, Aim::BeReceived)];
+        let limits = [
+            (message.base.time_to_reach_queue, TimeLimitKind::ReachQueue),
+            (message.user.time_to_be_received, TimeLimitKind::BeReceived),
+        ];
         for (limit, aim) in limits {
             let allowed = Duration::from_secs(u64::from(limit));
             if limit != BaseHeader::INFINITE && age > allowed + self.clock_skew {

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::registered::{Records, Shown};
+use super::registered::{DirectoryQueueIds, QueueIdRecords};
 use crate::config::{ForeignComputer, ForeignComputers};
 use crate::directory::Directory;
 use crate::mqqb::wire::{DirectName, Guid, Protocol};
 
 #[derive(Debug)]
-pub(crate) struct Computer {
+pub(crate) struct ForeignComputerEntry {
     pub(crate) config: ForeignComputer,
     /// The computer's name followed by a backslash. Also the key of its stored record, which cannot collide with a
     /// queue name.
@@ -24,29 +24,29 @@ pub(crate) struct Computer {
 
 /// The configured foreign computers, indexed by name and GUID. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Computers {
-    by_name: Arc<BTreeMap<String, Arc<Computer>>>,
-    by_guid: Arc<HashMap<Guid, Arc<Computer>>>,
-    records: Records,
+pub(crate) struct ForeignComputerTable {
+    by_name: Arc<BTreeMap<String, Arc<ForeignComputerEntry>>>,
+    by_guid: Arc<HashMap<Guid, Arc<ForeignComputerEntry>>>,
+    records: QueueIdRecords,
 }
 
-/// Returns the [`Computer::prefix`] of a queue name in the store; empty for the bridge's own queues.
+/// Returns the [`ForeignComputerEntry::prefix`] of a queue name in the store; empty for the bridge's own queues.
 pub(in crate::bridge) fn prefix_of(queue: &str) -> &str {
     queue.split_inclusive('\\').next().filter(|first| first.ends_with('\\') && *first != "private$\\").unwrap_or("")
 }
 
-impl Computer {
+impl ForeignComputerEntry {
     /// Returns the GUID that senders use: the configured one, else the directory's, else the derived one.
-    pub(super) fn current_guid(&self, records: &Records) -> Guid {
+    pub(super) fn current_guid(&self, records: &QueueIdRecords) -> Guid {
         self.config.guid.or_else(|| records.guid_of(&self.prefix)).unwrap_or(self.guid)
     }
 }
 
-impl Computers {
-    pub(super) fn new(configured: &ForeignComputers, own: Guid, records: Records) -> Self {
+impl ForeignComputerTable {
+    pub(super) fn new(configured: &ForeignComputers, own: Guid, records: QueueIdRecords) -> Self {
         let computer = |config: &ForeignComputer| {
             let (prefix, guid) = (format!("{}\\", config.name), config.guid_at(own));
-            Arc::new(Computer { config: config.clone(), prefix, guid, reported: Mutex::default() })
+            Arc::new(ForeignComputerEntry { config: config.clone(), prefix, guid, reported: Mutex::default() })
         };
         let all: Vec<_> = configured.iter().map(computer).collect();
         Self {
@@ -56,19 +56,19 @@ impl Computers {
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> Option<&Arc<Computer>> {
+    pub(super) fn named(&self, name: &str) -> Option<&Arc<ForeignComputerEntry>> {
         self.by_name.get(name)
     }
 
     /// Returns the computer that a direct name refers to, ignoring any domain.
-    pub(crate) fn of_direct(&self, name: &DirectName) -> Option<&Arc<Computer>> {
+    pub(crate) fn of_direct(&self, name: &DirectName) -> Option<&Arc<ForeignComputerEntry>> {
         if self.by_name.is_empty() || !matches!(name.protocol, Protocol::Os | Protocol::Tcp) {
             return None;
         }
         self.named(&name.address.split('.').next()?.to_lowercase())
     }
 
-    pub(crate) fn by_guid(&self, guid: Guid) -> Option<&Arc<Computer>> {
+    pub(crate) fn by_guid(&self, guid: Guid) -> Option<&Arc<ForeignComputerEntry>> {
         self.by_guid.get(&guid).or_else(|| self.named(self.records.queue_of_guid(guid)?.strip_suffix('\\')?))
     }
 
@@ -93,12 +93,13 @@ impl Computers {
         is_complete
     }
 
-    fn learn(&self, computer: &Computer, guid: Guid) {
+    fn learn(&self, computer: &ForeignComputerEntry, guid: Guid) {
         let Some(reason) = computer.config.guid_conflict(guid) else {
             let guid = Some(guid).filter(|_| computer.config.guid.is_none());
-            return self
-                .records
-                .learn(&computer.prefix, Shown { shown_as: &computer.config.name, guid, private_id: None });
+            return self.records.learn(
+                &computer.prefix,
+                DirectoryQueueIds { shown_as: &computer.config.name, guid, private_id: None },
+            );
         };
         if computer.reported.lock().unwrap_or_else(PoisonError::into_inner).replace(guid) != Some(guid) {
             tracing::warn!(event = "guid_differs", reason = %reason, "the directory lists a different GUID for a foreign computer");

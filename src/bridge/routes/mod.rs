@@ -1,38 +1,38 @@
 //! The route table, which maps every name of a queue to its route.
 
+pub(super) mod active_routes;
 pub(super) mod admission;
+pub(super) mod authentication_flags;
 pub(super) mod foreign;
-pub(super) mod left_behind;
-pub(super) mod marks;
+pub(super) mod misaddressed;
 pub(super) mod pace;
 pub(super) mod redaction;
 pub(super) mod registered;
 pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
-pub(super) mod roster;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::foreign::{Computer, Computers, prefix_of};
-use self::pace::Pace;
-use self::registered::{QueueObject, Records, Source};
-use self::rejection::SendersList;
+use self::foreign::{ForeignComputerEntry, ForeignComputerTable, prefix_of};
+use self::pace::ConfirmPace;
+use self::registered::{DirectoryRefresh, QueueIdRecords, QueueObject};
+use self::rejection::AccessListSource;
 use self::replies::ReplyAddresses;
 use crate::bridge::encryption::decrypted::DecryptedBodies;
-use crate::bridge::encryption::opener::Opener;
-use crate::bridge::encryption::resealer::Resealer;
-use crate::bridge::encryption::sealer::Sealer;
-use crate::bridge::services::live::Live;
+use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::protector::MessageProtector;
+use crate::bridge::encryption::reencryptor::Reencryptor;
+use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
-use crate::bridge::services::reader_lock::{Floor, Floors};
+use crate::bridge::services::reader_lock::{ReaderLock, ReaderLocks};
 use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, QueuePath, QueueSuffix};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
-use crate::store::{Keep, QueueId, Store, StoreError};
+use crate::store::{QueueId, RetentionQueue, Store, StoreError};
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from MSMQ to a broker.
@@ -43,7 +43,7 @@ pub struct RouteEntry {
     /// The settings that `config` has no field for.
     pub(crate) options: RouteOptions,
     /// The foreign computer that owns the queue, if any.
-    pub(super) computer: Option<Arc<Computer>>,
+    pub(super) computer: Option<Arc<ForeignComputerEntry>>,
     /// The queue's display name, including the foreign computer.
     pub(super) queue_name: String,
     /// The queue's name in the store: `queue_name` in lower case.
@@ -59,30 +59,30 @@ pub struct RouteEntry {
     /// Tolerance for the sender's clock in expiry checks.
     pub clock_skew: Duration,
     /// Whether and how the route decrypts bodies.
-    pub handling: Handling,
+    pub handling: BodyHandling,
     /// The minimum requirements for signatures.
     pub signatures: SignaturePolicy,
     /// The authorities trusted in addition to the directory; `None` accepts any certificate.
     pub trust: Option<Trust>,
     /// The access lists from the route and the directory. A sender must be allowed by all of them; no list allows
     /// everyone. Replaced when the directory is reloaded.
-    pub access: Live<Vec<(SendersList, AccessList)>>,
+    pub access: Reloadable<Vec<(AccessListSource, AccessList)>>,
     /// The queue's object in an external directory, whose access list is looked up for each message.
     pub object: Option<Arc<QueueObject>>,
     /// Maps the response queues of messages to reply addresses.
-    pub replies: Live<ReplyAddresses>,
+    pub replies: Reloadable<ReplyAddresses>,
     /// The route's counters.
     pub counters: Arc<RouteCounters>,
     /// The journal that receives copies of forwarded messages.
-    pub(super) journal: Option<Keep>,
+    pub(super) journal: Option<RetentionQueue>,
     /// The lock that the forwarder and operators take to read the queue.
-    pub(super) floor: Floor,
+    pub(super) reader_lock: ReaderLock,
     /// Tracks whether the broker confirms fast enough to skip disk writes.
-    pub(super) pace: Pace,
+    pub(super) pace: ConfirmPace,
     /// Bodies that admission has decrypted for the forwarder.
     pub(super) decrypted: DecryptedBodies,
     /// The queue GUIDs and numbers learned from directories.
-    pub(super) records: Records,
+    pub(super) records: QueueIdRecords,
 }
 
 impl RouteEntry {
@@ -90,8 +90,8 @@ impl RouteEntry {
     fn begin(
         config: config::Route,
         options: &Options,
-        on: &Foundation,
-        listed: &BTreeMap<String, Listed>,
+        on: &RouteServices,
+        listed: &BTreeMap<String, DirectoryAccess>,
         before: &RouteTable,
         table: &RouteTable,
     ) -> Result<Self, RouteTableError> {
@@ -100,30 +100,30 @@ impl RouteEntry {
         let path = queue_name.to_lowercase();
         let queue = on.store.queue(&path)?;
         let journal = match config.from.journal {
-            Some(quota) => Some(Keep { queue: on.store.queue(&format!("{path};{JOURNAL}"))?, quota }),
+            Some(quota) => Some(RetentionQueue { queue: on.store.queue(&format!("{path};{JOURNAL}"))?, quota }),
             None => None,
         };
         let object = match listed.get(&path) {
-            Some(Listed::At(at)) => {
+            Some(DirectoryAccess::At(at)) => {
                 let known = before.of_path(&path).and_then(|entry| entry.object.clone());
                 let known = known.filter(|object| object.path == *at);
                 Some(known.unwrap_or_else(|| Arc::new(QueueObject::new(at.clone()))))
             }
-            Some(Listed::List(_)) | None => None,
+            Some(DirectoryAccess::List(_)) | None => None,
         };
-        let namesake = before.by_name(&config.name);
+        let previous = before.by_name(&config.name);
         Ok(Self {
             handling: match config.mode {
-                SecurityMode::Transparent => Handling::Transparent,
-                SecurityMode::NonTransparent => Handling::NonTransparent {
+                SecurityMode::Transparent => BodyHandling::Transparent,
+                SecurityMode::NonTransparent => BodyHandling::NonTransparent {
                     opener: on.opener.clone(),
                     ciphers: ciphers(&config.from.ciphers),
-                    resealer: config.reseal.clone().map(|reseal| Resealer::new(reseal, on.sealer.clone())),
+                    resealer: config.reseal.clone().map(|reseal| Reencryptor::new(reseal, on.sealer.clone())),
                 },
             },
             signatures: signatures(&config.from),
             trust: trust(&config)?,
-            access: Live::new(access_lists(&config, listed.get(&path))),
+            access: Reloadable::new(access_lists(&config, listed.get(&path))),
             object,
             private_id: config
                 .from
@@ -132,10 +132,10 @@ impl RouteEntry {
             guid: config.from.guid_at(computer.as_ref().map_or(on.own, |computer| computer.guid)),
             clock_skew: on.clock_skew,
             replies: on.replies.clone(),
-            counters: namesake.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(),
+            counters: previous.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(),
             journal,
-            floor: before.floors.of(queue),
-            pace: Pace::new(),
+            reader_lock: before.reader_locks.of(queue),
+            pace: ConfirmPace::new(),
             decrypted: DecryptedBodies::default(),
             records: records.clone(),
             computer,
@@ -187,7 +187,7 @@ impl RouteEntry {
 
 /// The directory's access control for a local queue.
 #[derive(Clone, Debug)]
-pub enum Listed {
+pub enum DirectoryAccess {
     /// A fixed access list, valid until the directory is reloaded.
     List(AccessList),
     /// The access list must be looked up for each message under this path.
@@ -196,17 +196,17 @@ pub enum Listed {
 
 /// The route's security mode. A transparent route has no decryptor, so it cannot decrypt a body by mistake.
 #[derive(Clone, Debug)]
-pub enum Handling {
+pub enum BodyHandling {
     /// Bodies are forwarded unchanged.
     Transparent,
     /// Encrypted bodies are decrypted.
     NonTransparent {
         /// Decrypts the bodies.
-        opener: Opener,
+        opener: BodyDecryptor,
         /// The allowed ciphers and key sizes.
         ciphers: CipherPolicy,
         /// Re-encrypts the bodies, if the route is configured to.
-        resealer: Option<Resealer>,
+        resealer: Option<Reencryptor>,
     },
 }
 
@@ -220,15 +220,15 @@ pub struct RouteTable {
     by_private_id: HashMap<(String, u32), usize>,
     by_guid: HashMap<Guid, usize>,
     by_queue: HashMap<QueueId, usize>,
-    foreign: Computers,
-    floors: Floors,
-    records: Records,
-    source: Source,
+    foreign: ForeignComputerTable,
+    reader_locks: ReaderLocks,
+    records: QueueIdRecords,
+    source: DirectoryRefresh,
 }
 
 /// The settings and services shared by all routes.
 #[derive(Clone, Debug)]
-pub struct Foundation {
+pub struct RouteServices {
     /// The GUID of this queue manager.
     pub own: Guid,
     /// Tolerance for the sender's clock in expiry checks.
@@ -236,26 +236,26 @@ pub struct Foundation {
     /// The store that holds the routes' queues.
     pub store: Store,
     /// Maps the response queues of messages to reply addresses.
-    pub replies: Live<ReplyAddresses>,
+    pub replies: Reloadable<ReplyAddresses>,
     /// Decrypts bodies.
-    pub opener: Opener,
+    pub opener: BodyDecryptor,
     /// Re-encrypts bodies.
-    pub sealer: Sealer,
+    pub sealer: MessageProtector,
 }
 
-impl Foundation {
+impl RouteServices {
     pub(crate) async fn from_config(
         config: &config::Config,
         own: Guid,
         store: &Store,
-        opener: &Opener,
-        sealer: &Sealer,
+        opener: &BodyDecryptor,
+        sealer: &MessageProtector,
     ) -> Self {
         Self {
             own,
             clock_skew: config.queue_manager.clock_skew,
             store: store.clone(),
-            replies: Live::new(replies::reply_addresses(&config.return_routes, sealer.locator()).await),
+            replies: Reloadable::new(replies::reply_addresses(&config.return_routes, sealer.locator()).await),
             opener: opener.clone(),
             sealer: sealer.clone(),
         }
@@ -301,7 +301,7 @@ pub const FIRST_PRIVATE_ID: u32 = 0x100;
 const ANOTHER_NUMBER: u32 = 0x4000_0000;
 
 /// Returns the private queue number for a queue that has none configured. `id` is the store's number for it.
-pub(super) fn private_id(id: u32, path: &str, records: &Records) -> u32 {
+pub(super) fn private_id(id: u32, path: &str, records: &QueueIdRecords) -> u32 {
     let is_another_ones = records.queue_of_private_id(prefix_of(path), id).is_some_and(|known| known != path);
     if is_another_ones { id | ANOTHER_NUMBER } else { id }
 }
@@ -330,8 +330,8 @@ impl RouteTable {
     /// Returns every error found.
     pub fn build(
         routes: Vec<config::Route>,
-        on: &Foundation,
-        listed: &BTreeMap<String, Listed>,
+        on: &RouteServices,
+        listed: &BTreeMap<String, DirectoryAccess>,
         before: &Self,
         renewed: impl Fn(&config::Route) -> bool,
     ) -> Result<Self, Vec<RouteTableError>> {
@@ -342,16 +342,17 @@ impl RouteTable {
     pub(crate) fn build_with(
         routes: Vec<config::Route>,
         options: &Options,
-        on: &Foundation,
-        listed: &BTreeMap<String, Listed>,
+        on: &RouteServices,
+        listed: &BTreeMap<String, DirectoryAccess>,
         before: &Self,
         renewed: impl Fn(&config::Route) -> bool,
     ) -> Result<Self, Vec<RouteTableError>> {
-        let records = if before.records.are_loaded() { Ok(before.records.clone()) } else { Records::load(&on.store) };
+        let records =
+            if before.records.are_loaded() { Ok(before.records.clone()) } else { QueueIdRecords::load(&on.store) };
         let records = records.map_err(|error| vec![error.into()])?;
-        let (floors, source) = (before.floors.clone(), before.source.clone());
-        let foreign = Computers::new(&options.foreign, on.own, records.clone());
-        let mut table = Self { foreign, floors, records, source, ..Self::default() };
+        let (reader_locks, source) = (before.reader_locks.clone(), before.source.clone());
+        let foreign = ForeignComputerTable::new(&options.foreign, on.own, records.clone());
+        let mut table = Self { foreign, reader_locks, records, source, ..Self::default() };
         let mut errors = Vec::new();
         request_queues(&routes, options, &on.store);
         for config in routes {
@@ -396,7 +397,7 @@ impl RouteTable {
 
     /// Replaces each route's access lists with those from its configuration and `listed`, and refreshes the entries
     /// from an external directory.
-    pub(super) fn list(&self, listed: &BTreeMap<String, Listed>) {
+    pub(super) fn list(&self, listed: &BTreeMap<String, DirectoryAccess>) {
         for entry in &self.entries {
             entry.access.replace(access_lists(&entry.config, listed.get(&entry.path)));
         }
@@ -404,12 +405,12 @@ impl RouteTable {
     }
 
     /// Returns the queue GUIDs and numbers learned from directories.
-    pub(super) const fn records(&self) -> &Records {
+    pub(super) const fn records(&self) -> &QueueIdRecords {
         &self.records
     }
 
     /// Returns the directory source from which queue GUIDs and numbers are learned.
-    pub(super) const fn source(&self) -> &Source {
+    pub(super) const fn source(&self) -> &DirectoryRefresh {
         &self.source
     }
 
@@ -419,8 +420,8 @@ impl RouteTable {
     }
 
     /// Returns the reader locks of the queues.
-    pub(super) const fn floors(&self) -> &Floors {
-        &self.floors
+    pub(super) const fn reader_locks(&self) -> &ReaderLocks {
+        &self.reader_locks
     }
 
     /// Returns the route of a local queue path, ignoring case.
@@ -439,7 +440,7 @@ impl RouteTable {
         self.numbered(prefix, id).or_else(|| self.of_path(&self.records.queue_of_private_id(prefix, id)?))
     }
 
-    pub(super) const fn foreign(&self) -> &Computers {
+    pub(super) const fn foreign(&self) -> &ForeignComputerTable {
         &self.foreign
     }
 
@@ -479,7 +480,7 @@ impl RouteTable {
     pub(super) fn undecided(&self, guid: Guid) -> Option<String> {
         let open = self.entries.iter().filter(|entry| entry.config.from.guid.is_none());
         let mut objects = open.filter_map(|entry| entry.object.as_ref());
-        let (path, why) = objects.find_map(|object| Some((&object.path, object.silence()?)))?;
+        let (path, why) = objects.find_map(|object| Some((&object.path, object.pending_reason()?)))?;
         Some(format!(
             "cannot tell yet whether PUBLIC={guid:X} is queue {path}, because the directory has not answered: \
              {why}"
@@ -550,11 +551,11 @@ fn trust(config: &config::Route) -> Result<Option<Trust>, RouteTableError> {
 }
 
 /// Collects a route's access lists from its configuration and from the directory.
-fn access_lists(config: &config::Route, listed: Option<&Listed>) -> Vec<(SendersList, AccessList)> {
-    let of_route = config.from.senders.access_list().map(|list| (SendersList::Route, list));
+fn access_lists(config: &config::Route, listed: Option<&DirectoryAccess>) -> Vec<(AccessListSource, AccessList)> {
+    let of_route = config.from.senders.access_list().map(|list| (AccessListSource::Route, list));
     let of_directory = match listed {
-        Some(Listed::List(list)) => Some((SendersList::Directory, list.clone())),
-        Some(Listed::At(_)) | None => None,
+        Some(DirectoryAccess::List(list)) => Some((AccessListSource::Directory, list.clone())),
+        Some(DirectoryAccess::At(_)) | None => None,
     };
     of_route.into_iter().chain(of_directory).collect()
 }
@@ -566,7 +567,7 @@ pub(super) async fn listed_access(
     options: &Options,
     name: &str,
     directory: Option<&dyn Directory>,
-) -> Result<BTreeMap<String, Listed>, Unavailable> {
+) -> Result<BTreeMap<String, DirectoryAccess>, Unavailable> {
     let mut listed = BTreeMap::new();
     let Some(directory) = directory else { return Ok(listed) };
     for route in routes.iter().filter(|route| route.from.in_directory) {
@@ -576,14 +577,14 @@ pub(super) async fn listed_access(
         if directory.is_kept_elsewhere() {
             // External directories do not list private queues.
             if !path.is_private() {
-                listed.insert(identity, Listed::At(path));
+                listed.insert(identity, DirectoryAccess::At(path));
             }
             continue;
         }
         let Some(access) = directory.queue_by_path(&path).await?.and_then(|entry| entry.access.clone()) else {
             continue;
         };
-        listed.insert(identity, Listed::List(access));
+        listed.insert(identity, DirectoryAccess::List(access));
     }
     Ok(listed)
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 /// Counts how often in a row a route's in-memory messages had to be written to disk; `STOPPED` while the route is not
 /// forwarding.
 #[derive(Debug)]
-pub(crate) struct Pace(AtomicU8);
+pub(crate) struct ConfirmPace(AtomicU8);
 
 /// From this count on, messages are written at once. A broker's short stall stays below it.
 const SLOW: u8 = 4;
 const STOPPED: u8 = u8::MAX;
 
-impl Pace {
+impl ConfirmPace {
     /// A message confirmed within this time of its arrival would not have needed a disk write.
     pub(crate) const SOON: Duration = Duration::from_millis(25);
 

@@ -8,57 +8,57 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
-use super::foreign::Computers;
+use super::foreign::ForeignComputerTable;
 use super::{RouteEntry, RouteTable};
-use crate::bridge::services::live::Live;
-use crate::directory::{Answer, Directory, PathName, Queue, Standing, Unavailable};
+use crate::bridge::services::live::Reloadable;
+use crate::directory::{Answer, Directory, PathName, Queue, RegistrationStatus, Unavailable};
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Stop};
 
-pub(in crate::bridge) use self::records::Records;
-pub(super) use self::records::Shown;
+pub(super) use self::records::DirectoryQueueIds;
+pub(in crate::bridge) use self::records::QueueIdRecords;
 
 /// The object of a route's public queue in an external directory, such as Active Directory.
 #[derive(Debug)]
 pub struct QueueObject {
     /// The path name under which it is looked up.
     pub path: PathName,
-    known: Mutex<Known>,
+    known: Mutex<LookupState>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct LookupState {
     /// The latest lookup result: whether it matches the route, and the queue's GUID.
-    last: Option<(Standing, Option<Guid>)>,
+    last: Option<(RegistrationStatus, Option<Guid>)>,
     /// Whether the directory has ever returned the object.
     was_shown: bool,
     /// Why there is no answer since startup or the last refresh; `None` if the directory has answered.
-    silence: Option<String>,
+    pending_reason: Option<String>,
 }
 
-const BEING_ASKED: &str = "the lookup is in progress";
+const LOOKUP_PENDING: &str = "the lookup is in progress";
 
 impl QueueObject {
     pub(crate) fn new(path: PathName) -> Self {
-        let known = Known { last: None, was_shown: false, silence: Some(BEING_ASKED.to_owned()) };
+        let known = LookupState { last: None, was_shown: false, pending_reason: Some(LOOKUP_PENDING.to_owned()) };
         Self { path, known: Mutex::new(known) }
     }
 
     /// Records a lookup result, and warns if the object has just become missing or inconsistent with the route.
     fn note(&self, route: &RouteEntry, answer: Answer<Queue>, directory: &dyn Directory) -> Answer<Queue> {
         let mut known = self.known();
-        let found = answer.inspect_err(|unavailable| known.silence = Some(unavailable.to_string()))?;
-        known.silence = None;
+        let found = answer.inspect_err(|unavailable| known.pending_reason = Some(unavailable.to_string()))?;
+        known.pending_reason = None;
         let guid = found.as_ref().and_then(|queue| queue.guid);
         let fixed = route.config.from.guid;
         // Without a configured GUID, the queue uses the directory's.
         let ours = fixed.or(guid).unwrap_or(route.guid);
-        let standing = Standing::of_queue(found.as_deref(), ours);
+        let standing = RegistrationStatus::of_queue(found.as_deref(), ours);
         if known.last != Some((standing, guid)) {
             let (queue, shown_as) = (route.path(), format!("{} in {}", self.path.identity(), directory.name()));
             if found.is_some() {
                 let guid = guid.filter(|_| fixed.is_none());
-                route.records.learn(&queue, Shown { shown_as: &shown_as, guid, private_id: None });
+                route.records.learn(&queue, DirectoryQueueIds { shown_as: &shown_as, guid, private_id: None });
                 known.was_shown = true;
             } else {
                 known.was_shown |= route.records.was_shown(&queue, &shown_as);
@@ -74,19 +74,19 @@ impl QueueObject {
         }
     }
 
-    fn warn(&self, route: &str, standing: Standing, was_shown: bool, ours: Guid) {
+    fn warn(&self, route: &str, standing: RegistrationStatus, was_shown: bool, ours: Guid) {
         let Some(complaint) = standing.complaint_of_queue(&self.path, ours) else { return };
         match standing {
-            Standing::Missing if was_shown => tracing::warn!(
+            RegistrationStatus::Missing if was_shown => tracing::warn!(
                 event = "queue_not_in_directory", route = %route, queue = %self.path, reason = %self.hidden().reason,
                 "the directory no longer returns the object of a public queue; messages for it stay with their \
                  senders"
             ),
-            Standing::Missing => tracing::warn!(
+            RegistrationStatus::Missing => tracing::warn!(
                 event = "queue_not_in_directory", route = %route, queue = %self.path, reason = %complaint,
                 "a public queue has no object in the directory, so no directory access list applies to it"
             ),
-            Standing::Agrees | Standing::Differs(_) => tracing::warn!(
+            RegistrationStatus::Agrees | RegistrationStatus::Differs(_) => tracing::warn!(
                 event = "guid_differs", route = %route, queue = %self.path, reason = %complaint,
                 "the directory lists a different GUID for a queue"
             ),
@@ -108,23 +108,23 @@ impl QueueObject {
 
     /// Marks the last answer as stale until the next lookup.
     fn ask_anew(&self) {
-        self.known().silence = Some(BEING_ASKED.to_owned());
+        self.known().pending_reason = Some(LOOKUP_PENDING.to_owned());
     }
 
     /// Returns the reason if the queue's GUID in the directory is not known yet.
-    pub(crate) fn silence(&self) -> Option<String> {
-        self.known().silence.clone()
+    pub(crate) fn pending_reason(&self) -> Option<String> {
+        self.known().pending_reason.clone()
     }
 
     /// Returns the directory's GUID for the queue if it differs from the configured one. Uses the last answer only.
     pub(crate) fn other_guid(&self) -> Option<Guid> {
         match self.known().last {
-            Some((Standing::Differs(guid), _)) => Some(guid),
+            Some((RegistrationStatus::Differs(guid), _)) => Some(guid),
             _ => None,
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, LookupState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -147,7 +147,7 @@ impl RouteEntry {
 
 /// The directory from which the entries of local queues are refreshed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Source(Arc<Inner>);
+pub(crate) struct DirectoryRefresh(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -155,11 +155,11 @@ struct Inner {
     asked: OnceLock<(Arc<dyn Directory>, String)>,
     /// The routes whose queues are looked up.
     routes: Mutex<Vec<Arc<RouteEntry>>>,
-    computers: Mutex<Computers>,
+    computers: Mutex<ForeignComputerTable>,
     is_to_ask: Notify,
 }
 
-impl Source {
+impl DirectoryRefresh {
     /// Refreshes the entries of these routes' queues: at once from a file directory, in the background from an external
     /// one.
     pub(crate) fn ask_anew(&self, routes: &RouteTable) {
@@ -208,7 +208,7 @@ pub(crate) fn take_over(
             );
             route.records.release(route.prefix(), id);
         }
-        let shown = Shown {
+        let shown = DirectoryQueueIds {
             shown_as: &format!("{} in {}", path.identity(), directory.name()),
             guid: queue.guid.filter(|_| from.guid.is_none()),
             private_id: private_id.filter(|_| other.is_none()),
@@ -220,25 +220,25 @@ pub(crate) fn take_over(
 }
 
 /// Background task that periodically looks up the bridge's own objects in an external directory.
-pub(crate) struct OwnObjects {
+pub(crate) struct DirectoryPoller {
     directory: Arc<dyn Directory>,
-    source: Source,
+    source: DirectoryRefresh,
     name: String,
     guid: Guid,
     clock: Clock,
 }
 
 /// Interval between lookups. Most are answered from the directory cache.
-const EVERY: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// Retry interval while the directory is unavailable; messages for unknown GUIDs are held meanwhile.
-const WHILE_AWAY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-impl OwnObjects {
+impl DirectoryPoller {
     /// Connects the routes to the directory, and returns the task for the queue manager `name` and its routes. Returns
     /// `None` without an external directory: a file is read at once and on each reload.
     pub(crate) fn of(
         directory: Option<Arc<dyn Directory>>,
-        routes: &Live<RouteTable>,
+        routes: &Reloadable<RouteTable>,
         name: &str,
         guid: Guid,
         clock: Clock,
@@ -254,9 +254,9 @@ impl OwnObjects {
 
     pub(crate) async fn run(self, mut stop: Stop) {
         let look = async {
-            let mut manager = Standing::Agrees;
+            let mut manager = RegistrationStatus::Agrees;
             loop {
-                let pause = if self.look(&mut manager).await { EVERY } else { WHILE_AWAY };
+                let pause = if self.look(&mut manager).await { POLL_INTERVAL } else { RETRY_INTERVAL };
                 tokio::select! {
                     () = self.clock.sleep(pause) => {}
                     () = self.source.0.is_to_ask.notified() => {}
@@ -270,9 +270,9 @@ impl OwnObjects {
     }
 
     /// Looks up all objects once. Returns whether the directory answered every query.
-    async fn look(&self, before: &mut Standing) -> bool {
+    async fn look(&self, before: &mut RegistrationStatus) -> bool {
         if let Ok(machine) = self.directory.machine_by_name(&self.name).await {
-            let standing = Standing::of_manager(machine.as_deref(), self.guid);
+            let standing = RegistrationStatus::of_manager(machine.as_deref(), self.guid);
             let complaint = standing.complaint_of_manager(&self.name, self.guid);
             if let Some(reason) = complaint.filter(|_| standing != *before) {
                 tracing::warn!(
@@ -290,6 +290,6 @@ impl OwnObjects {
             let _ = route.ask(self.directory.as_ref(), false).await;
         }
         knows_computers
-            && !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.silence().is_some())
+            && !routes.iter().filter_map(|route| route.object.as_ref()).any(|object| object.pending_reason().is_some())
     }
 }

@@ -2,7 +2,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::mqqb::wire::{Guid, MessageClass};
-use crate::security::{AccessDenied, BadSignature, Unopened, Untrusted, WrongOwner};
+use crate::security::{AccessDenied, BadSignature, DecryptError, Untrusted, WrongOwner};
 
 /// The reason for refusing a message. [`Rejection::terms`] gives the acknowledgment class and metric label; `Display`
 /// gives the text for the operator.
@@ -81,7 +81,7 @@ pub enum Rejection {
         /// The time limit set by the sender.
         limit: Duration,
         /// Which time limit was exceeded.
-        aim: Aim,
+        aim: TimeLimitKind,
     },
     /// The packet exceeds the configured maximum size.
     #[error("the packet has {size} bytes; queue_manager.max_message allows {limit}")]
@@ -127,13 +127,13 @@ pub enum Rejection {
     #[error("{list}: {denied}")]
     AccessDenied {
         /// The access list that denied access.
-        list: SendersList,
+        list: AccessListSource,
         /// Why access was denied.
         denied: AccessDenied,
     },
     /// The body cannot be decrypted.
     #[error("{0}")]
-    Unopened(Unopened),
+    Unopened(DecryptError),
     /// The queue requires encryption, and the body is not encrypted.
     #[error("the body is not encrypted, but from.privacy, or mSMQPrivacyLevel in the directory, requires encryption")]
     NotEncrypted,
@@ -147,14 +147,14 @@ pub enum Rejection {
 
 /// One of the two time limits of an MSMQ message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aim {
+pub enum TimeLimitKind {
     /// `TimeToReachQueue`. When it passes, the sender discards the message too.
     ReachQueue,
     /// `TimeToBeReceived`.
     BeReceived,
 }
 
-impl Aim {
+impl TimeLimitKind {
     const fn in_words(self) -> &'static str {
         match self {
             Self::ReachQueue => "reach its queue",
@@ -165,7 +165,7 @@ impl Aim {
 
 /// The source of an access list for a queue. A sender must be allowed by every list that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SendersList {
+pub enum AccessListSource {
     /// `from.senders`.
     Route,
     /// `access` of a `[[queue]]` in the directory file.
@@ -175,7 +175,7 @@ pub enum SendersList {
 }
 
 /// Names the list as the configuration does.
-impl fmt::Display for SendersList {
+impl fmt::Display for AccessListSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Route => "from.senders of the route",
@@ -187,7 +187,7 @@ impl fmt::Display for SendersList {
 
 /// The acknowledgment class and metric label of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct RefusalCode {
     /// The class of the negative acknowledgment.
     pub class: MessageClass,
     /// The stable label for metrics and logs.
@@ -198,7 +198,7 @@ impl Rejection {
     /// Returns whether a refused transactional message consumes its sequence number. One that exceeded
     /// `TimeToReachQueue` does not: the sender discards it too and skips the number.
     pub const fn takes_its_turn(&self) -> bool {
-        !matches!(self, Self::Expired { aim: Aim::ReachQueue, .. })
+        !matches!(self, Self::Expired { aim: TimeLimitKind::ReachQueue, .. })
     }
 
     /// Returns whether the message is addressed to another machine, or to an alias that is not configured. A
@@ -227,33 +227,33 @@ impl Rejection {
     }
 
     /// Returns the acknowledgment class and metric label.
-    pub const fn terms(&self) -> Terms {
+    pub const fn terms(&self) -> RefusalCode {
         match self {
-            Self::NoDestination => Terms::NO_DESTINATION,
-            Self::UnknownQueue { .. } => Terms::UNKNOWN_QUEUE,
-            Self::OtherHost { .. } => Terms::OTHER_HOST,
-            Self::OtherQueueManager { .. } => Terms::OTHER_QUEUE_MANAGER,
-            Self::NotADestination { .. } => Terms::NOT_A_DESTINATION,
-            Self::NotTransactionalQueue { .. } => Terms::NOT_TRANSACTIONAL_QUEUE,
-            Self::NotTransactionalMessage { .. } => Terms::NOT_TRANSACTIONAL_MESSAGE,
-            Self::HopCount { .. } => Terms::HOP_COUNT,
-            Self::Expired { .. } => Terms::EXPIRED,
-            Self::TooLarge { .. } => Terms::TOO_LARGE,
-            Self::BadSignature(_) => Terms::BAD_SIGNATURE,
-            Self::WrongOwner { .. } => Terms::WRONG_OWNER,
-            Self::Untrusted { .. } => Terms::UNTRUSTED,
-            Self::Unproven { .. } => Terms::UNPROVEN,
-            Self::AccessDenied { .. } => Terms::ACCESS_DENIED,
-            Self::Unopened(_) => Terms::UNOPENED,
-            Self::NotEncrypted => Terms::NOT_ENCRYPTED,
-            Self::NotPrivate => Terms::NOT_PRIVATE,
-            Self::QueueFull(_) => Terms::QUEUE_FULL,
+            Self::NoDestination => RefusalCode::NO_DESTINATION,
+            Self::UnknownQueue { .. } => RefusalCode::UNKNOWN_QUEUE,
+            Self::OtherHost { .. } => RefusalCode::OTHER_HOST,
+            Self::OtherQueueManager { .. } => RefusalCode::OTHER_QUEUE_MANAGER,
+            Self::NotADestination { .. } => RefusalCode::NOT_A_DESTINATION,
+            Self::NotTransactionalQueue { .. } => RefusalCode::NOT_TRANSACTIONAL_QUEUE,
+            Self::NotTransactionalMessage { .. } => RefusalCode::NOT_TRANSACTIONAL_MESSAGE,
+            Self::HopCount { .. } => RefusalCode::HOP_COUNT,
+            Self::Expired { .. } => RefusalCode::EXPIRED,
+            Self::TooLarge { .. } => RefusalCode::TOO_LARGE,
+            Self::BadSignature(_) => RefusalCode::BAD_SIGNATURE,
+            Self::WrongOwner { .. } => RefusalCode::WRONG_OWNER,
+            Self::Untrusted { .. } => RefusalCode::UNTRUSTED,
+            Self::Unproven { .. } => RefusalCode::UNPROVEN,
+            Self::AccessDenied { .. } => RefusalCode::ACCESS_DENIED,
+            Self::Unopened(_) => RefusalCode::UNOPENED,
+            Self::NotEncrypted => RefusalCode::NOT_ENCRYPTED,
+            Self::NotPrivate => RefusalCode::NOT_PRIVATE,
+            Self::QueueFull(_) => RefusalCode::QUEUE_FULL,
         }
     }
 }
 
 /// The class and label of each kind of refusal.
-impl Terms {
+impl RefusalCode {
     const NO_DESTINATION: Self = Self::of("no-destination", MessageClass::NACK_BAD_DST_Q);
     /// No route has the queue.
     pub const UNKNOWN_QUEUE: Self = Self::of("unknown-queue", MessageClass::NACK_BAD_DST_Q);

@@ -17,8 +17,8 @@ pub(crate) struct ReturnEntry {
 impl ReturnEntry {
     /// Creates the entry, keeping the counters of a previous route with the same name.
     pub(crate) fn new(config: ReturnRoute, options: &Options, before: &[Arc<Self>]) -> Self {
-        let namesake = before.iter().find(|entry| entry.config.name == config.name);
+        let previous = before.iter().find(|entry| entry.config.name == config.name);
         let options = options.return_route(&config.name);
-        Self { counters: namesake.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(), config, options }
+        Self { counters: previous.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(), config, options }
     }
 }

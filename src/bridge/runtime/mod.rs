@@ -1,8 +1,8 @@
 //! Assembles, starts, reloads and stops a bridge.
 
-pub(super) mod operations;
 pub(super) mod reload;
 mod start;
+pub(super) mod supervisor;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use connector_api::Connector;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use self::operations::{Operations, Stopping};
-use self::reload::Refit;
+use self::reload::Reloader;
+use self::supervisor::{RouteSupervisor, Stopping};
 use crate::bridge::acks::received::AckReceiver;
-use crate::bridge::encryption::opener::Opener;
-use crate::bridge::encryption::sealer::{Credentials, Sealer};
+use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::protector::{Credentials, MessageProtector};
 use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::msmq_out::SenderTasks;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::routes::RouteTableError;
-use crate::bridge::status::View;
+use crate::bridge::status::BridgeView;
 use crate::config::Config;
 use crate::directory::{Directory, Unavailable};
 use crate::mqqb::wire::Guid;
-use crate::net::{Clock, ListenError, LocalSession, Peer, Places, Reception, StopSwitch};
+use crate::net::{Clock, ListenError, LocalSession, Peer, SessionHandler, SessionLimits, StopSwitch};
 use crate::security::Keyring;
 use crate::store::{Store, StoreError};
 
 /// The configuration and dependencies that a bridge is started with.
-pub struct Parts {
+pub struct BridgeParts {
     /// The configuration.
     pub config: Config,
     /// The GUID of this queue manager.
@@ -40,7 +40,7 @@ pub struct Parts {
     /// The broker connectors, by name.
     pub connectors: BTreeMap<String, Arc<dyn Connector>>,
     /// The connection limits.
-    pub places: Places,
+    pub places: SessionLimits,
     /// The private keys that decrypt message bodies.
     pub keyring: Keyring,
     /// The certificate and key for signing; required if any route signs.
@@ -56,8 +56,8 @@ pub struct Parts {
 /// A handle for replacing the private keys of a running bridge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct KeySlots {
-    opener: Opener,
-    sealer: Sealer,
+    opener: BodyDecryptor,
+    sealer: MessageProtector,
 }
 
 impl KeySlots {
@@ -71,7 +71,7 @@ impl KeySlots {
 
 /// A running bridge. Dropping it aborts everything, as if the process were killed.
 pub struct Bridge {
-    view: Arc<View>,
+    view: Arc<BridgeView>,
     keys: KeySlots,
     /// Closes the ports and inbound sessions.
     close: StopSwitch,
@@ -80,12 +80,12 @@ pub struct Bridge {
     /// Closes outbound sessions.
     hang_up: StopSwitch,
     net: JoinSet<()>,
-    operations: Operations,
-    refit: Refit,
+    operations: RouteSupervisor,
+    refit: Reloader,
     /// Reports route tasks that ended unexpectedly.
     losses: mpsc::UnboundedReceiver<&'static str>,
-    reception: Arc<dyn Reception>,
-    outbound: Outbound,
+    reception: Arc<dyn SessionHandler>,
+    outbound: OutboundTasks,
     rollback: RollbackGuard,
     /// Background tasks, such as log summaries and order acknowledgments.
     background: JoinSet<()>,
@@ -136,12 +136,12 @@ impl Bridge {
     }
 
     /// Returns a handle for reloading routes and connectors.
-    pub fn refit(&self) -> Refit {
+    pub fn refit(&self) -> Reloader {
         self.refit.clone()
     }
 
     /// Returns a handle for status and queue administration.
-    pub fn view(&self) -> Arc<View> {
+    pub fn view(&self) -> Arc<BridgeView> {
         Arc::clone(&self.view)
     }
 
@@ -168,7 +168,7 @@ impl Bridge {
     pub async fn stop(mut self) -> Result<(), StoreError> {
         tracing::info!(event = "stopping", "no longer accepting messages; waiting for those in flight");
         // Before the ports close: order acknowledgments may arrive through them.
-        self.operations.stop_intakes().await;
+        self.operations.stop_consumers().await;
         self.close.stop();
         while self.net.join_next().await.is_some() {}
         let clean = self.operations.finish(&self.drain).await;
@@ -192,7 +192,7 @@ impl Drop for Bridge {
 }
 
 /// The tasks that send to other machines. They hold references to themselves, so they are aborted on drop.
-struct Outbound {
+struct OutboundTasks {
     senders: SenderTasks,
     connections: Arc<Connections>,
     ack_receiver: Arc<AckReceiver>,
@@ -200,7 +200,7 @@ struct Outbound {
     timeout: Duration,
 }
 
-impl Drop for Outbound {
+impl Drop for OutboundTasks {
     fn drop(&mut self) {
         self.senders.abandon();
         self.ack_receiver.abandon();

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use connector_api::Connector;
 use serde::{Deserialize, Serialize};
 
-use super::operations::{Operations, Stopping};
+use super::supervisor::{RouteSupervisor, Stopping};
 use crate::bridge::peers::locator::Locator;
+use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::replies::{OwnQueues, reply_addresses};
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::bridge::routes::roster::Roster;
-use crate::bridge::routes::{Foundation, Listed, RouteTable, RouteTableError, listed_access};
-use crate::bridge::services::live::Live;
+use crate::bridge::routes::{DirectoryAccess, RouteServices, RouteTable, RouteTableError, listed_access};
+use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::{Addresses, Config, Options, Problem, Protection, Route, Severity};
 use crate::directory::Directory;
@@ -22,24 +22,24 @@ use crate::telemetry::Counters;
 
 /// Reloads the routes and connectors of a running bridge. Cheap to clone.
 ///
-/// Everything that can fail happens in the [plan](Refit::plan), which changes nothing. Unchanged routes keep their
+/// Everything that can fail happens in the [plan](Reloader::plan), which changes nothing. Unchanged routes keep their
 /// sessions, messages in flight, order and counters. The others stop gracefully, and their replacements start once they
 /// have ended. Messages that arrive meanwhile are stored.
 #[derive(Clone)]
-pub struct Refit(Arc<Inner>);
+pub struct Reloader(Arc<Inner>);
 
 pub(crate) struct Inner {
     /// The queue manager's name.
     pub(crate) name: String,
-    pub(crate) foundation: Foundation,
+    pub(crate) foundation: RouteServices,
     pub(crate) locator: Locator,
-    pub(crate) operations: Operations,
-    pub(crate) routes: Live<RouteTable>,
+    pub(crate) operations: RouteSupervisor,
+    pub(crate) routes: Reloadable<RouteTable>,
     pub(crate) admission: Arc<Admission>,
 }
 
 /// The input of a reload: the new configuration and the objects built from it.
-pub struct Renewal<'a> {
+pub struct ReloadInput<'a> {
     /// The whole configuration.
     pub config: &'a Config,
     /// The connectors that are new or have changed.
@@ -52,29 +52,29 @@ pub struct Renewal<'a> {
 }
 
 /// A validated reload that is ready to apply. Dropping it changes nothing.
-pub struct Plan {
+pub struct ReloadPlan {
     table: RouteTable,
     return_routes: Vec<Arc<ReturnEntry>>,
     connectors: BTreeMap<String, Arc<dyn Connector>>,
-    listed: BTreeMap<String, Listed>,
+    listed: BTreeMap<String, DirectoryAccess>,
     own_queues: OwnQueues,
     names: OwnNames,
     addresses: Addresses,
-    changes: Changes,
+    changes: ReloadChanges,
 }
 
 /// The routes and connectors that a reload changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changes {
+pub struct ReloadChanges {
     /// The routes, in either direction.
-    pub routes: Differences,
+    pub routes: ChangedNames,
     /// The connectors.
-    pub connectors: Differences,
+    pub connectors: ChangedNames,
 }
 
 /// Sorted names, grouped by how a reload affects them. A route whose source queue changed counts as removed and added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Differences {
+pub struct ChangedNames {
     /// Names that are new.
     pub added: Vec<String>,
     /// Names whose configuration changed.
@@ -85,7 +85,7 @@ pub struct Differences {
     pub unchanged: Vec<String>,
 }
 
-impl Refit {
+impl Reloader {
     pub(crate) fn new(inner: Inner) -> Self {
         Self(Arc::new(inner))
     }
@@ -99,7 +99,7 @@ impl Refit {
     ///
     /// # Errors
     /// Returns every problem found in the new configuration.
-    pub async fn plan(&self, renewal: Renewal<'_>) -> Result<Plan, Vec<Problem>> {
+    pub async fn plan(&self, renewal: ReloadInput<'_>) -> Result<ReloadPlan, Vec<Problem>> {
         self.plan_with(renewal, &Options::default()).await
     }
 
@@ -107,10 +107,10 @@ impl Refit {
     ///
     /// # Errors
     /// Returns every problem found in the new configuration.
-    pub async fn plan_with(&self, renewal: Renewal<'_>, options: &Options) -> Result<Plan, Vec<Problem>> {
+    pub async fn plan_with(&self, renewal: ReloadInput<'_>, options: &Options) -> Result<ReloadPlan, Vec<Problem>> {
         let Inner { name, foundation, locator, operations, .. } = &*self.0;
-        let Renewal { config, connectors: others, routes: renewed, directory } = renewal;
-        let before = operations.roster();
+        let ReloadInput { config, connectors: others, routes: renewed, directory } = renewal;
+        let before = operations.active_routes();
         let fault = |route: &str, key: Option<&str>, text: String| of_route(config, route, key, text);
         let mut faults = Vec::new();
         let listed = match listed_access(&config.routes, options, name, directory).await {
@@ -171,23 +171,23 @@ impl Refit {
         if !faults.is_empty() {
             return Err(faults);
         }
-        let changes = Changes {
+        let changes = ReloadChanges {
             routes: of_all_routes(&before, &table, &return_routes),
             connectors: of_connectors(&before.connectors, &connectors),
         };
         let own_queues = OwnQueues::with_foreign(name, &config.routes, &options.foreign);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
         let addresses = options.addresses.clone();
-        Ok(Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
+        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
     }
 
     /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
     ///
     /// # Errors
     /// Fails if the bridge is stopping.
-    pub async fn carry_out(&self, plan: Plan) -> Result<Changes, Stopping> {
+    pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
         let Inner { foundation, locator, operations, routes, admission, .. } = &*self.0;
-        let Plan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
+        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, locator).await;
         let table = Arc::new(table);
@@ -197,7 +197,7 @@ impl Refit {
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
-        operations.run(Roster::new(table, return_routes, connectors))?;
+        operations.run(ActiveRoutes::new(table, return_routes, connectors))?;
         // Only after the routes are in place, because senders reconnect and resend held messages at once.
         if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(
@@ -216,9 +216,9 @@ impl Refit {
 async fn build(
     routes: Vec<Route>,
     options: Options,
-    foundation: Foundation,
-    listed: BTreeMap<String, Listed>,
-    before: Arc<Roster>,
+    foundation: RouteServices,
+    listed: BTreeMap<String, DirectoryAccess>,
+    before: Arc<ActiveRoutes>,
     anew: BTreeSet<String>,
 ) -> Result<RouteTable, Vec<RouteTableError>> {
     let build = move || {
@@ -230,7 +230,7 @@ async fn build(
     built.unwrap_or_else(|error| Err(vec![RouteTableError::Lost(error.to_string())]))
 }
 
-impl Differences {
+impl ChangedNames {
     /// Whether nothing was added, changed or removed.
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.changed.is_empty() && self.removed.is_empty()
@@ -281,8 +281,8 @@ fn without_route(error: &RouteTableError) -> String {
     text.split_once(": ").map_or(text.clone(), |(_, why)| why.to_owned())
 }
 
-fn of_all_routes(before: &Roster, table: &RouteTable, return_routes: &[Arc<ReturnEntry>]) -> Differences {
-    let mut differences = Differences::default();
+fn of_all_routes(before: &ActiveRoutes, table: &RouteTable, return_routes: &[Arc<ReturnEntry>]) -> ChangedNames {
+    let mut differences = ChangedNames::default();
     let (olds, returns) = (before.routes.entries(), by_name(&before.return_routes));
     let mut names = BTreeSet::new();
     for entry in table.entries() {
@@ -319,8 +319,8 @@ fn by_name(routes: &[Arc<ReturnEntry>]) -> BTreeMap<&String, &Arc<ReturnEntry>> 
 fn of_connectors(
     before: &BTreeMap<String, Arc<dyn Connector>>,
     now: &BTreeMap<String, Arc<dyn Connector>>,
-) -> Differences {
-    let mut differences = Differences::default();
+) -> ChangedNames {
+    let mut differences = ChangedNames::default();
     for (name, connector) in now {
         differences.note(name, before.get(name).map(|old| Arc::ptr_eq(old, connector)), false);
     }
@@ -328,7 +328,7 @@ fn of_connectors(
     differences.sorted()
 }
 
-impl Differences {
+impl ChangedNames {
     /// Classifies a name. `is_same` is `None` if it is new; `has_moved` means that its source queue changed.
     fn note(&mut self, name: &str, is_same: Option<bool>, has_moved: bool) {
         match is_same {
@@ -350,8 +350,8 @@ impl Differences {
     }
 }
 
-impl fmt::Debug for Refit {
+impl fmt::Debug for Reloader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Refit").field("roster", &self.0.operations.roster()).finish_non_exhaustive()
+        f.debug_struct("Reloader").field("roster", &self.0.operations.active_routes()).finish_non_exhaustive()
     }
 }

@@ -6,9 +6,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// A pool for CPU-bound work: RSA, hashing and encrypting large bodies, and inspecting messages for operators. It
 /// leaves one CPU free for everything else. Jobs run in FIFO order. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Processors(Arc<Semaphore>);
+pub(crate) struct CpuPool(Arc<Semaphore>);
 
-impl Processors {
+impl CpuPool {
     /// Creates a pool with all CPUs but one, and at least one.
     pub(crate) fn all_but_one() -> Self {
         Self::new(std::thread::available_parallelism().map_or(1, NonZeroUsize::get).saturating_sub(1))
@@ -61,28 +61,28 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_mins(1);
+    const TIMEOUT: Duration = Duration::from_mins(1);
 
     #[tokio::test]
     async fn work_has_its_processor_to_its_end_whoever_has_gone() {
-        let processors = Processors::new(1);
+        let cpu_pool = CpuPool::new(1);
         let (begun, has_begun) = tokio::sync::oneshot::channel();
         let (end, ending) = mpsc::channel();
-        let asker = tokio::spawn({
-            let processors = processors.clone();
+        let requester = tokio::spawn({
+            let cpu_pool = cpu_pool.clone();
             async move {
                 let work = move || {
                     begun.send(()).unwrap();
-                    ending.recv_timeout(PATIENCE).unwrap();
+                    ending.recv_timeout(TIMEOUT).unwrap();
                 };
-                processors.run(work).await
+                cpu_pool.run(work).await
             }
         });
         has_begun.await.unwrap();
-        asker.abort();
-        assert!(asker.await.unwrap_err().is_cancelled());
-        assert!(processors.permit().now_or_never().is_none(), "it still works");
+        requester.abort();
+        assert!(requester.await.unwrap_err().is_cancelled());
+        assert!(cpu_pool.permit().now_or_never().is_none(), "it still works");
         end.send(()).unwrap();
-        assert_eq!(processors.run(|| 1).await, Some(1));
+        assert_eq!(cpu_pool.run(|| 1).await, Some(1));
     }
 }

@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// A shared value that is replaced atomically. A reader gets a consistent snapshot and may keep it. Cheap to clone; all
 /// clones see a replacement.
 #[derive(Debug, Default)]
-pub struct Live<T>(Arc<RwLock<Arc<T>>>);
+pub struct Reloadable<T>(Arc<RwLock<Arc<T>>>);
 
-impl<T> Live<T> {
+impl<T> Reloadable<T> {
     /// Creates the cell with its initial value.
     pub fn new(first: T) -> Self {
         Self(Arc::new(RwLock::new(Arc::new(first))))
@@ -25,7 +25,7 @@ impl<T> Live<T> {
     }
 }
 
-impl<T> Clone for Live<T> {
+impl<T> Clone for Reloadable<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }

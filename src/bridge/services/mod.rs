@@ -10,19 +10,19 @@ pub(super) mod stored;
 
 use std::sync::Arc;
 
-use self::cpu_pool::Processors;
-use self::route_state::StateBoard;
+use self::cpu_pool::CpuPool;
+use self::route_state::RouteStates;
 use crate::net::Clock;
 use crate::store::Store;
 use crate::telemetry::Counters;
 
 /// The services that all components of a running bridge share.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct Services {
     pub(crate) store: Store,
     pub(crate) clock: Clock,
     pub(crate) chance: fn() -> f64,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) states: StateBoard,
-    pub(crate) processors: Processors,
+    pub(crate) states: RouteStates,
+    pub(crate) cpu_pool: CpuPool,
 }

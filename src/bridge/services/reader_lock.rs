@@ -9,7 +9,7 @@ use crate::store::{Position, QueueId};
 /// are in flight. An operator who moves or purges messages gets it once all of them are settled and removed, so that no
 /// confirmed message is moved and no moved message is sent. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Floor {
+pub(crate) struct ReaderLock {
     published: Arc<Mutex<Published>>,
     askers: watch::Sender<usize>,
 }
@@ -19,15 +19,15 @@ pub(crate) struct Floor {
 pub(crate) type Published = HashSet<Position>;
 
 /// An operator's guard on a queue's reader lock.
-pub(crate) struct Taken {
+pub(crate) struct OperatorLockGuard {
     pub(crate) published: OwnedMutexGuard<Published>,
-    _asks: Asks,
+    _asks: LockRequest,
 }
 
 /// Counts an operator as waiting for or holding the lock, until dropped.
-struct Asks(watch::Sender<usize>);
+struct LockRequest(watch::Sender<usize>);
 
-impl Floor {
+impl ReaderLock {
     pub(crate) fn new() -> Self {
         Self { published: Arc::default(), askers: watch::Sender::new(0) }
     }
@@ -43,41 +43,41 @@ impl Floor {
     }
 
     /// Acquires the lock for an operator, after the messages in flight are settled. Cancel safe.
-    pub(crate) async fn take(&self) -> Taken {
+    pub(crate) async fn take(&self) -> OperatorLockGuard {
         self.askers.send_modify(|askers| *askers += 1);
-        let asks = Asks(self.askers.clone());
-        Taken { published: Arc::clone(&self.published).lock_owned().await, _asks: asks }
+        let asks = LockRequest(self.askers.clone());
+        OperatorLockGuard { published: Arc::clone(&self.published).lock_owned().await, _asks: asks }
     }
 }
 
 /// The reader locks of the routes' queues. A lock outlives its route, so that the next forwarder knows what the last
 /// one left unconfirmed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Floors(Arc<std::sync::Mutex<HashMap<QueueId, Floor>>>);
+pub(crate) struct ReaderLocks(Arc<std::sync::Mutex<HashMap<QueueId, ReaderLock>>>);
 
-impl Floors {
-    pub(crate) fn of(&self, queue: QueueId) -> Floor {
-        self.locked().entry(queue).or_insert_with(Floor::new).clone()
+impl ReaderLocks {
+    pub(crate) fn of(&self, queue: QueueId) -> ReaderLock {
+        self.locked().entry(queue).or_insert_with(ReaderLock::new).clone()
     }
 
     /// Waits for each lock, and returns whether no queue has unconfirmed messages.
     pub(crate) async fn are_clean(&self) -> bool {
-        let floors: Vec<_> = self.locked().values().cloned().collect();
-        for floor in floors {
-            if !floor.enter().await.is_empty() {
+        let reader_locks: Vec<_> = self.locked().values().cloned().collect();
+        for reader_lock in reader_locks {
+            if !reader_lock.enter().await.is_empty() {
                 return false;
             }
         }
         true
     }
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, HashMap<QueueId, Floor>> {
+    fn locked(&self) -> std::sync::MutexGuard<'_, HashMap<QueueId, ReaderLock>> {
         // Poisoning is harmless: each update is a single step.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Asks {
+impl Drop for LockRequest {
     fn drop(&mut self) {
         self.0.send_modify(|askers| *askers -= 1);
     }

@@ -44,9 +44,9 @@ impl RouteState {
 
 /// The states of all routes, for `status` and `/readyz`. Changes are logged here, once each.
 #[derive(Clone, Debug, Default)]
-pub struct StateBoard(Arc<Mutex<BTreeMap<String, RouteState>>>);
+pub struct RouteStates(Arc<Mutex<BTreeMap<String, RouteState>>>);
 
-impl StateBoard {
+impl RouteStates {
     /// Returns the state of a route.
     pub fn of(&self, route: &str) -> RouteState {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(route).cloned().unwrap_or(RouteState::Waiting)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use self::audit::{Audit, Fate, Flaw, Record};
+use self::audit::{Audit, Fate, InjectedFailure, Record};
 use self::broker::{Broker, Condition};
 use self::node::Node;
 use crate::bridge::amqp_out::machine::{OnExpiry, OnUnroutable, Settings};
@@ -82,7 +82,7 @@ impl World {
         Self { env, nodes, sessions: (0..usize::from(SENDERS)).map(|sender| sender % bridges).collect() }
     }
 
-    fn send(&mut self, sender: u8, expires: Option<Moment>, flaw: Option<Flaw>) {
+    fn send(&mut self, sender: u8, expires: Option<Moment>, flaw: Option<InjectedFailure>) {
         let id = self.env.audit.messages.len();
         self.env.audit.messages.push(Record {
             sender,
@@ -168,8 +168,10 @@ fn run_with_faults(seed: u64, bridges: usize) {
         expiry: random.pick(&[OnExpiry::ToDisk, OnExpiry::ToExchange]),
         ..DEFAULTS
     };
-    let flaws =
-        [Flaw::Refused, if settings.unroutable == OnUnroutable::Retry { Flaw::Refused } else { Flaw::Unroutable }];
+    let flaws = [
+        InjectedFailure::Refused,
+        if settings.unroutable == OnUnroutable::Retry { InjectedFailure::Refused } else { InjectedFailure::Unroutable },
+    ];
     let steps_per_fault = random.pick(&[20, 100]);
     let mut world = World::new(seed, bridges, settings, Condition::NearlyFull);
     world.run_with(20, |world| {

@@ -8,7 +8,7 @@ mod windows;
 
 use std::time::Duration;
 
-use connector_api::{Address, Incoming};
+use connector_api::{Address, IncomingMessage};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -93,7 +93,8 @@ impl World {
             Ids::Msmq => Some(format!(r"c778ca24-7c5a-4060-80c0-aeee428d53ae\{}", number / 3)),
         };
         let address = Address { exchange: "events".to_owned(), routing_key: String::new() };
-        self.broker.publish(number, &Incoming { message_id, ..Incoming::new(address, body.to_string().into()) });
+        self.broker
+            .publish(number, &IncomingMessage { message_id, ..IncomingMessage::new(address, body.to_string().into()) });
         self.audit.published.push(body);
     }
 }

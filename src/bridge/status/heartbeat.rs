@@ -16,7 +16,7 @@ pub(crate) struct Heartbeat(Arc<AtomicU64>);
 const EVERY: Duration = Duration::from_secs(1);
 /// The bridge counts as dead after this long without a beat. It allows for a machine that is overloaded or was
 /// suspended.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Heartbeat {
     /// Creates a heartbeat whose first beat is at `now`.
@@ -42,7 +42,7 @@ impl Heartbeat {
     pub(crate) fn missed_for(&self, now: Moment) -> Option<Duration> {
         let last = Moment::from_start(Duration::from_millis(self.0.load(Ordering::Relaxed)));
         let since = now.saturating_since(last);
-        (since > GIVEN_UP_AFTER).then_some(since)
+        (since > LIVENESS_TIMEOUT).then_some(since)
     }
 
     fn beat(&self, now: Moment) {

@@ -1,52 +1,52 @@
 //! Status, health and statistics of a running bridge.
 
-pub(super) mod figures;
 pub(super) mod heartbeat;
 pub(super) mod problems;
 pub(super) mod reconnects;
 mod redaction;
 pub(super) mod refusals;
 pub(super) mod report;
+pub(super) mod snapshot;
 pub(super) mod summary;
 
 use std::sync::{Arc, Mutex};
 
-use self::figures::Figures;
 use self::heartbeat::Heartbeat;
 use self::reconnects::Reconnects;
 use self::refusals::RefusalTimes;
 use self::report::{QueueStatus, StatusReport};
-use crate::bridge::encryption::opener::Opener;
+use self::snapshot::BridgeSnapshot;
+use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::msmq_in::ports::PortState;
-use crate::bridge::queue_admin::{InternalQueues, Kind};
-use crate::bridge::queues::outgoing::Outgoing;
+use crate::bridge::queue_admin::{QueueAdmin, QueueKind};
+use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
-use crate::bridge::routes::roster::Roster;
-use crate::bridge::services::Ground;
-use crate::bridge::services::live::Live;
-use crate::bridge::services::route_state::{RouteState, StateBoard};
+use crate::bridge::services::Services;
+use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::route_state::{RouteState, RouteStates};
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Sessions, Stop};
-use crate::store::{Pulse, QueueId, Store};
+use crate::store::{QueueId, Store, WriterLiveness};
 use crate::telemetry::Counters;
-use crate::telemetry::tap::{Attached, TooManyTaps};
+use crate::telemetry::tap::{TapReader, TooManyTaps};
 
 /// A handle for querying a running bridge: status, health, statistics and queues.
-pub struct View {
+pub struct BridgeView {
     name: String,
     guid: Guid,
-    ports: Live<PortState>,
+    ports: Reloadable<PortState>,
     admission: Arc<Admission>,
-    roster: Live<Roster>,
-    internal: InternalQueues,
-    outgoing: Outgoing,
+    active_routes: Reloadable<ActiveRoutes>,
+    internal: QueueAdmin,
+    outgoing: OutgoingQueues,
     store: Store,
     sessions: Sessions,
     counters: Arc<Counters>,
-    states: StateBoard,
-    opener: Opener,
+    states: RouteStates,
+    opener: BodyDecryptor,
     directory: Option<Arc<dyn Directory>>,
     clock: Clock,
     started: Moment,
@@ -58,16 +58,16 @@ pub struct View {
 }
 
 /// The dependencies of the status view.
-pub(super) struct ViewParts<'a> {
+pub(super) struct BridgeViewParts<'a> {
     pub(super) name: String,
     pub(super) guid: Guid,
-    pub(super) ports: Live<PortState>,
-    pub(super) roster: Live<Roster>,
-    pub(super) internal: InternalQueues,
+    pub(super) ports: Reloadable<PortState>,
+    pub(super) active_routes: Reloadable<ActiveRoutes>,
+    pub(super) internal: QueueAdmin,
     pub(super) sessions: Sessions,
-    pub(super) ground: &'a Ground,
+    pub(super) services: &'a Services,
     pub(super) reconnects: Reconnects,
-    pub(super) opener: Opener,
+    pub(super) opener: BodyDecryptor,
     pub(super) directory: Option<Arc<dyn Directory>>,
 }
 
@@ -80,11 +80,22 @@ pub enum Readiness {
     NotReady(Vec<String>),
 }
 
-impl View {
-    pub(super) fn new(parts: ViewParts<'_>) -> Self {
-        let ViewParts { name, guid, ports, roster, internal, sessions, ground, reconnects, opener, directory } = parts;
-        let Ground { counters, states, .. } = ground;
-        let InternalQueues { store, admission, outgoing, clock, .. } = internal.clone();
+impl BridgeView {
+    pub(super) fn new(parts: BridgeViewParts<'_>) -> Self {
+        let BridgeViewParts {
+            name,
+            guid,
+            ports,
+            active_routes,
+            internal,
+            sessions,
+            services,
+            reconnects,
+            opener,
+            directory,
+        } = parts;
+        let Services { counters, states, .. } = services;
+        let QueueAdmin { store, admission, outgoing, clock, .. } = internal.clone();
         Self {
             started: clock.now(),
             started_at: clock.unix_now(),
@@ -95,7 +106,7 @@ impl View {
             guid,
             ports,
             admission,
-            roster,
+            active_routes,
             internal,
             outgoing,
             store,
@@ -114,15 +125,15 @@ impl View {
 
     /// Returns the sorted names of the routes of both directions.
     pub(crate) fn route_names(&self) -> Vec<String> {
-        let roster = self.roster.now();
-        let to_broker = roster.routes.entries().iter().map(|route| &route.config.name);
-        let to_msmq = roster.return_routes.iter().map(|route| &route.config.name);
+        let active_routes = self.active_routes.now();
+        let to_broker = active_routes.routes.entries().iter().map(|route| &route.config.name);
+        let to_msmq = active_routes.return_routes.iter().map(|route| &route.config.name);
         let mut names: Vec<_> = to_broker.chain(to_msmq).cloned().collect();
         names.sort();
         names
     }
 
-    pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<Attached<'_>, TooManyTaps> {
+    pub(crate) fn attach_tap(&self, route: Option<String>, bodies: bool) -> Result<TapReader<'_>, TooManyTaps> {
         self.counters.taps.attach(route, bodies, self.clock)
     }
 
@@ -132,7 +143,7 @@ impl View {
     }
 
     /// Returns the handle for queue administration.
-    pub const fn internal(&self) -> &InternalQueues {
+    pub const fn internal(&self) -> &QueueAdmin {
         &self.internal
     }
 
@@ -161,7 +172,7 @@ impl View {
     pub(super) async fn keep(self: Arc<Self>, stop: Stop) {
         let look = || {
             self.sessions.open();
-            self.outgoing.pass_locks();
+            self.outgoing.probe_locks();
             self.states.of("");
             // Sampled even if no status is requested, to know when a problem began.
             self.outgoing.sample_stalls();
@@ -171,7 +182,7 @@ impl View {
     }
 
     /// Takes a snapshot with message content redacted from its reasons, for serving over HTTP.
-    fn concealed_figures(&self) -> Figures {
+    fn concealed_figures(&self) -> BridgeSnapshot {
         // A reload may happen meanwhile, so redact according to both the old and the new route table.
         let before = self.admission.routes();
         let mut figures = self.figures();
@@ -185,15 +196,15 @@ impl View {
 
     /// Whether every required route can forward. The reasons have no message content.
     pub fn readiness(&self) -> Readiness {
-        let Figures { is_ready, not_ready, .. } = self.concealed_figures();
+        let BridgeSnapshot { is_ready, not_ready, .. } = self.concealed_figures();
         if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
     }
 
     /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.
     pub fn headline(&self) -> String {
-        let roster = self.roster.now();
-        let there = roster.routes.entries().iter().map(|route| &route.config.name);
-        let names = there.chain(roster.return_routes.iter().map(|route| &route.config.name));
+        let active_routes = self.active_routes.now();
+        let there = active_routes.routes.entries().iter().map(|route| &route.config.name);
+        let names = there.chain(active_routes.return_routes.iter().map(|route| &route.config.name));
         let (mut routes, mut forwarding, mut waiting, mut aside) = (0_u64, 0_u64, 0, 0);
         for name in names {
             routes += 1;
@@ -201,9 +212,9 @@ impl View {
         }
         for (name, queue) in self.store.queues() {
             let messages = self.store.depth(queue).messages;
-            match Kind::of(&name, &self.admission) {
-                Kind::Route | Kind::Outgoing => waiting += messages,
-                Kind::SubQueue => aside += messages,
+            match QueueKind::of(&name, &self.admission) {
+                QueueKind::Route | QueueKind::Outgoing => waiting += messages,
+                QueueKind::SubQueue => aside += messages,
                 _ => {}
             }
         }
@@ -211,7 +222,7 @@ impl View {
     }
 
     /// Returns the latest observation of the store's writer thread, for the watchdog.
-    pub fn pulse(&self) -> Pulse {
+    pub fn pulse(&self) -> WriterLiveness {
         self.store.pulse()
     }
 
@@ -225,7 +236,7 @@ impl View {
         // Read the disk only if the queue has a message whose age is needed.
         let oldest = (depth.messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
         QueueStatus {
-            kind: Kind::of(&name, &self.admission).word().to_owned(),
+            kind: QueueKind::of(&name, &self.admission).word().to_owned(),
             messages: depth.messages,
             bytes: depth.bytes,
             oldest_age_s: oldest.map(|came| now.saturating_sub(came)),

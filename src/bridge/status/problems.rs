@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::View;
+use super::BridgeView;
 use super::refusals::{RecentRefusal, explain_refusal};
 use super::report::StatusReport;
-use crate::bridge::queue_admin::Kind;
+use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::telemetry::text::{counted, span};
 
 /// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
@@ -62,7 +62,7 @@ impl From<ReceivedStatus> for FullStatus {
     }
 }
 
-impl View {
+impl BridgeView {
     /// Returns the status report with its problems. Reads the store.
     pub(crate) fn full_status(&self) -> FullStatus {
         self.with_problems(self.report())
@@ -94,7 +94,7 @@ impl View {
 impl Problem {
     fn new(kind: &str, subject: Option<&str>, text: &str) -> Self {
         // Escape control characters: names and reasons come from other machines.
-        let text = Visible(text).to_string();
+        let text = Escaped(text).to_string();
         Self { kind: kind.to_owned(), subject: subject.map(str::to_owned), text, remedy: None }
     }
 
@@ -187,15 +187,15 @@ fn refusal(refusal: &RecentRefusal) -> Problem {
 
 /// Reports set-aside messages and dead letters.
 fn kept_messages(report: &StatusReport) -> impl Iterator<Item = Problem> {
-    let total = |kind: Kind| {
+    let total = |kind: QueueKind| {
         let queues = report.queues.iter().filter(|queue| queue.kind == kind.word());
         Some(queues.fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)
     };
-    let set_aside = total(Kind::SubQueue).map(|total| {
+    let set_aside = total(QueueKind::SubQueue).map(|total| {
         Problem::new("set-aside", None, &format!("{} set aside", counted(total, "message")))
             .with_remedy("remove the cause, then replay the messages")
     });
-    let dead = total(Kind::DeadLetter).map(|total| {
+    let dead = total(QueueKind::DeadLetter).map(|total| {
         Problem::new("dead-letters", None, &counted(total, "dead letter")).with_remedy("replay or purge the messages")
     });
     set_aside.into_iter().chain(dead)

@@ -1,11 +1,11 @@
 //! Redacts the status that is served over HTTP.
 
-use super::figures::Figures;
+use super::snapshot::BridgeSnapshot;
 use crate::bridge::routes::RouteTable;
 use crate::bridge::routes::redaction::{addresses_by_content, conceal, conceal_body};
 use crate::bridge::services::route_state::RouteState;
 
-impl Figures {
+impl BridgeSnapshot {
     /// Conceals the reasons of the routes that put message content into addresses, and those of their connectors.
     pub(crate) fn conceal(&mut self, routes: &RouteTable) {
         for route in routes.entries().iter().map(|entry| &entry.config).filter(|route| addresses_by_content(route)) {

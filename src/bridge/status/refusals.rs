@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::mqqb::Moment;
-use crate::telemetry::{Advice, Refusal};
+use crate::telemetry::{Refusal, RefusalAdvice};
 
 /// How long a refusal counts as a problem. It matches the range of the charts on the status page.
 const RECENT: Duration = Duration::from_hours(1);
@@ -57,7 +57,7 @@ pub(crate) struct RecentRefusal {
     pub(super) ago_s: u64,
     /// Specific advice for the latest refusal, if the outcome alone is not enough.
     #[serde(skip)]
-    pub(super) advice: Option<Advice>,
+    pub(super) advice: Option<RefusalAdvice>,
 }
 
 impl RefusalTimes {
@@ -65,7 +65,7 @@ impl RefusalTimes {
     pub(super) fn sample(
         &mut self,
         now: Moment,
-        counts: BTreeMap<Refusal, (u64, Option<Advice>)>,
+        counts: BTreeMap<Refusal, (u64, Option<RefusalAdvice>)>,
     ) -> Vec<RecentRefusal> {
         let before = std::mem::take(&mut self.0);
         let mut recent = Vec::new();
@@ -86,7 +86,7 @@ impl RefusalTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bridge::routes::rejection::Terms;
+    use crate::bridge::routes::rejection::RefusalCode;
     use crate::mqqb::wire::MessageClass;
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn every_refusal_has_a_cause_and_a_remedy() {
-        for terms in Terms::ALL.iter().chain([&Terms::UNSENDABLE]) {
+        for terms in RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]) {
             assert!(explain_refusal(terms.reason).is_some(), "{}", terms.reason);
         }
     }

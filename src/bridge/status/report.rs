@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::figures::{Figures, RouteFigures};
-use crate::bridge::encryption::opener::OpenerFigures;
-use crate::bridge::queue_admin::Kind;
+use super::snapshot::{BridgeSnapshot, RouteStats};
+use crate::bridge::encryption::decryptor::DecryptionStats;
+use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::directory::cached::CacheReport;
-use crate::directory::{Condition, Reach};
+use crate::directory::{DirectoryHealth, Reachability};
 use crate::mqqb::Moment;
-use crate::security::{CacheFigures, Holding, Provider};
+use crate::security::{KeyCacheStats, PrivateKeyInfo, Provider};
 use crate::telemetry::millis;
 
 /// The status report that `mqbridge status --json` prints.
@@ -53,8 +53,8 @@ pub struct StatusReport {
     pub key_cache: KeyCacheStatus,
 }
 
-impl From<Figures> for StatusReport {
-    fn from(figures: Figures) -> Self {
+impl From<BridgeSnapshot> for StatusReport {
+    fn from(figures: BridgeSnapshot) -> Self {
         let refusals = figures.refused.into_iter().map(|(refusal, messages)| RefusalStatus {
             route: refusal.route,
             outcome: refusal.reason.to_owned(),
@@ -80,9 +80,9 @@ impl From<Figures> for StatusReport {
     }
 }
 
-impl From<RouteFigures> for RouteStatus {
-    fn from(route: RouteFigures) -> Self {
-        let RouteFigures { reading, waiting, .. } = route;
+impl From<RouteStats> for RouteStatus {
+    fn from(route: RouteStats) -> Self {
+        let RouteStats { reading, waiting, .. } = route;
         Self {
             name: route.name,
             queue: route.queue,
@@ -103,8 +103,8 @@ impl From<RouteFigures> for RouteStatus {
     }
 }
 
-impl From<RouteFigures> for ReturnRouteStatus {
-    fn from(route: RouteFigures) -> Self {
+impl From<RouteStats> for ReturnRouteStatus {
+    fn from(route: RouteStats) -> Self {
         Self {
             name: route.name,
             queue: route.queue,
@@ -150,12 +150,14 @@ pub struct DirectoryStatus {
 }
 
 impl DirectoryStatus {
-    pub(crate) fn new(condition: Condition, now: Moment) -> Self {
-        let Condition { kind, reach, cache } = condition;
+    pub(crate) fn new(condition: DirectoryHealth, now: Moment) -> Self {
+        let DirectoryHealth { kind, reach, cache } = condition;
         let (state, server, reason, unreachable_for_s) = match reach {
-            Reach::Untried => ("untried", None, None, None),
-            Reach::Reachable { server } => ("reachable", server, None, None),
-            Reach::Unreachable { since, reason } => ("unreachable", None, Some(reason), Some((now - since).as_secs())),
+            Reachability::Untried => ("untried", None, None, None),
+            Reachability::Reachable { server } => ("reachable", server, None, None),
+            Reachability::Unreachable { since, reason } => {
+                ("unreachable", None, Some(reason), Some((now - since).as_secs()))
+            }
         };
         Self { kind: kind.to_owned(), state: state.to_owned(), server, reason, unreachable_for_s, cache }
     }
@@ -199,9 +201,9 @@ pub struct PrivateKeyStatus {
 }
 
 impl KeyCacheStatus {
-    pub(crate) fn new(figures: &OpenerFigures) -> Self {
-        let OpenerFigures { cache, rsa_time, private_keys } = figures;
-        let CacheFigures { hits, misses, joined, evictions, rsa_operations, machines, keys } = *cache;
+    pub(crate) fn new(figures: &DecryptionStats) -> Self {
+        let DecryptionStats { cache, rsa_time, private_keys } = figures;
+        let KeyCacheStats { hits, misses, joined, evictions, rsa_operations, machines, keys } = *cache;
         Self {
             machines: machines as u64,
             keys: keys as u64,
@@ -217,7 +219,7 @@ impl KeyCacheStatus {
 }
 
 impl PrivateKeyStatus {
-    fn new(holding: &Holding) -> Self {
+    fn new(holding: &PrivateKeyInfo) -> Self {
         let words = |providers: &[Provider]| providers.iter().map(ToString::to_string).collect();
         let fingerprint = holding.fingerprint.clone();
         Self {
@@ -299,7 +301,7 @@ pub struct QueueStatus {
 impl QueueStatus {
     /// Whether the queue's route was removed, so that its messages are not forwarded.
     pub fn has_no_route(&self) -> bool {
-        self.kind == Kind::NoRoute.word()
+        self.kind == QueueKind::NoRoute.word()
     }
 }
 

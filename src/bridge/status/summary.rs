@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::View;
-use super::figures::{Figures, RouteFigures};
-use crate::bridge::encryption::opener::{Opener, OpenerFigures};
+use super::BridgeView;
+use super::snapshot::{BridgeSnapshot, RouteStats};
+use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionStats};
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::net::Stop;
 
@@ -14,7 +14,7 @@ const EVERY: Duration = Duration::from_secs(10);
 
 /// The counter values at the previous summary, used to compute rates and detect changes.
 #[derive(Default)]
-struct Before {
+struct PreviousTotals {
     /// Messages forwarded, by route.
     routes: HashMap<String, u64>,
     /// Messages sent, by destination.
@@ -27,8 +27,8 @@ struct Before {
 
 /// Every ten seconds, logs a summary of each route and each active destination, so that the log alone is enough for
 /// monitoring. Also expires the key cache and the duplicate history.
-pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
-    let mut before = Before::default();
+pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
+    let mut before = PreviousTotals::default();
     loop {
         let is_over = tokio::select! {
             () = view.clock.sleep(EVERY) => false,
@@ -36,7 +36,7 @@ pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
         };
         view.opener.sweep();
         let figures = view.figures();
-        before.log_nowhere(&figures);
+        before.log_unrouted(&figures);
         before.log_routes(&figures);
         before.log_destinations(&figures.outgoing);
         if is_over {
@@ -49,9 +49,9 @@ pub(in crate::bridge) async fn run(view: Arc<View>, mut shutdown: Stop) {
     }
 }
 
-impl Before {
+impl PreviousTotals {
     /// Logs the number of messages that matched no route, if it has changed.
-    fn log_nowhere(&mut self, figures: &Figures) {
+    fn log_unrouted(&mut self, figures: &BridgeSnapshot) {
         let nowhere = figures.refused_without_route;
         if std::mem::replace(&mut self.nowhere, nowhere) != nowhere {
             tracing::info!(
@@ -62,12 +62,12 @@ impl Before {
         }
     }
 
-    fn log_routes(&mut self, figures: &Figures) {
+    fn log_routes(&mut self, figures: &BridgeSnapshot) {
         // Forget removed routes, so that one that is added again starts from zero.
         let last = std::mem::take(&mut self.routes);
         let routes = figures.routes.iter().map(|route| (route, true));
         for (route, is_from_msmq) in routes.chain(figures.return_routes.iter().map(|route| (route, false))) {
-            let RouteFigures { name, reading, waiting, .. } = route;
+            let RouteStats { name, reading, waiting, .. } = route;
             let done = if is_from_msmq { reading.confirmed } else { reading.received() };
             let before = last.get(name).copied().unwrap_or(0);
             // Omit the fields that routes to MSMQ do not have.
@@ -120,7 +120,7 @@ impl Before {
     }
 
     /// Logs the key cache statistics, if they have changed.
-    fn log_keys(&mut self, figures: &OpenerFigures, opener: &Opener) {
+    fn log_keys(&mut self, figures: &DecryptionStats, opener: &BodyDecryptor) {
         let cache = &figures.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
         if std::mem::replace(&mut self.opened, opened) != opened {

@@ -1,11 +1,11 @@
 //! Carries properties and headers that have no MSMQ equivalent as JSON in the message extension (`carry_headers`).
 
-use connector_api::{Headers, Incoming, Value};
+use connector_api::{Headers, IncomingMessage, Value};
 use serde_json::{Map, Number, Value as Json, json};
 
 /// Builds the extension: a UTF-8 JSON object with the properties that are set and, under `headers`, the headers that
 /// have no MSMQ field. Returns `None` if there is nothing to carry.
-pub(super) fn extension(incoming: &Incoming, has_place: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
+pub(super) fn extension(incoming: &IncomingMessage, has_place: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
     let mut carried = Map::new();
     for (name, value) in [
         ("content_type", &incoming.content_type),

@@ -3,10 +3,10 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use connector_api::{Incoming, Value};
-use msmq_bodies::{Form, Target, Wanted};
+use connector_api::{IncomingMessage, Value};
+use msmq_bodies::{BodyFormat, OutputFormat, TargetFormat};
 
-use crate::bridge::services::cpu_pool::Processors;
+use crate::bridge::services::cpu_pool::CpuPool;
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// Up to this size a conversion takes about as long as handing it to another thread.
@@ -14,7 +14,7 @@ const INLINE_BYTES: usize = 8 * 1024;
 
 /// The result of converting a body for AMQP.
 #[derive(Debug)]
-pub(in crate::bridge) enum Conversion {
+pub(in crate::bridge) enum ConversionResult {
     /// The route does not convert bodies.
     AsIs,
     /// The body is already JSON or plain text.
@@ -24,14 +24,14 @@ pub(in crate::bridge) enum Conversion {
     Done {
         body: Bytes,
         content_type: &'static str,
-        form: Form,
+        form: BodyFormat,
     },
     Unread {
         reason: String,
     },
 }
 
-impl Conversion {
+impl ConversionResult {
     /// Returns the converted body, if there is one.
     pub(crate) const fn body(&self) -> Option<&Bytes> {
         match self {
@@ -40,9 +40,9 @@ impl Conversion {
         }
     }
 
-    pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: Wanted) -> Self {
+    pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: OutputFormat) -> Self {
         match msmq_bodies::read(body, body_type, wanted) {
-            Ok(msmq_bodies::Read { body, content_type, form: Some(form) }) => {
+            Ok(msmq_bodies::DecodedBody { body, content_type, form: Some(form) }) => {
                 Self::Done { body: body.into_owned().into(), content_type, form }
             }
             Ok(read) => Self::Needless { content_type: read.content_type },
@@ -51,8 +51,8 @@ impl Conversion {
     }
 
     /// Like [`Self::of`], but converts large bodies on the CPU pool.
-    pub(in crate::bridge) async fn run(body: Bytes, body_type: u32, wanted: Wanted, processors: &Processors) -> Self {
-        by_size(body.len(), processors, move || Self::of(&body, body_type, wanted)).await.unwrap_or_else(Self::unread)
+    pub(in crate::bridge) async fn run(body: Bytes, body_type: u32, wanted: OutputFormat, cpu_pool: &CpuPool) -> Self {
+        by_size(body.len(), cpu_pool, move || Self::of(&body, body_type, wanted)).await.unwrap_or_else(Self::unread)
     }
 
     fn unread(why: impl Display) -> Self {
@@ -62,32 +62,34 @@ impl Conversion {
 
 /// Returns the delivery with its body converted to the `target` format for Windows, or the reason why that failed.
 pub(in crate::bridge) async fn for_windows(
-    incoming: &Incoming,
-    target: Target,
-    processors: &Processors,
-) -> Result<Incoming, String> {
+    incoming: &IncomingMessage,
+    target: TargetFormat,
+    cpu_pool: &CpuPool,
+) -> Result<IncomingMessage, String> {
     let (body, declared) = (incoming.body.clone(), incoming.content_type.clone().unwrap_or_default());
     if body.len() > MAX_PACKET_SIZE as usize {
         return Err(format!("it has {} bytes; MSMQ allows {MAX_PACKET_SIZE}", body.len()));
     }
-    let written =
-        by_size(body.len(), processors, move || msmq_bodies::write_declared(&body, &declared, target)).await?;
+    let written = by_size(body.len(), cpu_pool, move || msmq_bodies::write_declared(&body, &declared, target)).await?;
     let written = written.map_err(|why| why.to_string())?;
-    let mut converted =
-        Incoming { body: written.body.into(), content_type: Some(written.content_type.to_owned()), ..incoming.clone() };
+    let mut converted = IncomingMessage {
+        body: written.body.into(),
+        content_type: Some(written.content_type.to_owned()),
+        ..incoming.clone()
+    };
     converted.headers.set("msmq-body-type", Value::Int(written.body_type.into()));
     Ok(converted)
 }
 
 async fn by_size<T: Send + 'static>(
     size: usize,
-    processors: &Processors,
+    cpu_pool: &CpuPool,
     convert: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, &'static str> {
     if size <= INLINE_BYTES {
         return Ok(convert());
     }
-    processors.run(convert).await.ok_or("the conversion was aborted")
+    cpu_pool.run(convert).await.ok_or("the conversion was aborted")
 }
 
 #[cfg(test)]
@@ -98,12 +100,12 @@ mod tests {
 
     #[tokio::test]
     async fn only_large_bodies_wait_for_a_processor() {
-        let processors = Processors::new(1);
-        let convert = |size| Conversion::run(vec![b'a'; size].into(), 30, Wanted::Json, &processors);
-        let busy = processors.stop().await;
+        let cpu_pool = CpuPool::new(1);
+        let convert = |size| ConversionResult::run(vec![b'a'; size].into(), 30, OutputFormat::Json, &cpu_pool);
+        let busy = cpu_pool.stop().await;
         assert!(convert(INLINE_BYTES).now_or_never().is_some());
         assert!(convert(INLINE_BYTES + 1).now_or_never().is_none());
         drop(busy);
-        assert!(matches!(convert(INLINE_BYTES + 1).await, Conversion::Done { .. }));
+        assert!(matches!(convert(INLINE_BYTES + 1).await, ConversionResult::Done { .. }));
     }
 }

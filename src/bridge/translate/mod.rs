@@ -9,9 +9,12 @@ mod signed_headers;
 mod to_amqp;
 mod to_msmq;
 
-pub(super) use self::conversion::{Conversion, for_windows};
+pub(super) use self::conversion::{ConversionResult, for_windows};
 pub(super) use self::signed_headers::why_invalidated;
-pub use self::to_amqp::{Contents, Found, Untranslatable, to_amqp};
-pub(super) use self::to_amqp::{Stay, forwarded, time_left};
-pub use self::to_msmq::{Circumstances, LeadsTo, Translated, Unsendable, encode, to_msmq};
-pub use crate::bridge::encryption::resealer::Resealed;
+pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
+pub(super) use self::to_amqp::{QueueTime, forwarded, time_left};
+pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
+pub use crate::bridge::encryption::reencryptor::Resealed;
+
+#[doc(hidden)]
+pub use crate::compat::names::bridge_translate::*;

@@ -46,7 +46,7 @@ pub(super) fn write(message: &UserMessage, headers: &mut Headers) {
 }
 
 /// The signature metadata of a delivery on a transparent route.
-pub(super) struct Signed {
+pub(super) struct SignedHeaders {
     /// Known only if a bridge has verified the signature, which it can't for an encrypted body.
     version: Option<SignatureVersion>,
     /// Absent if the publisher is an older bridge or another program.
@@ -56,7 +56,7 @@ pub(super) struct Signed {
 /// Error: the header is not in the format that [`write`] produces.
 pub(super) struct Malformed;
 
-impl Signed {
+impl SignedHeaders {
     pub(super) const HEADER: &'static str = HEADER;
 
     /// Reads the metadata from the headers. Returns `None` for an unsigned delivery.

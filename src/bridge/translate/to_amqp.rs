@@ -2,10 +2,10 @@ use std::time::Duration;
 
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
-use super::{Conversion, frameworks, signed_headers};
-use crate::bridge::encryption::resealer::Resealed;
+use super::{ConversionResult, frameworks, signed_headers};
+use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
 use crate::mqqb::wire::{BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage};
 use crate::security::{BadSignature, ClearBody, Provider};
@@ -41,16 +41,16 @@ pub enum Untranslatable {
 const JOSE: &str = "application/jose";
 
 /// The processed body and authentication result of a message, as input to its translation.
-pub struct Found {
+pub struct ProcessedBody {
     /// The body as the route forwards it.
-    pub contents: Contents,
+    pub contents: ForwardedBody,
     /// The authentication result from when the message arrived.
-    pub marks: Marks,
+    pub marks: AuthenticationFlags,
 }
 
 /// The form in which a route forwards a body.
 #[derive(Debug)]
-pub enum Contents {
+pub enum ForwardedBody {
     /// Unchanged, with its signature and encryption headers.
     AsItCame,
     /// The plaintext.
@@ -61,7 +61,7 @@ pub enum Contents {
 
 /// When a message arrived, and how long it has been queued.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::bridge) struct Stay {
+pub(in crate::bridge) struct QueueTime {
     /// Arrival time in Unix seconds.
     pub(in crate::bridge) since: u64,
     /// Time in the queue, by the bridge's clock.
@@ -75,25 +75,25 @@ pub fn to_amqp(
     route: &RouteEntry,
     now: u64,
     redelivered: bool,
-    found: Found,
+    found: ProcessedBody,
 ) -> Result<Message, Untranslatable> {
     let conversion = match (&found.contents, route.config.to.body) {
-        (Contents::Clear(clear), Some(body)) => {
-            Conversion::of(clear.plaintext(), message.properties.body_type, body.form)
+        (ForwardedBody::Clear(clear), Some(body)) => {
+            ConversionResult::of(clear.plaintext(), message.properties.body_type, body.form)
         }
-        _ => Conversion::AsIs,
+        _ => ConversionResult::AsIs,
     };
-    forwarded(message, route, Stay { since: now, waited: Duration::ZERO }, redelivered, found, &conversion)
+    forwarded(message, route, QueueTime { since: now, waited: Duration::ZERO }, redelivered, found, &conversion)
 }
 
 /// Translates a queued message to AMQP, taking its waiting time and body conversion into account.
 pub(in crate::bridge) fn forwarded(
     message: &UserMessage,
     route: &RouteEntry,
-    stay: Stay,
+    stay: QueueTime,
     redelivered: bool,
-    found: Found,
-    conversion: &Conversion,
+    found: ProcessedBody,
+    conversion: &ConversionResult,
 ) -> Result<Message, Untranslatable> {
     let properties = &message.properties;
     let expiration = expiration(message, route, stay)?;
@@ -145,11 +145,13 @@ pub(in crate::bridge) fn forwarded(
     headers.set("msmq-redelivered", Value::Bool(redelivered));
     let mut content_type = content_type(route, properties.body_type, conversion);
     let body = match found.contents {
-        Contents::AsItCame => transparent_body(message, &mut headers),
-        Contents::Clear(_) if let Conversion::Done { body, .. } = conversion => Body::Clear(body.clone()),
-        Contents::Clear(body) => Body::Clear(body.plaintext().clone()),
-        Contents::Resealed(Resealed::Msmq { message, provider }) => resealed_body(&message, provider, &mut headers),
-        Contents::Resealed(Resealed::Jwe(jwe)) => {
+        ForwardedBody::AsItCame => transparent_body(message, &mut headers),
+        ForwardedBody::Clear(_) if let ConversionResult::Done { body, .. } = conversion => Body::Clear(body.clone()),
+        ForwardedBody::Clear(body) => Body::Clear(body.plaintext().clone()),
+        ForwardedBody::Resealed(Resealed::Msmq { message, provider }) => {
+            resealed_body(&message, provider, &mut headers)
+        }
+        ForwardedBody::Resealed(Resealed::Jwe(jwe)) => {
             content_type = JOSE;
             Body::Clear(jwe.as_str().as_bytes().to_vec().into())
         }
@@ -172,12 +174,12 @@ pub(in crate::bridge) fn forwarded(
 
 /// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
 /// apply it.
-fn body_headers(body_type: u32, conversion: &Conversion, headers: &mut Headers) {
+fn body_headers(body_type: u32, conversion: &ConversionResult, headers: &mut Headers) {
     match conversion {
-        Conversion::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
+        ConversionResult::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
         _ => headers.set("msmq-body-type", Value::Int(i64::from(body_type))),
     }
-    if let Conversion::Unread { reason } = conversion {
+    if let ConversionResult::Unread { reason } = conversion {
         headers.set("msmq-body-unread", Value::Text(reason.clone()));
     }
 }
@@ -192,7 +194,7 @@ fn transaction(header: &TransactionHeader) -> Headers {
 }
 
 /// Returns the remaining time to be received in milliseconds; `None` if unlimited.
-fn expiration(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Result<Option<u64>, Untranslatable> {
+fn expiration(message: &UserMessage, route: &RouteEntry, stay: QueueTime) -> Result<Option<u64>, Untranslatable> {
     let limit = message.user.time_to_be_received;
     if limit == BaseHeader::INFINITE || route.config.from.ignore_expiry {
         return Ok(None);
@@ -207,7 +209,7 @@ fn expiration(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Result<O
 }
 
 /// Returns the time after which a message has certainly expired: zero if it has, `None` if it never does.
-pub(in crate::bridge) fn time_left(message: &UserMessage, route: &RouteEntry, stay: Stay) -> Option<Duration> {
+pub(in crate::bridge) fn time_left(message: &UserMessage, route: &RouteEntry, stay: QueueTime) -> Option<Duration> {
     match expiration(message, route, stay) {
         // A message is still valid during its last second.
         Ok(millis) => millis.map(|millis| Duration::from_millis(millis) + Duration::from_secs(1)),
@@ -336,15 +338,17 @@ fn correlation_id(bytes: [u8; MessageId::SIZE]) -> Option<String> {
 }
 
 /// Returns the configured content type, or else derives one from the conversion or the body type without guessing.
-fn content_type<'a>(route: &'a RouteEntry, body_type: u32, conversion: &Conversion) -> &'a str {
+fn content_type<'a>(route: &'a RouteEntry, body_type: u32, conversion: &ConversionResult) -> &'a str {
     const LPSTR: u32 = 30;
     const BSTR: u32 = 8;
     const LPWSTR: u32 = 31;
     match (conversion, &route.config.to.content_type) {
         // A configured content type does not apply to a body that failed to convert.
-        (Conversion::Unread { .. }, _) | (Conversion::AsIs, None) => {}
+        (ConversionResult::Unread { .. }, _) | (ConversionResult::AsIs, None) => {}
         (_, Some(configured)) => return configured,
-        (Conversion::Done { content_type, .. } | Conversion::Needless { content_type }, None) => return content_type,
+        (ConversionResult::Done { content_type, .. } | ConversionResult::Needless { content_type }, None) => {
+            return content_type;
+        }
     }
     match body_type {
         BSTR | LPWSTR => "text/plain; charset=utf-16le",

@@ -1,7 +1,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
-use connector_api::{Address, Headers, Incoming, Value};
+use connector_api::{Address, Headers, IncomingMessage, Value};
 
-use super::signed_headers::{Malformed, Signed, text};
+use super::signed_headers::{Malformed, SignedHeaders, text};
 use super::{carried, frameworks};
 use crate::bridge::routes::replies::OwnQueues;
 use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute, check_sendable};
@@ -14,7 +14,7 @@ use crate::security::SignatureVersion;
 
 /// The inputs to a translation to MSMQ other than the message and its route.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances<'a> {
+pub struct TranslationContext<'a> {
     /// The ID to use if the message has no MSMQ ID of its own.
     pub fresh: MessageId,
     /// Seconds since 1970 (UTC).
@@ -22,16 +22,16 @@ pub struct Circumstances<'a> {
     /// The administration queue, used if the route requests acknowledgments.
     pub acks: &'a FormatName,
     /// Finds the local queue to use as the response queue for a broker reply-to address.
-    pub leads_to: &'a dyn LeadsTo,
+    pub leads_to: &'a dyn ReplyQueueLookup,
 }
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it.
-pub trait LeadsTo: std::fmt::Debug + Sync {
+pub trait ReplyQueueLookup: std::fmt::Debug + Sync {
     /// Returns the local queue that is forwarded to `address`, if any.
     fn queue(&self, address: &Address) -> Option<FormatName>;
 }
 
-impl LeadsTo for OwnQueues {
+impl ReplyQueueLookup for OwnQueues {
     fn queue(&self, address: &Address) -> Option<FormatName> {
         self.leading_to(address)
     }
@@ -83,20 +83,26 @@ pub enum Unsendable {
 }
 
 /// Translates a delivery from this route's broker queue to an MSMQ message.
-pub fn to_msmq(incoming: &Incoming, route: &ReturnRoute, world: &Circumstances<'_>) -> Result<Translated, Unsendable> {
+pub fn to_msmq(
+    incoming: &IncomingMessage,
+    route: &ReturnRoute,
+    world: &TranslationContext<'_>,
+) -> Result<Translated, Unsendable> {
     let signed = match route.protection {
-        Protection::Transparent => Signed::read(&incoming.headers)
-            .map_err(|Malformed| Unsendable::Header { name: Signed::HEADER, what: "not a packet of up to 16 KiB" })?,
+        Protection::Transparent => SignedHeaders::read(&incoming.headers).map_err(|Malformed| Unsendable::Header {
+            name: SignedHeaders::HEADER,
+            what: "not a packet of up to 16 KiB",
+        })?,
         Protection::Own { .. } => None,
     };
     let Some(signed) = signed else { return translate(incoming, route, world, None) };
-    let mut translated = translate(incoming, &yielding_to(&signed, route), world, Some(&signed))?;
+    let mut translated = translate(incoming, &without_signed_overrides(&signed, route), world, Some(&signed))?;
     signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
     Ok(translated)
 }
 
 /// Returns the route without the settings that would change fields known to be signed.
-fn yielding_to(signed: &Signed, route: &ReturnRoute) -> ReturnRoute {
+fn without_signed_overrides(signed: &SignedHeaders, route: &ReturnRoute) -> ReturnRoute {
     let mut route = route.clone();
     let to = &mut route.to;
     // Every signature version covers the administration queue.
@@ -114,10 +120,10 @@ fn yielding_to(signed: &Signed, route: &ReturnRoute) -> ReturnRoute {
 }
 
 fn translate(
-    incoming: &Incoming,
+    incoming: &IncomingMessage,
     route: &ReturnRoute,
-    world: &Circumstances<'_>,
-    signed: Option<&Signed>,
+    world: &TranslationContext<'_>,
+    signed: Option<&SignedHeaders>,
 ) -> Result<Translated, Unsendable> {
     let headers = &incoming.headers;
     let destination = destination(incoming, route)?;
@@ -289,7 +295,7 @@ pub fn encode(message: &UserMessage) -> Result<Bytes, Unsendable> {
     }
 }
 
-fn destination(incoming: &Incoming, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
+fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
     if let Destination::Fixed(name) = &route.to.queue {
         return Ok(name.clone());
     }
@@ -336,7 +342,7 @@ fn message_id(text: &str) -> Option<MessageId> {
 }
 
 /// Returns the correlation ID from the property or the header; all zeros unless it is an MSMQ ID or a bare GUID.
-fn correlation_id(incoming: &Incoming) -> [u8; MessageId::SIZE] {
+fn correlation_id(incoming: &IncomingMessage) -> [u8; MessageId::SIZE] {
     let given = incoming.correlation_id.as_deref().or_else(|| text(&incoming.headers, "msmq-correlation-id"));
     given.map_or([0; MessageId::SIZE], correlation)
 }
@@ -350,7 +356,7 @@ pub(super) fn correlation(text: &str) -> [u8; MessageId::SIZE] {
 
 /// Returns the response queue: from the header, else from reply-to as a format name or as an address that a local queue
 /// is forwarded to.
-fn response_queue(incoming: &Incoming, leads_to: &dyn LeadsTo) -> Option<FormatName> {
+fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQueueLookup) -> Option<FormatName> {
     let named = |text: &str| text.parse::<FormatName>().ok();
     let from_header = text(&incoming.headers, "msmq-response-queue").and_then(named);
     from_header.or_else(|| {
@@ -360,7 +366,7 @@ fn response_queue(incoming: &Incoming, leads_to: &dyn LeadsTo) -> Option<FormatN
     })
 }
 
-fn time_to_be_received(incoming: &Incoming, route: &ReturnRoute) -> u32 {
+fn time_to_be_received(incoming: &IncomingMessage, route: &ReturnRoute) -> u32 {
     // Round up, so that a message does not expire earlier than its publisher specified.
     let own = incoming.expiration.map(|milliseconds| milliseconds.div_ceil(1000));
     let configured = route.to.time_to_be_received.map(|time| time.as_secs());
@@ -423,7 +429,7 @@ fn body_type(content_type: Option<&str>) -> u32 {
 
 /// Returns `msmq-extension` byte for byte, or else builds the extension from the headers as the route specifies.
 fn extension(
-    incoming: &Incoming,
+    incoming: &IncomingMessage,
     route: &ReturnRoute,
     correlation_id: [u8; MessageId::SIZE],
 ) -> Result<Bytes, Unsendable> {

@@ -1,9 +1,9 @@
 //! Parses hex text: plain digits, or dumps from xxd, hexdump and Wireshark.
 
-use super::packets::NotPackets;
+use super::packets::DecodeInputError;
 
 /// Decodes hex text. Returns `None` if the file is not hex text.
-pub(super) fn hex_text(file: &[u8]) -> Result<Option<Vec<u8>>, NotPackets> {
+pub(super) fn hex_text(file: &[u8]) -> Result<Option<Vec<u8>>, DecodeInputError> {
     let Ok(text) = std::str::from_utf8(file) else { return Ok(None) };
     match dump(text) {
         Some(bytes) => bytes.map(Some),
@@ -12,7 +12,7 @@ pub(super) fn hex_text(file: &[u8]) -> Result<Option<Vec<u8>>, NotPackets> {
 }
 
 /// Decodes plain hex digits. White space is ignored, and `#` begins a comment.
-fn digits(text: &str) -> Result<Option<Vec<u8>>, NotPackets> {
+fn digits(text: &str) -> Result<Option<Vec<u8>>, DecodeInputError> {
     let mut digits = String::new();
     for line in text.lines() {
         let written = line.split('#').next().unwrap_or_default();
@@ -24,7 +24,7 @@ fn digits(text: &str) -> Result<Option<Vec<u8>>, NotPackets> {
         }
     }
     if !digits.len().is_multiple_of(2) {
-        return Err(NotPackets::OddDigits(digits.len()));
+        return Err(DecodeInputError::OddDigits(digits.len()));
     }
     Ok(Some(bytes_of(&digits)))
 }
@@ -49,7 +49,7 @@ struct Row<'a> {
 
 /// Decodes a dump whose rows have an offset, hex bytes and an optional character column. Returns `None` for other text.
 /// A row's length comes from the next offset, so that characters are never mistaken for digits.
-fn dump(text: &str) -> Option<Result<Vec<u8>, NotPackets>> {
+fn dump(text: &str) -> Option<Result<Vec<u8>, DecodeInputError>> {
     let mut bytes: Vec<u8> = Vec::new();
     let mut rows: Vec<Row<'_>> = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -83,14 +83,14 @@ fn dump(text: &str) -> Option<Result<Vec<u8>, NotPackets>> {
                 .map_or(usize::MAX, |behind| row.column + end + (behind.len() - behind.trim_start().len()));
         }
         if bytes.len() != row.offset || (next.is_some() && !row.is_repeated && Some(read.len()) != next) {
-            return Some(Err(NotPackets::Row { line: row.line, offset: row.offset }));
+            return Some(Err(DecodeInputError::Row { line: row.line, offset: row.offset }));
         }
         bytes.extend_from_slice(&read);
         if row.is_repeated
             && let Some(next) = next
         {
             if read.is_empty() || !next.is_multiple_of(read.len()) || row.offset + next > LARGEST {
-                return Some(Err(NotPackets::Row { line: row.line, offset: row.offset }));
+                return Some(Err(DecodeInputError::Row { line: row.line, offset: row.offset }));
             }
             for _ in 1..next / read.len() {
                 bytes.extend_from_slice(&read);

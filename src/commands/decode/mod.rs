@@ -2,7 +2,7 @@
 
 pub mod capture;
 mod dump;
-pub(crate) mod evidence;
+pub(crate) mod inspection;
 mod json;
 mod names;
 pub(crate) mod packets;
@@ -17,12 +17,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Map, Value};
 
-use self::capture::{CaptureError, Ports, Sighting, Tally, is_capture, read_capture};
-use self::evidence::Looking;
-use self::packets::{Piece, decode_file, in_words};
-use self::report::Report;
+use self::capture::{CaptureCounts, CaptureError, CapturedPacket, Ports, is_capture, read_capture};
+use self::inspection::DecodeOptions;
+use self::packets::{DecodedRange, decode_file, in_words};
+use self::report::SpecReport;
+use super::context::{CommandContext, Exit, report_failure};
 use super::files;
-use super::surroundings::{Exit, Surroundings, complain};
 use crate::security::Keyring;
 
 /// Arguments of `decode`.
@@ -55,23 +55,23 @@ const LARGEST: u64 = 256 << 20;
 const BEGINNING: usize = 4;
 
 /// Runs `mqbridge decode`.
-pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn run(args: &DecodeArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let looked = looking(args).and_then(|looking| Ok((looking, open(&args.file)?)));
     let (looking, mut input) = match looked {
         Ok(looked) => looked,
-        Err(why) => return complain(surroundings, &why),
+        Err(why) => return report_failure(surroundings, &why),
     };
     let cannot_read = |error: &io::Error| format!("{} can't be read: {error}", args.file.display());
     let mut beginning = Vec::new();
     if let Err(error) = (&mut input).take(BEGINNING as u64).read_to_end(&mut beginning) {
-        return complain(surroundings, &cannot_read(&error));
+        return report_failure(surroundings, &cannot_read(&error));
     }
-    let report = args.report.then(Report::default);
+    let report = args.report.then(SpecReport::default);
     let mut printer =
         Printer { out: surroundings.out, looking: &looking, report, is_json: args.json, printed: 0, is_whole: true };
     if is_capture(&beginning) {
         let ports = Ports { session: args.port };
-        let mut show = |sighting: Sighting| {
+        let mut show = |sighting: CapturedPacket| {
             printer.take(&sighting.piece, Some(sighting.from.ip()), sighting.to_json(ports));
         };
         let read = read_capture(beginning.as_slice().chain(input), ports, &mut show);
@@ -80,10 +80,10 @@ pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     }
     let mut file = beginning;
     match input.take(LARGEST + 1).read_to_end(&mut file) {
-        Err(error) => return complain(surroundings, &cannot_read(&error)),
+        Err(error) => return report_failure(surroundings, &cannot_read(&error)),
         Ok(_) if file.len() as u64 > LARGEST => {
             let why = format!("{} is not a capture and is larger than {LARGEST} bytes", args.file.display());
-            return complain(surroundings, &why);
+            return report_failure(surroundings, &why);
         }
         Ok(_) => {}
     }
@@ -93,23 +93,23 @@ pub fn run(args: &DecodeArgs, surroundings: &mut Surroundings<'_>) -> Exit {
                 printer.take(piece, None, Value::Object(Map::new()));
             }
             let is_whole = printer.end();
-            if args.report && !pieces.iter().any(Piece::is_whole) {
+            if args.report && !pieces.iter().any(DecodedRange::is_whole) {
                 let why =
                     "is not a pcap or pcapng capture and has no MSMQ packet; convert an .etl file to pcapng first";
-                return complain(surroundings, &format!("{} {why}", args.file.display()));
+                return report_failure(surroundings, &format!("{} {why}", args.file.display()));
             }
             if is_whole { Exit::Done } else { Exit::Failed }
         }
-        Err(error) => complain(surroundings, &format!("{}: {error}", args.file.display())),
+        Err(error) => report_failure(surroundings, &format!("{}: {error}", args.file.display())),
     }
 }
 
 /// Reports the parts of a capture that could not be decoded, and returns the exit code.
 fn after_capture(
     args: &DecodeArgs,
-    read: Result<Tally, (Tally, CaptureError)>,
+    read: Result<CaptureCounts, (CaptureCounts, CaptureError)>,
     is_whole: bool,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> Exit {
     let file = args.file.display();
     let (tally, error) = match read {
@@ -118,16 +118,18 @@ fn after_capture(
     };
     let mut exit = if is_whole { Exit::Done } else { Exit::Failed };
     for link in &tally.unknown_links {
-        exit =
-            complain(surroundings, &format!("{file}: frames of link type {link} can't be read; capture on Ethernet"));
+        exit = report_failure(
+            surroundings,
+            &format!("{file}: frames of link type {link} can't be read; capture on Ethernet"),
+        );
     }
     if tally.fragments > 0 {
         let why =
             format!("{file}: {} IP fragments were skipped; their data is missing from the output", tally.fragments);
-        exit = complain(surroundings, &why);
+        exit = report_failure(surroundings, &why);
     }
     if let Some(error) = error {
-        return complain(surroundings, &format!("{file}: {error}"));
+        return report_failure(surroundings, &format!("{file}: {error}"));
     }
     if tally.sightings == 0 {
         let why = format!(
@@ -135,7 +137,7 @@ fn after_capture(
              another port",
             tally.frames, args.port
         );
-        return complain(surroundings, &why);
+        return report_failure(surroundings, &why);
     }
     exit
 }
@@ -143,9 +145,9 @@ fn after_capture(
 /// Prints pieces one at a time, because a capture may not fit in memory.
 struct Printer<'a> {
     out: &'a mut dyn Write,
-    looking: &'a Looking,
+    looking: &'a DecodeOptions,
     /// With `--report`, collects the pieces and is printed at the end instead of them.
-    report: Option<Report>,
+    report: Option<SpecReport>,
     is_json: bool,
     printed: u64,
     is_whole: bool,
@@ -153,7 +155,7 @@ struct Printer<'a> {
 
 impl Printer<'_> {
     /// Prints a piece or adds it to the report. `origin` has the fields to print before the piece's own.
-    fn take(&mut self, piece: &Piece, from: Option<IpAddr>, origin: Value) {
+    fn take(&mut self, piece: &DecodedRange, from: Option<IpAddr>, origin: Value) {
         self.is_whole &= piece.is_whole();
         match &mut self.report {
             Some(report) => report.add(piece, from, self.looking),
@@ -196,9 +198,9 @@ fn merged(mut before: Value, behind: Value) -> Value {
     before
 }
 
-fn looking(args: &DecodeArgs) -> Result<Looking, String> {
+fn looking(args: &DecodeArgs) -> Result<DecodeOptions, String> {
     let key = args.key.as_deref().map(files::private_key).transpose()?;
-    Ok(Looking { bodies: args.body, keys: key.as_ref().map(Keyring::new) })
+    Ok(DecodeOptions { bodies: args.body, keys: key.as_ref().map(Keyring::new) })
 }
 
 /// Opens a file, or standard input for `-`.

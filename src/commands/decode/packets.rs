@@ -6,13 +6,13 @@
 use bytes::{Bytes, BytesMut};
 use serde_json::{Value, json};
 
-use super::evidence::Looking;
+use super::inspection::DecodeOptions;
 use super::{dump, json, text};
-use crate::mqqb::wire::{Frame, FrameCutter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
+use crate::mqqb::wire::{Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 
 /// A byte range of the input: one packet, or bytes that could not be decoded.
 #[derive(Clone, Debug)]
-pub struct Piece {
+pub struct DecodedRange {
     /// Byte offset in the input. For hex text, this counts bytes, not digits.
     pub offset: usize,
     /// Length in bytes.
@@ -21,7 +21,7 @@ pub struct Piece {
     pub content: Content,
 }
 
-/// The result of decoding a [`Piece`].
+/// The result of decoding a [`DecodedRange`].
 #[derive(Clone, Debug)]
 pub enum Content {
     /// A session packet, with the frame that it was decoded from.
@@ -40,7 +40,7 @@ pub enum Content {
 
 /// Why a file yields no bytes to decode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotPackets {
+pub enum DecodeInputError {
     /// The file is empty.
     #[error("there are no bytes to decode")]
     Empty,
@@ -64,19 +64,19 @@ pub enum NotPackets {
 ///
 /// # Errors
 /// The file is empty, or its hex text is not a whole number of bytes.
-pub fn decode_file(file: &[u8]) -> Result<Vec<Piece>, NotPackets> {
+pub fn decode_file(file: &[u8]) -> Result<Vec<DecodedRange>, DecodeInputError> {
     let bytes = match dump::hex_text(file)? {
         Some(bytes) => Bytes::from(bytes),
         None => Bytes::copy_from_slice(file),
     };
     if bytes.is_empty() {
-        return Err(NotPackets::Empty);
+        return Err(DecodeInputError::Empty);
     }
     Ok(cut(&bytes))
 }
 
-fn cut(bytes: &Bytes) -> Vec<Piece> {
-    let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+fn cut(bytes: &Bytes) -> Vec<DecodedRange> {
+    let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
     let mut buffer = BytesMut::from(&bytes[..]);
     let mut pieces = Vec::new();
     while !buffer.is_empty() {
@@ -106,12 +106,12 @@ fn cut(bytes: &Bytes) -> Vec<Piece> {
                 }
             },
         };
-        pieces.push(Piece { offset, length, content });
+        pieces.push(DecodedRange { offset, length, content });
     }
     pieces
 }
 
-impl Piece {
+impl DecodedRange {
     /// Returns a JSON object with `offset`, `length`, and either the packet's fields or an `error`.
     pub fn to_json(&self) -> Value {
         let mut piece = json!({ "offset": self.offset, "length": self.length });
@@ -146,7 +146,7 @@ impl Piece {
     }
 
     /// Returns the piece as JSON, with its signature check and, if requested, its body.
-    pub fn shown(&self, looking: &Looking) -> Value {
+    pub fn shown(&self, looking: &DecodeOptions) -> Value {
         let mut shown = self.to_json();
         if let Content::Packet(packet, _) = &self.content
             && let Packet::User(message) = packet.as_ref()
@@ -157,7 +157,7 @@ impl Piece {
     }
 }
 
-/// Formats the result of [`Piece::shown`], with any added fields, as indented text.
+/// Formats the result of [`DecodedRange::shown`], with any added fields, as indented text.
 pub fn in_words(shown: &Value) -> String {
     text::render(shown)
 }
@@ -184,7 +184,7 @@ mod tests {
     const PING: &str = "01 7d 48 55 f3 02 67 32  98 0b 11 a9 8a 37 cb 46 b7 b6 af 62 2c c5 e7 1a";
 
     fn kinds(file: &[u8]) -> Vec<(usize, usize, Value)> {
-        let piece = |piece: Piece| {
+        let piece = |piece: DecodedRange| {
             let json = piece.to_json();
             (piece.offset, piece.length, json.get("kind").unwrap_or(&json["error"]["kind"]).clone())
         };
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn half_a_byte_and_nothing_are_no_packets() {
-        assert_eq!(decode_file(b"10 C").unwrap_err(), NotPackets::OddDigits(3));
-        assert_eq!(decode_file(b"# nothing\n").unwrap_err(), NotPackets::Empty);
+        assert_eq!(decode_file(b"10 C").unwrap_err(), DecodeInputError::OddDigits(3));
+        assert_eq!(decode_file(b"# nothing\n").unwrap_err(), DecodeInputError::Empty);
     }
 }

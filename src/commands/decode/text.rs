@@ -15,7 +15,7 @@ const WIRE_DETAILS: [&str; 7] =
     ["padding", "field", "direct_name", "count", "label_raw", "format_name_list", "padding_inside_header_size"];
 
 pub(super) fn render(piece: &Value) -> String {
-    let mut text = Text::default();
+    let mut text = TextRenderer::default();
     if let Value::Object(fields) = piece {
         text.piece(fields);
     }
@@ -23,9 +23,9 @@ pub(super) fn render(piece: &Value) -> String {
 }
 
 #[derive(Default)]
-struct Text(String);
+struct TextRenderer(String);
 
-impl Text {
+impl TextRenderer {
     fn piece(&mut self, fields: &Map<String, Value>) {
         let number = |key: &str| fields.get(key).and_then(Value::as_u64).unwrap_or_default();
         let error = fields.get("error");

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde_json::json;
 
-use super::shown::{Shown, ShownMachine, ShownQueue, render};
+use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings, complain};
+use crate::commands::context::{CommandContext, Exit, report_failure};
+use crate::commands::output::CommandOutput;
 use crate::config::admissibility::unverifiable;
-use crate::config::problem::{Quoted, Visible};
+use crate::config::problem::{Escaped, Quoted};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
 use crate::daemon::configuration::references::{of_foreign_computer, route_warning};
-use crate::directory::ldap::{Account, LdapDirectory, Survey};
-use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, Standing, Unavailable};
+use crate::directory::ldap::{Account, DirectoryCounts, LdapDirectory};
+use crate::directory::{Directory as _, Machine, PathName, PrivacyLevel, Queue, RegistrationStatus, Unavailable};
 use crate::identity::Identity;
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
@@ -24,49 +24,49 @@ use crate::telemetry::text::counted;
 
 /// Output of `directory show` for Active Directory: object counts and the bridge's own entries.
 #[derive(Serialize)]
-struct ShownDomain {
+struct DomainView {
     server: String,
     base_dn: String,
     users_with_certificates: usize,
     machines: usize,
     queues: usize,
     /// This queue manager's object, if it is registered.
-    machine: Option<ShownMachine>,
+    machine: Option<MachineView>,
     /// The routes' public queues that are registered.
-    routes: Vec<ShownQueue>,
+    routes: Vec<DirectoryQueueView>,
 }
 
 /// Formats the output of `directory show` for Active Directory.
-pub fn show_domain(found: &FoundInDomain) -> Said {
-    let FoundInDomain { base_dn, survey, machine, queues, names } = found;
-    let shown = ShownDomain {
+pub fn show_domain(found: &DomainEntries) -> CommandOutput {
+    let DomainEntries { base_dn, survey, machine, queues, names } = found;
+    let shown = DomainView {
         server: survey.server.to_string(),
         base_dn: base_dn.clone(),
         users_with_certificates: survey.users,
         machines: survey.machines,
         queues: survey.queues,
-        machine: machine.as_ref().map(ShownMachine::of),
-        routes: queues.iter().map(ShownQueue::of).collect(),
+        machine: machine.as_ref().map(MachineView::of),
+        routes: queues.iter().map(DirectoryQueueView::of).collect(),
     };
     let json = json!(shown);
     let mut queues = shown.routes;
     for entry in queues.iter_mut().filter_map(|queue| queue.access.as_mut()).flatten() {
         let sid = entry.strip_prefix("not ").unwrap_or(entry);
         if let Some(name) = names.get(sid) {
-            *entry = format!("{entry} ({})", Visible(name));
+            *entry = format!("{entry} ({})", Escaped(name));
         }
     }
-    let ours = Shown { users: Vec::new(), machines: shown.machine.into_iter().collect(), queues };
-    Said::new(survey_line(base_dn, survey) + &render(&ours), json)
+    let ours = DirectoryView { users: Vec::new(), machines: shown.machine.into_iter().collect(), queues };
+    CommandOutput::new(survey_line(base_dn, survey) + &render(&ours), json)
 }
 
 /// The data that `directory show` reads from Active Directory.
 #[derive(Clone, Debug)]
-pub struct FoundInDomain {
+pub struct DomainEntries {
     /// The search base.
     pub base_dn: String,
     /// Object counts.
-    pub survey: Survey,
+    pub survey: DirectoryCounts,
     /// This queue manager's entry.
     pub machine: Option<Arc<Machine>>,
     /// The entries of the routes' public queues.
@@ -76,14 +76,14 @@ pub struct FoundInDomain {
 }
 
 /// Formats the object counts as one line.
-pub fn survey_line(base_dn: &str, survey: &Survey) -> String {
-    let Survey { server, users, machines, queues, .. } = survey;
+pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
+    let DirectoryCounts { server, users, machines, queues, .. } = survey;
     let (users, machines) = (counted(*users, "user"), counted(*machines, "machine"));
     format!("{base_dn} at {server}: {users} with certificates, {machines}, {}\n", counted(*queues, "queue"))
 }
 
 /// Logs in to Active Directory and prints the object counts.
-pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut CommandContext<'_>) -> Exit {
     survey(config, ldap, &open(ldap), surroundings).await.map_or_else(|exit| exit, |_| Exit::Done)
 }
 
@@ -93,7 +93,7 @@ pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut
 pub async fn check_domain_online(
     config: &Config,
     ldap: &LdapConfig,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
     check_domain_with(&config.clone().into(), ldap, surroundings).await
 }
@@ -102,7 +102,7 @@ pub async fn check_domain_online(
 pub(crate) async fn check_domain_with(
     config: &Settings,
     ldap: &LdapConfig,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
     let directory = open(ldap);
     let mut found = Vec::new();
@@ -133,7 +133,7 @@ pub(crate) async fn check_domain_with(
             show(&warnings, surroundings.err);
             (Exit::Done, sorted(found).and(warnings))
         }
-        Err(error) => (complain(surroundings, &error), sorted(found)),
+        Err(error) => (report_failure(surroundings, &error), sorted(found)),
     }
 }
 
@@ -147,7 +147,8 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
     let mut found = Vec::new();
     if let Some(own) = own {
         let machine = directory.machine_by_name(&manager.name).await?;
-        let complaint = Standing::of_manager(machine.as_deref(), own).complaint_of_manager(&manager.name, own);
+        let complaint =
+            RegistrationStatus::of_manager(machine.as_deref(), own).complaint_of_manager(&manager.name, own);
         let file = config.source_files.first().cloned().unwrap_or_default();
         let key = Some("queue_manager".to_owned());
         found.extend(complaint.map(|text| Problem { severity: Severity::Warning, file, line: None, key, text }));
@@ -170,14 +171,14 @@ async fn warnings(config: &Settings, directory: &LdapDirectory) -> Result<Vec<Pr
             let there = queue.as_ref().and_then(|queue| queue.guid).unwrap_or(Guid::NULL);
             // If the route sets no GUID, the queue uses the directory's.
             let ours = route.from.guid.unwrap_or(there);
-            let complaint = Standing::of_queue(queue.as_deref(), ours).complaint_of_queue(&path, ours);
+            let complaint = RegistrationStatus::of_queue(queue.as_deref(), ours).complaint_of_queue(&path, ours);
             found.extend(complaint.map(|text| route_warning(config, &route.name, "from.queue", text)));
             let stricter = queue.iter().flat_map(|queue| stricter_than(route, queue));
             found.extend(stricter.map(|(key, text)| route_warning(config, &route.name, key, text)));
         }
         let Senders::Listed(listed) = &route.from.senders else { continue };
         for sender in listed.iter().filter(|sender| sender.parse::<Sid>().is_err()) {
-            let complaint = complaint_of_sender(sender, directory.account(sender).await?);
+            let complaint = sender_warning(sender, directory.account(sender).await?);
             found.extend(complaint.map(|text| route_warning(config, &route.name, "from.senders", text)));
         }
     }
@@ -215,7 +216,7 @@ fn stricter_than(route: &Route, queue: &Queue) -> Vec<(&'static str, String)> {
     found
 }
 
-fn complaint_of_sender(name: &str, account: Account) -> Option<String> {
+fn sender_warning(name: &str, account: Account) -> Option<String> {
     let sender = Quoted(name);
     match account {
         Account::Group => None,
@@ -226,7 +227,7 @@ fn complaint_of_sender(name: &str, account: Account) -> Option<String> {
             Some(format!("{sender} is a distribution group, which authorizes no sender; use a security group"))
         }
         Account::Elsewhere(names) => {
-            Some(format!("the directory has no group {sender}; it has {}", Visible(&names.join(", "))))
+            Some(format!("the directory has no group {sender}; it has {}", Escaped(&names.join(", "))))
         }
         Account::Nobody => Some(format!("the directory has no group {sender}, or hides it from this login")),
     }
@@ -237,7 +238,7 @@ async fn survey(
     config: &Config,
     ldap: &LdapConfig,
     directory: &LdapDirectory,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> Result<Option<String>, Exit> {
     let name = &config.queue_manager.name;
     match directory.survey(name).await {
@@ -256,25 +257,25 @@ async fn survey(
             }
             Ok(warning)
         }
-        Err(error) => Err(complain(surroundings, &error)),
+        Err(error) => Err(report_failure(surroundings, &error)),
     }
 }
 
 /// Runs `directory show`: prints the object counts and this queue manager's entries.
-pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, surroundings: &mut CommandContext<'_>) -> Exit {
     match find(config, ldap).await {
         Ok(found) => {
             show_domain(&found).print(json, surroundings.out);
             Exit::Done
         }
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
-async fn find(config: &Config, ldap: &LdapConfig) -> Result<FoundInDomain, Unavailable> {
+async fn find(config: &Config, ldap: &LdapConfig) -> Result<DomainEntries, Unavailable> {
     let directory = open(ldap);
     let name = &config.queue_manager.name;
-    let survey: Survey = directory.survey(name).await?;
+    let survey: DirectoryCounts = directory.survey(name).await?;
     let machine = directory.machine_by_name(name).await?;
     let mut queues = Vec::new();
     for route in &config.routes {
@@ -291,7 +292,7 @@ async fn find(config: &Config, ldap: &LdapConfig) -> Result<FoundInDomain, Unava
         .collect();
     let names = directory.names_of(&sids.into_iter().collect::<Vec<_>>()).await?;
     let names = names.into_iter().map(|(sid, name)| (sid.to_string(), name)).collect();
-    Ok(FoundInDomain { base_dn: ldap.base_dn.clone(), survey, machine, queues, names })
+    Ok(DomainEntries { base_dn: ldap.base_dn.clone(), survey, machine, queues, names })
 }
 
 fn open(ldap: &LdapConfig) -> LdapDirectory {

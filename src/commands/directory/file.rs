@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::shown::{Shown, render};
+use super::view::{DirectoryView, render};
 use crate::commands::configuration::{ConfigArgs, JsonArgs, show};
+use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::files;
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings, complain};
+use crate::commands::output::CommandOutput;
 use crate::config::{self, DirectoryConfig};
 use crate::directory::file::{self, EditError, NewCertificate, NewMachine, NewUser, Snapshot};
 use crate::directory::registration::{first_certificate, render as render_ldif};
@@ -100,21 +100,22 @@ pub struct AddMachineArgs {
 }
 
 /// Runs a `directory` subcommand on the directory file.
-pub fn directory(command: &DirectoryFileCommand, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn directory(command: &DirectoryFileCommand, surroundings: &mut CommandContext<'_>) -> Exit {
     let (said, json) = match command {
         DirectoryFileCommand::Check(args) => {
             (read(&args.config.config, surroundings).map(|(snapshot, path)| counts(&snapshot, &path)), args.json)
         }
         DirectoryFileCommand::Show(args) => {
             let shown = read(&args.config.config, surroundings).map(|(snapshot, _)| {
-                let shown = Shown::of(&snapshot);
-                Said::new(render(&shown), serde_json::to_value(&shown).unwrap_or_default())
+                let shown = DirectoryView::of(&snapshot);
+                CommandOutput::new(render(&shown), serde_json::to_value(&shown).unwrap_or_default())
             });
             (shown, args.json)
         }
         DirectoryFileCommand::AddCert(args) if args.ldif => {
-            let ldif = certificate_as_ldif(&args.owner, &args.certificate).map_err(|why| complain(surroundings, &why));
-            (ldif.map(|text| Said::new(text, Value::Null)), false)
+            let ldif =
+                certificate_as_ldif(&args.owner, &args.certificate).map_err(|why| report_failure(surroundings, &why));
+            (ldif.map(|text| CommandOutput::new(text, Value::Null)), false)
         }
         DirectoryFileCommand::AddCert(args) => (add_certificate(args, surroundings), args.json),
         DirectoryFileCommand::AddMachine(args) => (add_machine(args, surroundings), args.json),
@@ -128,14 +129,14 @@ pub fn directory(command: &DirectoryFileCommand, surroundings: &mut Surroundings
     }
 }
 
-fn counts(snapshot: &Snapshot, path: &Path) -> Said {
+fn counts(snapshot: &Snapshot, path: &Path) -> CommandOutput {
     let (users, machines, queues) = (snapshot.users().len(), snapshot.machines().len(), snapshot.queues().len());
     let json = json!({ "file": path, "users": users, "machines": machines, "queues": queues });
     let (users, machines) = (counted(users, "user"), counted(machines, "machine"));
-    Said::new(format!("{}: {users}, {machines}, {}\n", path.display(), counted(queues, "queue")), json)
+    CommandOutput::new(format!("{}: {users}, {machines}, {}\n", path.display(), counted(queues, "queue")), json)
 }
 
-fn add_certificate(args: &AddCertArgs, surroundings: &mut Surroundings<'_>) -> Result<Said, Exit> {
+fn add_certificate(args: &AddCertArgs, surroundings: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
     let path = file_of(&args.config.config, surroundings)?;
     let new_user = args.name.clone().map(|name| NewUser { name, groups: args.groups.clone() });
     let new = NewCertificate { owner: args.owner.clone(), file: args.certificate.clone(), new_user };
@@ -144,7 +145,7 @@ fn add_certificate(args: &AddCertArgs, surroundings: &mut Surroundings<'_>) -> R
     show(&warnings, surroundings.err);
     let what = if args.name.is_some() { "user and certificate" } else { "certificate" };
     let json = json!({ "file": path, "added": what, "owner": owner });
-    Ok(Said::new(format!("added {what} of {owner} to {}\n{RELOAD}", path.display()), json))
+    Ok(CommandOutput::new(format!("added {what} of {owner} to {}\n{RELOAD}", path.display()), json))
 }
 
 /// Returns LDIF that registers a certificate for a user who has no Windows machine to do so.
@@ -162,7 +163,7 @@ fn certificate_as_ldif(user_dn: &str, file: &Path) -> Result<String, String> {
     Ok(head.to_owned() + &render_ldif(&[change]))
 }
 
-fn add_machine(args: &AddMachineArgs, surroundings: &mut Surroundings<'_>) -> Result<Said, Exit> {
+fn add_machine(args: &AddMachineArgs, surroundings: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
     let path = file_of(&args.config.config, surroundings)?;
     let AddMachineArgs { guid, name, addresses, key_files, certificates, .. } = args.clone();
     let new = NewMachine { guid, name, addresses, key_files, certificates };
@@ -170,12 +171,12 @@ fn add_machine(args: &AddMachineArgs, surroundings: &mut Surroundings<'_>) -> Re
     let warnings = added.map_err(|error| refuse(&error, &path, surroundings))?;
     show(&warnings, surroundings.err);
     let json = json!({ "file": path, "added": "machine", "name": new.name, "guid": guid.to_string() });
-    Ok(Said::new(format!("added machine {} ({guid}) to {}\n{RELOAD}", new.name, path.display()), json))
+    Ok(CommandOutput::new(format!("added machine {} ({guid}) to {}\n{RELOAD}", new.name, path.display()), json))
 }
 
 const RELOAD: &str = "Run \"mqbridge reload\" to apply the change to a running bridge.\n";
 
-fn refuse(error: &EditError, path: &Path, surroundings: &mut Surroundings<'_>) -> Exit {
+fn refuse(error: &EditError, path: &Path, surroundings: &mut CommandContext<'_>) -> Exit {
     let path = path.display();
     let (problems, what) = match error {
         EditError::Faulty(problems) => (problems, format!("{path} has errors, and was not changed")),
@@ -183,7 +184,7 @@ fn refuse(error: &EditError, path: &Path, surroundings: &mut Surroundings<'_>) -
             (problems, format!("{path} was not changed, because the change would cause errors"))
         }
         EditError::Refused(_) | EditError::Write { .. } => {
-            return complain(surroundings, error);
+            return report_failure(surroundings, error);
         }
     };
     show(problems, surroundings.err);
@@ -202,7 +203,7 @@ pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), String
 
 /// Reads the directory file and prints its problems, or those of the configuration. Does not check other files that the
 /// configuration refers to.
-fn read(config: &Path, surroundings: &mut Surroundings<'_>) -> Result<(Snapshot, PathBuf), Exit> {
+fn read(config: &Path, surroundings: &mut CommandContext<'_>) -> Result<(Snapshot, PathBuf), Exit> {
     let path = file_of(config, surroundings)?;
     match file::read(&path, surroundings.environment) {
         Ok((snapshot, warnings)) => {
@@ -217,7 +218,7 @@ fn read(config: &Path, surroundings: &mut Surroundings<'_>) -> Result<(Snapshot,
 }
 
 /// Returns the path of the directory file.
-fn file_of(config_file: &Path, surroundings: &mut Surroundings<'_>) -> Result<PathBuf, Exit> {
+fn file_of(config_file: &Path, surroundings: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
     let config = config::Settings::load(config_file, surroundings.environment).map_err(|problems| {
         show(&problems, surroundings.err);
         Exit::Configuration

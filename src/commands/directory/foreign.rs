@@ -9,12 +9,13 @@ use crate::config::{Config, ForeignComputer, Settings};
 use crate::directory::PublicKeys;
 use crate::directory::ldap::Registrar;
 use crate::directory::registration::{
-    Change, Choices, Finding, Found, Object, Registration, changes, child, has_other_keys, report_of_foreign,
+    Change, ExistingObjects, Finding, Object, Registration, RegistrationOptions, changes, child, has_other_keys,
+    report_of_foreign,
 };
 use crate::mqqb::wire::Guid;
 
 /// Command-line options that apply to the registration of every foreign computer.
-pub(super) struct Placement<'a> {
+pub(super) struct ForeignRegistrationOptions<'a> {
     pub(super) object: &'a ObjectArgs,
     /// The bridge's GUID.
     pub(super) own: Guid,
@@ -22,7 +23,7 @@ pub(super) struct Placement<'a> {
     pub(super) sites: &'a [Guid],
 }
 
-impl Placement<'_> {
+impl ForeignRegistrationOptions<'_> {
     /// Uses the container of `--computer-dn` if given, so that one delegation covers all computers.
     fn default_dn(&self, config: &Config) -> Result<String, String> {
         match self.object.computer_dn.as_deref().and_then(crate::directory::ldap::parent_dn) {
@@ -31,7 +32,7 @@ impl Placement<'_> {
         }
     }
 
-    async fn find(&self, registrar: &Registrar, config: &Config) -> Result<(String, Found), String> {
+    async fn find(&self, registrar: &Registrar, config: &Config) -> Result<(String, ExistingObjects), String> {
         let named = registrar.computer_named(&config.queue_manager.name).await?;
         let dn = named.map_or_else(|| self.default_dn(config), Ok)?;
         let found = registrar.find(&dn).await?;
@@ -53,11 +54,11 @@ impl Placement<'_> {
         })?;
         let key = Some(files::public_key(file)?);
         let keys = PublicKeys { base: key.clone(), enhanced: key.clone(), aes: key };
-        let choices = Choices {
+        let choices = RegistrationOptions {
             computer_dn,
             create_computer: self.create_computer,
             sites: self.sites.to_vec(),
-            ..Choices::default()
+            ..RegistrationOptions::default()
         };
         Ok(Registration::new(config, computer.guid_at(self.own), keys, None, &choices))
     }
@@ -67,7 +68,8 @@ impl Placement<'_> {
         let mut all = Vec::new();
         for (computer, config) in settings.foreign_machines() {
             let dn = self.default_dn(&config)?;
-            let found = if self.create_computer { Found::default() } else { Found::computer_alone(&dn) };
+            let found =
+                if self.create_computer { ExistingObjects::default() } else { ExistingObjects::computer_alone(&dn) };
             all.extend(changes(&self.registration(computer, &config, dn)?, &found).map_err(|error| error.to_string())?);
         }
         Ok(all)
@@ -88,7 +90,8 @@ impl Placement<'_> {
             }
             let has_site = found.manager.as_ref().is_some_and(|manager| !manager.values("mSMQSites").is_empty());
             let sites = if has_site && !replace_sites { &[] } else { self.sites };
-            let registration = Placement { sites, ..*self }.registration(computer, &config, dn.clone())?;
+            let registration =
+                ForeignRegistrationOptions { sites, ..*self }.registration(computer, &config, dn.clone())?;
             // It may be a Windows machine of that name, which must keep its key.
             if !take_over && found.manager.as_ref().is_some_and(|manager| has_other_keys(manager, &registration.keys)) {
                 return Err(format!(

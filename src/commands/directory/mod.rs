@@ -5,8 +5,8 @@ pub(crate) mod file;
 mod foreign;
 pub(crate) mod register;
 pub(crate) mod registration;
-mod shown;
 pub(crate) mod verify;
+mod view;
 
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value};
@@ -15,8 +15,8 @@ use self::domain::{check_domain, run_show};
 use self::file::{DirectoryFileCommand, directory};
 use self::register::RegisterArgs;
 use self::verify::VerifyArgs;
-use super::said::said_as_json;
-use super::surroundings::{Exit, Surroundings};
+use super::context::{CommandContext, Exit};
+use super::output::said_as_json;
 use crate::config::{self, DirectoryConfig};
 
 /// Arguments of `directory`.
@@ -49,7 +49,7 @@ pub enum DirectoryCommand {
 }
 
 /// Runs `mqbridge directory`.
-pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     match &args.command {
         DirectoryCommand::File(command) => run_directory(command, surroundings).await,
         DirectoryCommand::Register(args) => register::run(args, surroundings).await,
@@ -58,7 +58,7 @@ pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut Surroundings<'_
 }
 
 /// Runs `check` and `show` against Active Directory if that is configured, and everything else on the directory file.
-pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut CommandContext<'_>) -> Exit {
     let (args, shows) = match command {
         DirectoryFileCommand::Check(args) => (args, false),
         DirectoryFileCommand::Show(args) => (args, true),
@@ -71,7 +71,7 @@ pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut Su
     match (&config.directory, shows, args.json) {
         (Some(DirectoryConfig::Ldap(ldap)), false, false) => check_domain(&config, ldap, surroundings).await,
         (Some(DirectoryConfig::Ldap(ldap)), false, true) => {
-            let check = async |surroundings: &mut Surroundings<'_>, _: &mut Map<String, Value>| {
+            let check = async |surroundings: &mut CommandContext<'_>, _: &mut Map<String, Value>| {
                 check_domain(&config, ldap, surroundings).await
             };
             said_as_json(Map::new(), surroundings, check).await

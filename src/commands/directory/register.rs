@@ -6,19 +6,19 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use serde_json::Map;
 
-use super::foreign::Placement;
+use super::foreign::ForeignRegistrationOptions;
 use super::registration::{
-    Failure, LoginArgs, ObjectArgs, Prepared, choices, computer_dn, default_computer_dn, head, open, permit, prepare,
-    unread, warn,
+    LoginArgs, ObjectArgs, PreparedRegistration, RegistrationFailure, choices, computer_dn, default_computer_dn, head,
+    open, permit, prepare, unread, warn,
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
+use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
-use crate::commands::said::said_as_json;
-use crate::commands::surroundings::{Exit, Surroundings, complain};
+use crate::commands::output::said_as_json;
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
-use crate::directory::registration::{Change, Finding, Found, Object, as_foreign, changes, render, report};
+use crate::directory::registration::{Change, ExistingObjects, Finding, Object, as_foreign, changes, render, report};
 use crate::mqqb::wire::Guid;
 use crate::security::PublicKey;
 
@@ -60,7 +60,7 @@ pub struct RegisterArgs {
 }
 
 /// Runs `directory register --ldif` without querying the directory. `--site` must give GUIDs.
-pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     print_ldif_for(&config.clone().into(), args, site_guids(args), surroundings)
 }
 
@@ -83,14 +83,14 @@ async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid
         return given;
     }
     let look_up = async { sites(&open(config, &args.object, &args.login).await?, &args.sites).await };
-    look_up.await.map_err(Failure::into_reason)
+    look_up.await.map_err(RegistrationFailure::into_reason)
 }
 
 fn print_ldif_for(
     settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, String>,
-    surroundings: &mut Surroundings<'_>,
+    surroundings: &mut CommandContext<'_>,
 ) -> Exit {
     match ldif(settings, args, sites) {
         Ok((text, notes)) => {
@@ -99,7 +99,7 @@ fn print_ldif_for(
             let _ = surroundings.out.write_all(text.as_bytes());
             Exit::Done
         }
-        Err(why) => complain(surroundings, &why),
+        Err(why) => report_failure(surroundings, &why),
     }
 }
 
@@ -121,8 +121,12 @@ fn ldif(
         Err(why) => return Err(why),
     };
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
-    let Prepared { registration, own, mut notes, .. } = prepare(config, &args.object, &choices)?;
-    let there = if args.create_computer { Found::default() } else { Found::computer_alone(&choices.computer_dn) };
+    let PreparedRegistration { registration, own, mut notes, .. } = prepare(config, &args.object, &choices)?;
+    let there = if args.create_computer {
+        ExistingObjects::default()
+    } else {
+        ExistingObjects::computer_alone(&choices.computer_dn)
+    };
     let mut changes = changes(&registration, &there).map_err(|error| error.to_string())?;
     changes.extend(placement(args, own, &choices.sites).initial_changes(settings)?);
     let mut text = format!(
@@ -147,7 +151,7 @@ fn ldif(
 }
 
 /// Runs `mqbridge directory register`.
-pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: &RegisterArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let config = match load_without_directory(&args.config.config, surroundings) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -156,7 +160,7 @@ pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Ex
         let sites = sites_for_ldif(&config, args).await;
         return print_ldif_for(&config, args, sites, surroundings);
     }
-    let register = async |surroundings: &mut Surroundings<'_>| {
+    let register = async |surroundings: &mut CommandContext<'_>| {
         let outcome = register(&config, args, surroundings).await;
         outcome.unwrap_or_else(|failure| failure.tell(surroundings))
     };
@@ -167,15 +171,15 @@ pub async fn run(args: &RegisterArgs, surroundings: &mut Surroundings<'_>) -> Ex
     }
 }
 
-const fn placement<'a>(args: &'a RegisterArgs, own: Guid, sites: &'a [Guid]) -> Placement<'a> {
-    Placement { object: &args.object, own, create_computer: args.create_computer, sites }
+const fn placement<'a>(args: &'a RegisterArgs, own: Guid, sites: &'a [Guid]) -> ForeignRegistrationOptions<'a> {
+    ForeignRegistrationOptions { object: &args.object, own, create_computer: args.create_computer, sites }
 }
 
 async fn register(
     settings: &Settings,
     args: &RegisterArgs,
-    surroundings: &mut Surroundings<'_>,
-) -> Result<Exit, Failure> {
+    surroundings: &mut CommandContext<'_>,
+) -> Result<Exit, RegistrationFailure> {
     let config = &settings.own_machine();
     permit(config, &args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
@@ -194,7 +198,8 @@ async fn register(
     let knows_sites = found.manager.as_ref().is_some_and(|manager| !manager.values("mSMQSites").is_empty());
     let sites = if knows_sites && args.sites.is_empty() { Vec::new() } else { sites(&registrar, &args.sites).await? };
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
-    let Prepared { registration, own, own_keys, published, notes } = prepare(config, &args.object, &choices)?;
+    let PreparedRegistration { registration, own, own_keys, published, notes } =
+        prepare(config, &args.object, &choices)?;
     warn(&notes, surroundings);
     if !args.take_over && found.manager.as_ref().is_some_and(|manager| is_of_another(manager, own, &own_keys)) {
         return Err(as_another(&choices.computer_dn).into());
@@ -223,7 +228,7 @@ async fn register(
     let adopted = follow(config, &after, own, surroundings)?;
     let own = after.manager.as_ref().and_then(Object::guid).filter(|_| adopted).unwrap_or(own);
     // Queue GUIDs are derived from the bridge's GUID, which may just have changed.
-    let Prepared { registration, .. } = prepare(config, &args.object, &choices)?;
+    let PreparedRegistration { registration, .. } = prepare(config, &args.object, &choices)?;
     let (unread, notes) = unread(config, &published).await;
     warn(&notes, surroundings);
     let mut findings = report(&registration, &after, own, &unread);
@@ -242,13 +247,18 @@ async fn register(
     Ok(if adopted { Exit::Done } else { Exit::Failed })
 }
 
-fn registered_sites(found: &Found) -> Vec<Guid> {
+fn registered_sites(found: &ExistingObjects) -> Vec<Guid> {
     let values = found.manager.iter().flat_map(|manager| manager.values("mSMQSites"));
     values.filter_map(|value| value[..].try_into().ok().map(Guid::from_wire)).collect()
 }
 
 /// Adopts the GUID that Active Directory assigned. Returns `false` if that is not possible now.
-fn follow(config: &Config, found: &Found, own: Guid, surroundings: &mut Surroundings<'_>) -> Result<bool, Failure> {
+fn follow(
+    config: &Config,
+    found: &ExistingObjects,
+    own: Guid,
+    surroundings: &mut CommandContext<'_>,
+) -> Result<bool, RegistrationFailure> {
     let guid = found.manager.as_ref().and_then(Object::guid);
     let Some(guid) = guid else {
         return Err("the GUID that Active Directory has chosen can't be read".to_owned().into());
@@ -267,7 +277,7 @@ fn follow(config: &Config, found: &Found, own: Guid, surroundings: &mut Surround
 }
 
 /// Resolves site names or GUIDs. If none is given, returns the only site of the forest.
-async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, Failure> {
+async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, RegistrationFailure> {
     let all = registrar.sites().await?;
     let names = || all.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
     if wanted.is_empty() {

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::admin::socket::{AskError, ask_process};
+use crate::admin::socket::{ControlError, ask_process};
 use crate::bridge::PrivateKeyStatus;
+use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::files;
-use crate::commands::surroundings::{Exit, Surroundings, complain};
 use crate::commands::version::VERSION;
 use crate::config::{Config, DirectoryConfig, PasswordSource, ReturnRoute};
 use crate::directory::PublicKeys;
 use crate::directory::ldap::Registrar;
 use crate::directory::registration::{
-    Choices, Registration, UnreadKey, child, computer_name, has_too_long_a_name, too_long_a_name,
+    Registration, RegistrationOptions, UnloadedKey, child, computer_name, has_too_long_a_name, too_long_a_name,
 };
 use crate::identity::{Identity, PrivateKeys, PublishedKey};
 use crate::mqqb::wire::Guid;
@@ -50,7 +50,7 @@ pub struct LoginArgs {
 }
 
 /// Prints each note as a warning.
-pub(super) fn warn(notes: &[String], surroundings: &mut Surroundings<'_>) {
+pub(super) fn warn(notes: &[String], surroundings: &mut CommandContext<'_>) {
     for note in notes {
         let _ = writeln!(surroundings.err, "warning: {note}");
     }
@@ -92,13 +92,18 @@ pub(super) fn head(registration: &Registration, own: Guid) -> String {
 }
 
 /// Collects the registration options from the command line.
-pub(super) fn choices(computer_dn: String, create_computer: bool, object: &ObjectArgs, sites: Vec<Guid>) -> Choices {
+pub(super) fn choices(
+    computer_dn: String,
+    create_computer: bool,
+    object: &ObjectArgs,
+    sites: Vec<Guid>,
+) -> RegistrationOptions {
     let has_others_keys = !object.key_files.is_empty();
-    Choices { computer_dn, create_computer, foreign: object.foreign, has_others_keys, sites }
+    RegistrationOptions { computer_dn, create_computer, foreign: object.foreign, has_others_keys, sites }
 }
 
 /// The expected registration, with the keys and warnings that belong to it.
-pub(super) struct Prepared {
+pub(super) struct PreparedRegistration {
     pub(crate) registration: Registration,
     /// The GUID of this queue manager.
     pub(crate) own: Guid,
@@ -114,7 +119,11 @@ pub(super) struct Prepared {
 ///
 /// # Errors
 /// The state directory or a key file can't be read.
-pub(super) fn prepare(config: &Config, object: &ObjectArgs, choices: &Choices) -> Result<Prepared, String> {
+pub(super) fn prepare(
+    config: &Config,
+    object: &ObjectArgs,
+    choices: &RegistrationOptions,
+) -> Result<PreparedRegistration, String> {
     let state_dir = &config.queue_manager.state_dir;
     let identity =
         Identity::open(state_dir, config.keys.private_key_file.as_deref()).map_err(|error| error.to_string())?;
@@ -146,7 +155,7 @@ pub(super) fn prepare(config: &Config, object: &ObjectArgs, choices: &Choices) -
             queue.route, queue.name
         ));
     }
-    Ok(Prepared { registration, own: identity.guid, own_keys, published, notes })
+    Ok(PreparedRegistration { registration, own: identity.guid, own_keys, published, notes })
 }
 
 /// Returns the default DN of the computer object, `CN=NAME,CN=Computers,BASE`.
@@ -186,32 +195,32 @@ fn keys_of_files(files: &[(Option<Provider>, PathBuf)]) -> Result<PublicKeys, St
 }
 
 /// An exit code with its error message.
-pub(super) struct Failure(Exit, String);
+pub(super) struct RegistrationFailure(Exit, String);
 
-impl From<String> for Failure {
+impl From<String> for RegistrationFailure {
     fn from(why: String) -> Self {
         Self(Exit::Failed, why)
     }
 }
 
-impl Failure {
+impl RegistrationFailure {
     pub(super) fn into_reason(self) -> String {
         self.1
     }
 
-    pub(super) fn tell(&self, surroundings: &mut Surroundings<'_>) -> Exit {
+    pub(super) fn tell(&self, surroundings: &mut CommandContext<'_>) -> Exit {
         let Self(exit, why) = self;
-        complain(surroundings, why);
+        report_failure(surroundings, why);
         *exit
     }
 }
 
 /// Returns the published keys that the running bridge has not loaded (none if no bridge runs), and a warning if the
 /// bridge could not be queried.
-pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<UnreadKey>, Vec<String>) {
+pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<UnloadedKey>, Vec<String>) {
     let (report, process) = match ask_process(&config.admin.socket).await {
         Ok(answer) => answer,
-        Err(AskError::NotRunning { source, .. })
+        Err(ControlError::NotRunning { source, .. })
             if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
         {
             return (Vec::new(), Vec::new());
@@ -231,7 +240,7 @@ pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<
                 held.fingerprint == fingerprint && held.published.iter().chain(&held.former).any(|of| *of == word)
             };
             if !held.iter().any(opens) {
-                unread.push(UnreadKey { provider, file: file.clone(), process });
+                unread.push(UnloadedKey { provider, file: file.clone(), process });
             }
         }
     }
@@ -239,11 +248,15 @@ pub(super) async fn unread(config: &Config, published: &[PublishedKey]) -> (Vec<
 }
 
 /// Logs in with the account from the command line, or else with the bridge's.
-pub(super) async fn open(config: &Config, object: &ObjectArgs, login: &LoginArgs) -> Result<Registrar, Failure> {
+pub(super) async fn open(
+    config: &Config,
+    object: &ObjectArgs,
+    login: &LoginArgs,
+) -> Result<Registrar, RegistrationFailure> {
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else {
         let why = "no Active Directory is configured: add [directory] with kind = \"ldap\", uris, base_dn and a login \
              to the main file";
-        return Err(Failure(Exit::Configuration, why.to_owned()));
+        return Err(RegistrationFailure(Exit::Configuration, why.to_owned()));
     };
     let mut ldap = ldap.clone();
     if let (Some(name), Some(file)) = (&login.bind_dn, &login.password_file) {
@@ -260,7 +273,7 @@ pub(super) async fn computer_dn(
     registrar: &Registrar,
     config: &Config,
     object: &ObjectArgs,
-) -> Result<String, Failure> {
+) -> Result<String, RegistrationFailure> {
     if let Some(dn) = &object.computer_dn {
         return Ok(dn.clone());
     }

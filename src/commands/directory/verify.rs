@@ -3,13 +3,14 @@
 use clap::Args;
 use serde_json::json;
 
-use super::foreign::Placement;
+use super::foreign::ForeignRegistrationOptions;
 use super::registration::{
-    Failure, LoginArgs, ObjectArgs, Prepared, choices, computer_dn, needs_reader, open, prepare, unread, warn,
+    LoginArgs, ObjectArgs, PreparedRegistration, RegistrationFailure, choices, computer_dn, needs_reader, open,
+    prepare, unread, warn,
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
-use crate::commands::said::print_json;
-use crate::commands::surroundings::{Exit, Surroundings};
+use crate::commands::context::{CommandContext, Exit};
+use crate::commands::output::print_json;
 use crate::config::{Settings, admissibility};
 use crate::directory::registration::{Finding, report, signing};
 
@@ -31,7 +32,7 @@ pub struct VerifyArgs {
 }
 
 /// Runs `mqbridge directory verify`.
-pub async fn run(args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: &VerifyArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let config = match load_without_directory(&args.config.config, surroundings) {
         Ok(config) => config,
         Err(exit) => return exit,
@@ -40,14 +41,18 @@ pub async fn run(args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Exit
     outcome.unwrap_or_else(|failure| failure.tell(surroundings))
 }
 
-async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surroundings<'_>) -> Result<Exit, Failure> {
+async fn verify(
+    settings: &Settings,
+    args: &VerifyArgs,
+    surroundings: &mut CommandContext<'_>,
+) -> Result<Exit, RegistrationFailure> {
     let config = &settings.own_machine();
     needs_reader(&args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
     let mut found = registrar.find(&computer_dn).await?;
     let choices = choices(computer_dn, false, &args.object, Vec::new());
-    let Prepared { registration, own, published, mut notes, .. } = prepare(config, &args.object, &choices)?;
+    let PreparedRegistration { registration, own, published, mut notes, .. } = prepare(config, &args.object, &choices)?;
     // The bridge ignores the directory object of such a queue, but accepts messages sent to its GUID.
     let unlisted = config.routes.iter().filter(|route| !route.from.in_directory);
     let served: Vec<_> = unlisted.map(|route| Some(route.from.guid_at(own))).collect();
@@ -61,7 +66,7 @@ async fn verify(settings: &Settings, args: &VerifyArgs, surroundings: &mut Surro
     warn(&notes, surroundings);
     let mut findings = vec![signing(&registration, signers)];
     findings.extend(report(&registration, &found, own, &unread));
-    let foreign = Placement { object: &args.object, own, create_computer: false, sites: &[] };
+    let foreign = ForeignRegistrationOptions { object: &args.object, own, create_computer: false, sites: &[] };
     findings.extend(foreign.findings(settings, &registrar).await?);
     let is_good = findings.iter().all(|finding| finding.is_good);
     let exit = if is_good { Exit::Done } else { Exit::Failed };

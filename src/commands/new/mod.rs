@@ -18,9 +18,9 @@ use toml_edit::{Array, DocumentMut, Item, TableLike};
 
 use self::templates::Template;
 use super::config_file::{DefaultFile, FILE_NAME, VARIABLE, is_same_file};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
-use crate::config::problem::Visible;
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
+use crate::config::problem::Escaped;
 
 const MSMQ_PORT: u16 = 1801;
 
@@ -66,7 +66,7 @@ enum NewError {
     Template,
     #[error("nothing was written, because these exist already: {0}; name another folder, as in: mqbridge new first")]
     Exists(String),
-    #[error("{} can't be written: {}", Visible(&.0.to_string_lossy()), .1)]
+    #[error("{} can't be written: {}", Escaped(&.0.to_string_lossy()), .1)]
     Write(PathBuf, io::Error),
 }
 
@@ -77,26 +77,26 @@ struct NewFile {
     mode: u32,
 }
 
-pub(super) fn run(args: &NewArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) fn run(args: &NewArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let Some(template) = Template::all().find(|template| template.name == args.template) else { return Exit::Usage };
     let files = match prepare(template, args).and_then(|files| write_all(&files).map(|()| files)) {
         Ok(files) => files,
         Err(error @ (NewError::Uri(_) | NewError::SeveralBrokers)) => {
-            complain(surroundings, &error);
+            report_failure(surroundings, &error);
             return Exit::Usage;
         }
-        Err(error) => return complain(surroundings, &error),
+        Err(error) => return report_failure(surroundings, &error),
     };
     let paths: Vec<_> = files.iter().map(|file| file.path.to_string_lossy()).collect();
     let steps = preamble(&args.folder, (surroundings.environment)(VARIABLE).map(OsString::from))
         + &adapt_steps(template.next_steps(), args.listen);
     let mut text = String::new();
     for path in &paths {
-        let _ = writeln!(text, "wrote {}", Visible(path));
+        let _ = writeln!(text, "wrote {}", Escaped(path));
     }
     let commands: Vec<_> = steps.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let json = json!({ "template": template.name, "files": paths, "next": commands });
-    Said::new(format!("{text}\n{steps}"), json).print(args.json, surroundings.out);
+    CommandOutput::new(format!("{text}\n{steps}"), json).print(args.json, surroundings.out);
     Exit::Done
 }
 
@@ -148,7 +148,7 @@ fn set_list(table: &mut dyn TableLike, key: &str, text: &str) {
 /// Writes all files or none.
 fn write_all(files: &[NewFile]) -> Result<(), NewError> {
     let existing = files.iter().filter(|file| file.path.symlink_metadata().is_ok());
-    let existing: Vec<_> = existing.map(|file| Visible(&file.path.to_string_lossy()).to_string()).collect();
+    let existing: Vec<_> = existing.map(|file| Escaped(&file.path.to_string_lossy()).to_string()).collect();
     if !existing.is_empty() {
         return Err(NewError::Exists(existing.join(", ")));
     }
@@ -191,7 +191,7 @@ fn preamble(folder: &Path, variable: Option<OsString>) -> String {
     }
     format!(
         "In each terminal, because commands would read {} otherwise:\n{commands}  export {VARIABLE}=\"$PWD/{FILE_NAME}\"\n",
-        Visible(&default.path().to_string_lossy())
+        Escaped(&default.path().to_string_lossy())
     )
 }
 
@@ -199,7 +199,7 @@ fn shell_word(text: &str) -> String {
     if text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
         return text.to_owned();
     }
-    format!("'{}'", Visible(&text.replace('\'', r"'\''")))
+    format!("'{}'", Escaped(&text.replace('\'', r"'\''")))
 }
 
 /// Points each `mqbridge send` at the address of `--listen`.

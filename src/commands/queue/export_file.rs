@@ -24,7 +24,7 @@ const VERSION: u32 = 1;
 
 /// The header line of an export file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct ExportHeader {
     format: String,
     version: u32,
     /// The queue that was exported.
@@ -37,14 +37,14 @@ pub(super) struct Head {
 
 /// The trailer line of an export file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Tail {
+struct ExportTrailer {
     messages: u64,
     bytes: u64,
     sha256: String,
 }
 
-/// Writes an export file under a temporary name until [`Writer::finish`] is called.
-pub(super) struct Writer {
+/// Writes an export file under a temporary name until [`ExportWriter::finish`] is called.
+pub(super) struct ExportWriter {
     path: PathBuf,
     beside: PathBuf,
     file: BufWriter<File>,
@@ -54,7 +54,7 @@ pub(super) struct Writer {
     finished: bool,
 }
 
-impl Writer {
+impl ExportWriter {
     /// Starts a file that only its owner can read. Fails if `path` exists.
     pub(super) fn create(path: &Path, queue: String, queue_manager: String, now: String) -> io::Result<Self> {
         let Some(name) = path.file_name() else {
@@ -74,7 +74,7 @@ impl Writer {
             bytes: 0,
             finished: false,
         };
-        let head = Head { format: FORMAT.to_owned(), version: VERSION, queue, queue_manager, exported_at: now };
+        let head = ExportHeader { format: FORMAT.to_owned(), version: VERSION, queue, queue_manager, exported_at: now };
         writer.line(&serde_json::to_string(&head)?)?;
         Ok(writer)
     }
@@ -98,7 +98,8 @@ impl Writer {
 
     /// Writes the trailer, syncs the file and gives it its final name. Returns the message and byte counts.
     pub(super) fn finish(mut self) -> io::Result<(u64, u64)> {
-        let tail = Tail { messages: self.messages, bytes: self.bytes, sha256: hex(&self.hash.clone().finalize()) };
+        let tail =
+            ExportTrailer { messages: self.messages, bytes: self.bytes, sha256: hex(&self.hash.clone().finalize()) };
         writeln!(self.file, "{}", serde_json::to_string(&tail)?)?;
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
@@ -112,7 +113,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for ExportWriter {
     fn drop(&mut self) {
         if !self.finished {
             // If removal fails, the `.part` suffix shows that the file is incomplete.
@@ -123,8 +124,8 @@ impl Drop for Writer {
 
 /// An export file whose records and checksum have been verified.
 #[derive(Debug)]
-pub(super) struct Checked {
-    pub(super) head: Head,
+pub(super) struct VerifiedExport {
+    pub(super) head: ExportHeader,
     pub(super) messages: u64,
     file: BufReader<File>,
 }
@@ -133,7 +134,7 @@ pub(super) struct Checked {
 ///
 /// # Errors
 /// What is wrong and in which line, worded to follow the file's name.
-pub(super) fn check(path: &Path) -> Result<Checked, String> {
+pub(super) fn check(path: &Path) -> Result<VerifiedExport, String> {
     let file = File::open(path).map_err(|error| format!("can't be read: {error}"))?;
     let mut file = BufReader::new(file);
     let no_export =
@@ -143,7 +144,7 @@ pub(super) fn check(path: &Path) -> Result<Checked, String> {
     if !next(&mut file, &mut line)? {
         return Err(no_export());
     }
-    let head: Head = serde_json::from_slice(&line).map_err(|_| no_export())?;
+    let head: ExportHeader = serde_json::from_slice(&line).map_err(|_| no_export())?;
     if head.format != FORMAT {
         return Err(no_export());
     }
@@ -156,7 +157,7 @@ pub(super) fn check(path: &Path) -> Result<Checked, String> {
         if !next(&mut file, &mut line)? {
             return Err(format!("is truncated after line {}: the checksum line is missing", messages + 1));
         }
-        if let Ok(tail) = serde_json::from_slice::<Tail>(&line) {
+        if let Ok(tail) = serde_json::from_slice::<ExportTrailer>(&line) {
             break tail;
         }
         let record = record::read(&line).map_err(|why| format!("is damaged: line {} {why}", messages + 2))?;
@@ -171,10 +172,10 @@ pub(super) fn check(path: &Path) -> Result<Checked, String> {
         return Err("is damaged: data follows the checksum line".to_owned());
     }
     file.rewind().map_err(|error| format!("can't be read again: {error}"))?;
-    Ok(Checked { head, messages, file })
+    Ok(VerifiedExport { head, messages, file })
 }
 
-impl Checked {
+impl VerifiedExport {
     /// Reads the file again and yields one line for each record.
     pub(super) fn records(mut self) -> impl Iterator<Item = Result<Vec<u8>, String>> {
         let mut left = self.messages + 1;
@@ -226,7 +227,7 @@ mod tests {
     }
 
     fn export(path: &Path, count: u8) -> io::Result<(u64, u64)> {
-        let mut writer = Writer::create(path, "q".to_owned(), "m".to_owned(), "now".to_owned())?;
+        let mut writer = ExportWriter::create(path, "q".to_owned(), "m".to_owned(), "now".to_owned())?;
         for number in 0..count {
             writer.add(&record(number))?;
         }

@@ -12,12 +12,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::configuration::{ConfigArgs, JsonArgs, control_socket};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use super::progress::Progress;
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
-use crate::admin::queues::{Shown, record};
-use crate::admin::socket::{Answer, AskError, Conversation, Request, ask};
-use crate::bridge::{Condition, Imported, QueueStatus, Tally};
+use crate::admin::queues::{PeekedMessage, record};
+use crate::admin::socket::{ControlClient, ControlError, Request, ResponseLine, ask};
+use crate::bridge::{Condition, ImportCounts, OperationCounts, QueueStatus};
 use crate::telemetry::text::counted;
 
 /// Arguments of `queue`.
@@ -165,7 +165,7 @@ pub struct QueueFileArgs {
 }
 
 /// Runs `mqbridge queue`.
-pub async fn run(args: QueueArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: QueueArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let socket = match control_socket(&args.command.config().config, surroundings) {
         Ok(socket) => socket,
         Err(exit) => return exit,
@@ -181,34 +181,35 @@ pub async fn run(args: QueueArgs, surroundings: &mut Surroundings<'_>) -> Exit {
     };
     match done {
         Ok(exit) => exit,
-        Err(why) => complain(surroundings, &why),
+        Err(why) => report_failure(surroundings, &why),
     }
 }
 
 /// The exit code of a subcommand, or its error message.
 type Done = Result<Exit, String>;
 
-async fn list(socket: &Path, json: bool, surroundings: &mut Surroundings<'_>) -> Done {
+async fn list(socket: &Path, json: bool, surroundings: &mut CommandContext<'_>) -> Done {
     let queues: Vec<QueueStatus> = queues(socket).await?;
-    Said::new(table::list(&queues), json!(queues)).print(json, surroundings.out);
+    CommandOutput::new(table::list(&queues), json!(queues)).print(json, surroundings.out);
     Ok(Exit::Done)
 }
 
 async fn queues(socket: &Path) -> Result<Vec<QueueStatus>, String> {
     let answer = ask(socket, Request::QueueList).await.map_err(|error| in_words(&error))?;
-    serde_json::from_value(answer).map_err(|_| in_words(&AskError::Unknown { socket: socket.display().to_string() }))
+    serde_json::from_value(answer)
+        .map_err(|_| in_words(&ControlError::Unknown { socket: socket.display().to_string() }))
 }
 
-async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut Surroundings<'_>) -> Done {
+async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut CommandContext<'_>) -> Done {
     let (queue, limit) = (args.queue.clone(), args.limit);
     let request =
         if args.body { Request::QueuePeekBodies { queue, limit } } else { Request::QueuePeek { queue, limit } };
-    let mut conversation = Conversation::begin(socket, &request).await.map_err(|error| in_words(&error))?;
+    let mut conversation = ControlClient::begin(socket, &request).await.map_err(|error| in_words(&error))?;
     let mut is_first = true;
     let left = loop {
         match conversation.next().await.map_err(|error| in_words(&error))? {
-            Answer::Item(row) => {
-                let row: Shown = understood(row, &conversation)?;
+            ResponseLine::Item(row) => {
+                let row: PeekedMessage = understood(row, &conversation)?;
                 let text = if args.json {
                     let separator = if is_first { "[\n" } else { ",\n" };
                     format!("{separator}  {}", serde_json::to_string(&row).unwrap_or_default())
@@ -218,8 +219,8 @@ async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut Surroundings<'_>
                 print(surroundings, &text);
                 is_first = false;
             }
-            Answer::End(end) => break end.get("left").and_then(Value::as_u64).unwrap_or_default(),
-            Answer::Begin(_) | Answer::Progress(_) => {}
+            ResponseLine::End(end) => break end.get("left").and_then(Value::as_u64).unwrap_or_default(),
+            ResponseLine::Begin(_) | ResponseLine::Progress(_) => {}
         }
     };
     if args.json {
@@ -233,7 +234,7 @@ async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut Surroundings<'_>
     Ok(Exit::Done)
 }
 
-async fn shift(socket: &Path, args: MoveArgs, surroundings: &mut Surroundings<'_>) -> Done {
+async fn shift(socket: &Path, args: MoveArgs, surroundings: &mut CommandContext<'_>) -> Done {
     let (from, to) = (args.from.clone(), args.to.clone());
     let waiting = if args.dry_run { None } else { Progress::total(socket, &from).await };
     let total = waiting.map(|total| args.limit.map_or(total, |limit| limit.min(total)));
@@ -245,27 +246,27 @@ async fn shift(socket: &Path, args: MoveArgs, surroundings: &mut Surroundings<'_
         rate: args.rate,
         dry_run: args.dry_run,
     };
-    let tally: Tally = long(socket, &request, Progress::begin(total)).await?;
+    let tally: OperationCounts = long(socket, &request, Progress::begin(total)).await?;
     let done = if args.dry_run { "would be moved" } else { "moved" };
     let text = format!("{}, {} bytes, {done} from {from} to {to}\n", counted(tally.messages, "message"), tally.bytes);
     let json = json!({ "from": from, "to": to, "dry_run": args.dry_run, "moved": tally });
-    Said::new(text, json).print(args.json, surroundings.out);
+    CommandOutput::new(text, json).print(args.json, surroundings.out);
     Ok(report(&tally, surroundings))
 }
 
-async fn purge(socket: &Path, args: PurgeArgs, surroundings: &mut Surroundings<'_>) -> Done {
+async fn purge(socket: &Path, args: PurgeArgs, surroundings: &mut CommandContext<'_>) -> Done {
     let PurgeArgs { queue, yes, json, .. } = args;
     let total =
         if yes { Progress::total(socket, &queue).await } else { confirmed(socket, &queue, surroundings).await? };
     let request = Request::QueuePurge { queue: queue.clone() };
-    let tally: Tally = long(socket, &request, Progress::begin(total)).await?;
+    let tally: OperationCounts = long(socket, &request, Progress::begin(total)).await?;
     let text = format!("{}, {} bytes, removed from {queue}\n", counted(tally.messages, "message"), tally.bytes);
-    Said::new(text, json!({ "queue": queue, "removed": tally })).print(json, surroundings.out);
+    CommandOutput::new(text, json!({ "queue": queue, "removed": tally })).print(json, surroundings.out);
     Ok(report(&tally, surroundings))
 }
 
 /// Asks the user to confirm the purge. Returns the number of messages in the queue, if known.
-async fn confirmed(socket: &Path, queue: &str, surroundings: &mut Surroundings<'_>) -> Result<Option<u64>, String> {
+async fn confirmed(socket: &Path, queue: &str, surroundings: &mut CommandContext<'_>) -> Result<Option<u64>, String> {
     if !io::stdin().is_terminal() {
         return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
     }
@@ -282,29 +283,29 @@ async fn confirmed(socket: &Path, queue: &str, surroundings: &mut Surroundings<'
     }
 }
 
-async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundings<'_>) -> Done {
+async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandContext<'_>) -> Done {
     let QueueFileArgs { queue, file, json, .. } = args;
     let failed = |error: io::Error| format!("{} can't be written: {error}", file.display());
     let request = Request::QueueExport { queue: queue.clone() };
     let progress = Progress::begin(Progress::total(socket, &queue).await);
-    let mut conversation = Conversation::begin(socket, &request).await.map_err(|error| in_words(&error))?;
+    let mut conversation = ControlClient::begin(socket, &request).await.map_err(|error| in_words(&error))?;
     let mut writer = None;
     let unreadable = loop {
         match conversation.next().await.map_err(|error| in_words(&error))? {
-            Answer::Begin(head) => {
+            ResponseLine::Begin(head) => {
                 let text = |key: &str| head.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
                 let (queue, manager, now) = (text("queue"), text("queue_manager"), surroundings.now.to_string());
-                writer = Some(export_file::Writer::create(&file, queue, manager, now).map_err(failed)?);
+                writer = Some(export_file::ExportWriter::create(&file, queue, manager, now).map_err(failed)?);
             }
-            Answer::Item(record) => match &mut writer {
+            ResponseLine::Item(record) => match &mut writer {
                 Some(writer) => {
                     writer.add(&record).map_err(failed)?;
-                    progress.one_more();
+                    progress.increment();
                 }
                 None => return Err(in_words(&conversation.unknown())),
             },
-            Answer::End(end) => break end.get("unreadable").and_then(Value::as_u64).unwrap_or(0),
-            Answer::Progress(_) => {}
+            ResponseLine::End(end) => break end.get("unreadable").and_then(Value::as_u64).unwrap_or(0),
+            ResponseLine::Progress(_) => {}
         }
     };
     progress.end();
@@ -312,21 +313,21 @@ async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundi
     let (count, bytes) = writer.finish().map_err(failed)?;
     let text = format!("{}, {bytes} bytes, copied from {queue} to {}\n", counted(count, "message"), file.display());
     let shown = json!({ "queue": queue, "file": file, "messages": count, "bytes": bytes, "unreadable": unreadable });
-    Said::new(text, shown).print(json, surroundings.out);
-    let tally = Tally { unreadable, ..Tally::default() };
+    CommandOutput::new(text, shown).print(json, surroundings.out);
+    let tally = OperationCounts { unreadable, ..OperationCounts::default() };
     Ok(report(&tally, surroundings))
 }
 
 /// A validated input file for `queue import`.
-struct Importable {
+struct ImportFile {
     /// The header, if the file was written by `queue export`.
-    head: Option<export_file::Head>,
+    head: Option<export_file::ExportHeader>,
     messages: u64,
     /// One record per line.
     lines: Box<dyn Iterator<Item = Result<Vec<u8>, String>> + Send>,
 }
 
-impl Importable {
+impl ImportFile {
     fn open(file: &Path, now: u64) -> Result<Self, String> {
         if let Some(records) = packet_file::read(file, now)? {
             let lines = records.into_iter().map(|record| Ok(format!("{}\n", record::write(&record)).into_bytes()));
@@ -337,15 +338,15 @@ impl Importable {
     }
 }
 
-async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundings<'_>) -> Done {
+async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandContext<'_>) -> Done {
     let QueueFileArgs { queue, file, json, .. } = args;
     let shown = file.display();
     let now = u64::try_from(surroundings.now.as_second()).unwrap_or(0);
-    let Importable { head, messages, lines } =
-        Importable::open(&file, now).map_err(|why| format!("{shown} {why}; nothing was imported"))?;
+    let ImportFile { head, messages, lines } =
+        ImportFile::open(&file, now).map_err(|why| format!("{shown} {why}; nothing was imported"))?;
     let export = head.map(|head| (format!("{} of queue manager {}", head.queue, head.queue_manager), head.exported_at));
     let request = Request::QueueImport { queue: queue.clone() };
-    let mut conversation = Conversation::begin(socket, &request).await.map_err(|error| in_words(&error))?;
+    let mut conversation = ControlClient::begin(socket, &request).await.map_err(|error| in_words(&error))?;
     let mut listens = true;
     let progress = Progress::begin(Some(messages));
     for line in lines {
@@ -354,18 +355,18 @@ async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundi
         if !listens {
             break;
         }
-        progress.one_more();
+        progress.increment();
     }
     if listens {
         conversation.tell(b"{\"end\": true}\n").await;
     }
-    let imported: Imported = loop {
-        if let Answer::End(end) = conversation.next().await.map_err(|error| in_words(&error))? {
+    let imported: ImportCounts = loop {
+        if let ResponseLine::End(end) = conversation.next().await.map_err(|error| in_words(&error))? {
             break understood(end, &conversation)?;
         }
     };
     progress.end();
-    let Imported { messages: count, bytes, duplicates, unfit, unfit_reason } = imported;
+    let ImportCounts { messages: count, bytes, duplicates, unfit, unfit_reason } = imported;
     let origin = match &export {
         Some((from, at)) => format!("exported from {from} at {at}"),
         None => "packets from a broker count as not authenticated".to_owned(),
@@ -383,22 +384,22 @@ async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut Surroundi
         "exported_from": from,
         "exported_at": exported_at,
     });
-    Said::new(text, told).print(json, surroundings.out);
+    CommandOutput::new(text, told).print(json, surroundings.out);
     if duplicates > 0 {
         let _ = writeln!(surroundings.err, "{duplicates} of them were already in the queue, which now has them twice");
     }
-    let tally = Tally { unfit, unfit_reason, ..Tally::default() };
+    let tally = OperationCounts { unfit, unfit_reason, ..OperationCounts::default() };
     Ok(report(&tally, surroundings))
 }
 
 /// Sends a long-running request, shows its progress and returns its final result.
 async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: Progress) -> Result<T, String> {
-    let mut conversation = Conversation::begin(socket, request).await.map_err(|error| in_words(&error))?;
+    let mut conversation = ControlClient::begin(socket, request).await.map_err(|error| in_words(&error))?;
     let end = loop {
         match conversation.next().await {
-            Ok(Answer::End(end)) => break Ok(end),
-            Ok(Answer::Progress(tally)) => {
-                progress.so_far(tally.get("messages").and_then(Value::as_u64).unwrap_or(0));
+            Ok(ResponseLine::End(end)) => break Ok(end),
+            Ok(ResponseLine::Progress(tally)) => {
+                progress.set_position(tally.get("messages").and_then(Value::as_u64).unwrap_or(0));
             }
             Ok(_) => {}
             Err(error) => break Err(in_words(&error)),
@@ -409,8 +410,8 @@ async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: P
 }
 
 /// Reports the messages that were skipped, and returns the exit code.
-fn report(tally: &Tally, surroundings: &mut Surroundings<'_>) -> Exit {
-    let Tally { unfit, unfit_reason, unreadable, stopped, .. } = tally;
+fn report(tally: &OperationCounts, surroundings: &mut CommandContext<'_>) -> Exit {
+    let OperationCounts { unfit, unfit_reason, unreadable, stopped, .. } = tally;
     if *unfit > 0 {
         let why = unfit_reason.as_deref().unwrap_or_default();
         let _ = writeln!(surroundings.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
@@ -431,15 +432,15 @@ fn report(tally: &Tally, surroundings: &mut Surroundings<'_>) -> Exit {
     }
 }
 
-fn understood<T: DeserializeOwned>(answer: Value, conversation: &Conversation) -> Result<T, String> {
+fn understood<T: DeserializeOwned>(answer: Value, conversation: &ControlClient) -> Result<T, String> {
     serde_json::from_value(answer).map_err(|_| in_words(&conversation.unknown()))
 }
 
-fn in_words(error: &AskError) -> String {
+fn in_words(error: &ControlError) -> String {
     error.to_string()
 }
 
-fn print(surroundings: &mut Surroundings<'_>, text: &str) {
+fn print(surroundings: &mut CommandContext<'_>, text: &str) {
     // A closed pipe is not an error.
     let _ = surroundings.out.write_all(text.as_bytes());
 }

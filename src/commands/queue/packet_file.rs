@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 
 use crate::bridge::Record;
-use crate::mqqb::wire::{Frame, FrameCutter, UserMessage};
+use crate::mqqb::wire::{Frame, FrameSplitter, UserMessage};
 
 /// Maximum file size, because the whole file is read into memory.
 const MOST_MIB: u64 = 256;
@@ -20,7 +20,7 @@ const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// A message of `POST /api/queues/VHOST/NAME/get`.
 #[derive(Deserialize)]
-struct Listed {
+struct ManagementApiMessage {
     payload: String,
     payload_encoding: PayloadEncoding,
 }
@@ -78,7 +78,7 @@ fn is_list(beginning: &[u8]) -> bool {
 }
 
 fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, String> {
-    let (cutter, mut rest) = (FrameCutter::new(u32::MAX), BytesMut::from(Bytes::from(bytes)));
+    let (cutter, mut rest) = (FrameSplitter::new(u32::MAX), BytesMut::from(Bytes::from(bytes)));
     let mut frames = Vec::new();
     while !rest.is_empty() {
         let frame = cutter.cut(&mut rest).map_err(|why| damaged(frames.len(), why))?;
@@ -91,9 +91,9 @@ fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, String> {
 }
 
 fn listed(text: &[u8]) -> Result<Vec<Frame>, String> {
-    let list: Vec<Listed> = serde_json::from_slice(without_bom(text))
+    let list: Vec<ManagementApiMessage> = serde_json::from_slice(without_bom(text))
         .map_err(|error| format!("is not a list of messages from RabbitMQ: {error}"))?;
-    let frame = |(index, Listed { payload, payload_encoding })| {
+    let frame = |(index, ManagementApiMessage { payload, payload_encoding })| {
         let packet = match payload_encoding {
             PayloadEncoding::Base64 => {
                 Base64::decode_vec(&payload.replace(['\r', '\n'], "")).map_err(|why| damaged(index, why))?

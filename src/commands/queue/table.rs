@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use crate::admin::queues::Shown;
+use crate::admin::queues::PeekedMessage;
 use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::telemetry::text::span;
 
 /// Formats the table of `queue list`.
@@ -21,7 +21,7 @@ pub(super) fn list(queues: &[QueueStatus]) -> String {
     out
 }
 
-impl Shown {
+impl PeekedMessage {
     /// Formats a peeked message. An undecodable packet is written as a hex dump that `mqbridge decode` can read.
     pub(super) fn to_text(&self) -> String {
         let mut out = row(&self.row);
@@ -43,13 +43,13 @@ impl Shown {
 
 fn body(body: &ReadableBody) -> String {
     let mut out = match (&body.unread, &body.form) {
-        (Some(why), _) => format!("    body not decoded: {}\n", Visible(why)),
+        (Some(why), _) => format!("    body not decoded: {}\n", Escaped(why)),
         (None, Some(form)) => format!("    body ({form}):\n"),
         (None, None) => "    body:\n".to_owned(),
     };
     let raw = body.raw.as_ref();
     for line in body.shown.as_deref().or(raw.map(|raw| raw.shown.as_str())).unwrap_or_default().lines() {
-        let _ = writeln!(out, "      {}", Visible(line));
+        let _ = writeln!(out, "      {}", Escaped(line));
     }
     if let Some(raw) = raw.filter(|raw| raw.is_cut) {
         let _ = writeln!(out, "    … of {} bytes", raw.bytes);
@@ -67,8 +67,8 @@ fn row(row: &PeekRow) -> String {
     let (id, delivery, sent) = (shown(&row.message_id), shown(&row.delivery), shown(&row.sent_at));
     let _ = writeln!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
     if row.class.is_some() || row.reason.is_some() {
-        let from = row.origin.as_ref().map(|origin| format!(" from {}", Visible(origin))).unwrap_or_default();
-        let reason = row.reason.as_ref().map(|reason| format!(": {}", Visible(reason))).unwrap_or_default();
+        let from = row.origin.as_ref().map(|origin| format!(" from {}", Escaped(origin))).unwrap_or_default();
+        let reason = row.reason.as_ref().map(|reason| format!(": {}", Escaped(reason))).unwrap_or_default();
         let at = row.set_aside_at.as_ref().map(|at| format!(" at {at}")).unwrap_or_default();
         let _ = writeln!(out, "    {}{from}{at}{reason}", shown(&row.class));
     }
@@ -86,15 +86,18 @@ mod tests {
     fn a_packet_that_cannot_be_read_is_shown_as_a_dump_that_can_be_decoded() {
         let shown = "10000300".to_owned() + &"ab".repeat(14);
         let packet = BodyPreview { form: BodyForm::Hex, shown, bytes: 18, is_cut: true };
-        let shown =
-            Shown { row: PeekRow { bytes: 18, ..PeekRow::default() }, packet: Some(packet), readable_body: None };
+        let shown = PeekedMessage {
+            row: PeekRow { bytes: 18, ..PeekRow::default() },
+            packet: Some(packet),
+            readable_body: None,
+        };
         let text = shown.to_text();
         let dump: Vec<&str> = text.lines().filter(|line| line.contains("0000")).collect();
         assert_eq!(dump, ["    00000000: 10 00 03 00 ab ab ab ab ab ab ab ab ab ab ab ab", "    00000010: ab ab"]);
         assert!(text.contains("of 18 bytes"), "{text}");
         let json = serde_json::to_value(&shown).unwrap();
         assert_eq!((&json["bytes"], &json["packet"]["form"]), (&18.into(), &"hex".into()));
-        assert_eq!(serde_json::from_value::<Shown>(json).unwrap().row, shown.row);
+        assert_eq!(serde_json::from_value::<PeekedMessage>(json).unwrap().row, shown.row);
     }
 
     /// The fields of an imported message come from a file and can contain anything.

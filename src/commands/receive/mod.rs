@@ -15,19 +15,19 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use self::history::History;
-use self::printed::Printed;
-use super::decode::evidence::Looking;
+use self::history::DuplicateHistory;
+use self::printed::PrintedMessage;
+use super::context::{CommandContext, Exit, report_failure};
+use super::decode::inspection::DecodeOptions;
 use super::files;
-use super::said::json_line;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::output::json_line;
 use crate::bridge::ConsumedAcks;
-use crate::mqqb::sequence::Turn;
+use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::session::SessionSettings;
 use crate::mqqb::wire::{Guid, MAX_PACKET_SIZE, MessageId, UserKind, UserMessage};
 use crate::net::{
-    Arrival, Clock, Consignment, Intake, LinkSettings, ListenError, Listener, Peer, Places, Reception, Sessions,
-    StopSwitch, Verdict,
+    Clock, LinkSettings, ListenError, Listener, MessageHandler, Peer, ReceivedMessage, SendRequest, SessionHandler,
+    SessionLimits, Sessions, SettlementHandle, StopSwitch,
 };
 use crate::security::Keyring;
 use crate::telemetry::text::counted;
@@ -76,21 +76,25 @@ enum ReceiveError {
     Interrupted { received: u64, wanted: u64 },
 }
 
-pub(super) async fn run(args: &ReceiveArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) async fn run(args: &ReceiveArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let keys = match args.key.as_deref().map(files::private_key).transpose() {
         Ok(key) => key.as_ref().map(Keyring::new),
-        Err(why) => return complain(surroundings, &why),
+        Err(why) => return report_failure(surroundings, &why),
     };
     // Sessions log why they fail, for example when a sender addresses another GUID. They run on this thread.
     let warnings = tracing_subscriber::fmt().with_writer(io::stderr).with_max_level(tracing::Level::WARN);
     let _warnings = tracing::subscriber::set_default(warnings.with_target(false).without_time().finish());
-    match listen(args, Looking { bodies: true, keys }, surroundings).await {
+    match listen(args, DecodeOptions { bodies: true, keys }, surroundings).await {
         Ok(()) => Exit::Done,
-        Err(error) => complain(surroundings, &error),
+        Err(error) => report_failure(surroundings, &error),
     }
 }
 
-async fn listen(args: &ReceiveArgs, looking: Looking, surroundings: &mut Surroundings<'_>) -> Result<(), ReceiveError> {
+async fn listen(
+    args: &ReceiveArgs,
+    looking: DecodeOptions,
+    surroundings: &mut CommandContext<'_>,
+) -> Result<(), ReceiveError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ReceiveError::Signals)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ReceiveError::Signals)?;
     let listener = Listener::bind(args.listen).await?;
@@ -107,13 +111,13 @@ async fn listen(args: &ReceiveArgs, looking: Looking, surroundings: &mut Surroun
     };
     // Bounded by the sessions: each stops reading while too many of its messages have no verdict.
     let (inbox, mut arrivals) = mpsc::unbounded_channel();
-    let (sessions, (switch, stop)) = (Sessions::new(Places::new(MAX_SESSIONS)), StopSwitch::new());
+    let (sessions, (switch, stop)) = (Sessions::new(SessionLimits::new(MAX_SESSIONS)), StopSwitch::new());
     let listening = tokio::spawn(listener.run(clock, settings, Arc::new(Inbox(inbox)), sessions.clone(), stop));
     let (confirm, mut confirmed) = mpsc::unbounded_channel();
     let mut receiver = Receiver {
         looking,
         as_json: args.json,
-        history: History::new(),
+        history: DuplicateHistory::new(),
         // Random, so that a second run with the same --id does not repeat message ids.
         acks: ConsumedAcks::new(MessageId { source: guid, ordinal: rand::random() }, clock),
         sessions,
@@ -150,10 +154,10 @@ async fn listen(args: &ReceiveArgs, looking: Looking, surroundings: &mut Surroun
 
 /// Passes messages from the sessions to the [`Receiver`].
 #[derive(Clone)]
-struct Inbox(mpsc::UnboundedSender<(Arrival, Verdict)>);
+struct Inbox(mpsc::UnboundedSender<(ReceivedMessage, SettlementHandle)>);
 
-impl Reception for Inbox {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Inbox {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -162,17 +166,17 @@ impl Reception for Inbox {
     }
 }
 
-impl Intake for Inbox {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Inbox {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         // A dropped verdict leaves the message with its sender.
         let _ = self.0.send((arrival, verdict));
     }
 }
 
 struct Receiver {
-    looking: Looking,
+    looking: DecodeOptions,
     as_json: bool,
-    history: History,
+    history: DuplicateHistory,
     acks: ConsumedAcks,
     sessions: Sessions,
     /// Notified when a sender confirms a recoverable acknowledgment.
@@ -186,9 +190,9 @@ impl Receiver {
     /// Prints a new message, and only then acknowledges it.
     async fn take(
         &mut self,
-        arrival: &Arrival,
-        verdict: Verdict,
-        surroundings: &mut Surroundings<'_>,
+        arrival: &ReceivedMessage,
+        verdict: SettlementHandle,
+        surroundings: &mut CommandContext<'_>,
     ) -> io::Result<()> {
         let message = arrival.message.as_ref();
         if message.kind() != UserKind::Message {
@@ -199,16 +203,16 @@ impl Receiver {
         let (turn, sequence) = self.history.admit(message);
         let mut acks = Vec::new();
         match turn {
-            Turn::Now => {
-                let printed = Printed::new(arrival, &self.looking);
+            OrderCheck::Now => {
+                let printed = PrintedMessage::new(arrival, &self.looking);
                 let text = if self.as_json { json_line(&printed) } else { printed.to_text() };
                 surroundings.out.write_all(text.as_bytes())?;
                 surroundings.out.flush()?;
                 self.received += 1;
                 acks = self.acks.administrative(arrival);
             }
-            Turn::Past => {}
-            Turn::NotYet | Turn::Stale => {
+            OrderCheck::Past => {}
+            OrderCheck::NotYet | OrderCheck::Stale => {
                 let _ = writeln!(surroundings.err, "{} is out of order and stays with its sender", message.id());
                 verdict.rejected();
                 return Ok(());
@@ -232,7 +236,7 @@ impl Receiver {
         // Express messages are confirmed only after ten seconds or more, which is too long to wait for.
         let acknowledged = if recoverable { self.confirm.clone() } else { mpsc::unbounded_channel().0 };
         let alone = ack.kind() != UserKind::Message;
-        let sending = lane.send(Consignment { token: 0, packet, recoverable, alone, acknowledged });
+        let sending = lane.send(SendRequest { token: 0, packet, recoverable, alone, acknowledged });
         let timeout = if self.stalled == Some(peer) { Duration::ZERO } else { SEND_TIMEOUT };
         matches!(tokio::time::timeout(timeout, sending).await, Ok(Ok(())))
     }

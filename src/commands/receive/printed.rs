@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::decode::evidence::{Looking, check_signature};
+use crate::commands::decode::inspection::{DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId};
-use crate::net::Arrival;
+use crate::net::ReceivedMessage;
 use crate::security::Cipher;
 
 /// A received message prepared for output. The field names are those of `--json`.
 #[derive(Serialize)]
-pub(super) struct Printed {
+pub(super) struct PrintedMessage {
     message_id: String,
     queue: Option<String>,
     peer: SocketAddr,
@@ -44,8 +44,8 @@ struct Encryption {
     why: Option<String>,
 }
 
-impl Printed {
-    pub(super) fn new(Arrival { message, peer, .. }: &Arrival, looking: &Looking) -> Self {
+impl PrintedMessage {
+    pub(super) fn new(ReceivedMessage { message, peer, .. }: &ReceivedMessage, looking: &DecodeOptions) -> Self {
         let properties = &message.properties;
         let mut opened = looking.open(message);
         let signature_check = check_signature(message, &mut opened);
@@ -99,7 +99,7 @@ impl Printed {
             ("encryption", Some(&self.encryption())),
         ] {
             if let Some(value) = value {
-                let _ = writeln!(text, "  {name:<12}{}", Visible(value));
+                let _ = writeln!(text, "  {name:<12}{}", Escaped(value));
             }
         }
         text + &self.body.to_text()

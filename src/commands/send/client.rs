@@ -14,10 +14,10 @@ use crate::mqqb::wire::{
     OrderAckBody, Protocol, QueueField, Sid, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage,
     WideText,
 };
-use crate::net::{Clock, DialError, Dialed, Sender, SenderError};
+use crate::net::{Clock, DialError, OutgoingSession, Sender, SenderError};
 use crate::security::{
-    CannotSeal, CannotSign, Cipher, HashAlgorithm, Provider, PublicKey, SealingKey, SignatureForm, SignatureVersion,
-    Signer,
+    BodyEncryptionKey, Cipher, EncryptError, HashAlgorithm, Provider, PublicKey, SignError, SignatureForm,
+    SignatureVersion, Signer,
 };
 
 /// The messages to send, and their destination.
@@ -114,10 +114,10 @@ pub enum SendError {
     Label(usize),
     /// Signing failed.
     #[error("the message can't be signed: {0}")]
-    Sign(#[from] CannotSign),
+    Sign(#[from] SignError),
     /// Encryption failed.
     #[error("the body can't be encrypted: {0}")]
-    Seal(#[from] CannotSeal),
+    Seal(#[from] EncryptError),
     /// The session could not be established, or it ended.
     #[error(transparent)]
     Dial(#[from] DialError),
@@ -205,9 +205,9 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     let sender = slot.insert(Sender::connect_with(clock, &request.to, &addresses, settings).await.map_err(failed)?);
     let message = build(request, sender.message())?;
     let first = message.id();
-    let mut arrivals = (request.admin_queue == Some(own_queue(request.source))).then(|| Arrivals {
+    let mut arrivals = (request.admin_queue == Some(own_queue(request.source))).then(|| PendingArrivals {
         waiting: (0..request.count).map(|number| first.ordinal.wrapping_add(number)).collect(),
-        patience: Arrivals::PATIENCE.min(request.timeout / 2),
+        timeout: PendingArrivals::TIMEOUT.min(request.timeout / 2),
     });
     let mut sequence = match request.delivery {
         Mode::Transactional { wait_final } => Some(Sequence::new(first, request.count, wait_final, clock)),
@@ -240,20 +240,20 @@ pub(super) const fn own_queue(source: Guid) -> FormatName {
 }
 
 /// Tracks the messages whose arrival in the destination queue is not yet acknowledged.
-struct Arrivals {
+struct PendingArrivals {
     waiting: BTreeSet<u32>,
     /// Timeout for the next acknowledgment.
-    patience: Duration,
+    timeout: Duration,
 }
 
-impl Arrivals {
-    const PATIENCE: Duration = Duration::from_secs(5);
+impl PendingArrivals {
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     /// Returns whether all messages reached their queue. A receiver stays silent if it withholds refusals or can't
     /// reach the sender.
-    async fn wait(&mut self, dialed: &mut Dialed) -> Result<bool, SendError> {
+    async fn wait(&mut self, dialed: &mut OutgoingSession) -> Result<bool, SendError> {
         while !self.waiting.is_empty() {
-            let Ok(received) = tokio::time::timeout(self.patience, dialed.received()).await else { return Ok(false) };
+            let Ok(received) = tokio::time::timeout(self.timeout, dialed.received()).await else { return Ok(false) };
             for message in received? {
                 let id = MessageId::from_wire(message.properties.correlation_id);
                 let class = message.properties.class;
@@ -308,7 +308,7 @@ impl Sequence {
     /// Waits for the order acknowledgment of the last message and, if requested, for all final acknowledgments. Keeps
     /// reading after a refusal, because unread acknowledgments would stay queued at the receiver for a sender that
     /// never returns.
-    async fn wait(&mut self, dialed: &mut Dialed) -> Result<(), SendError> {
+    async fn wait(&mut self, dialed: &mut OutgoingSession) -> Result<(), SendError> {
         while !self.is_done() {
             for message in dialed.received().await? {
                 self.take(&message)?;
@@ -433,7 +433,7 @@ fn protect(message: &mut UserMessage, request: &SendRequest) -> Result<(), SendE
             Cipher::Rc2 | Cipher::Rc4 if receiver.bits() < ENHANCED => Provider::Base,
             Cipher::Rc2 | Cipher::Rc4 => Provider::Enhanced,
         };
-        SealingKey::generate(provider, *cipher, receiver, random)?.seal(message)?;
+        BodyEncryptionKey::generate(provider, *cipher, receiver, random)?.seal(message)?;
     }
     Ok(())
 }

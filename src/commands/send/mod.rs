@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use msmq_bodies::Target;
+use msmq_bodies::TargetFormat;
 use serde_json::json;
 
 use self::client::{Mode, SendError, SendRequest, deliver, own_queue};
+use super::context::{CommandContext, Exit, report_failure};
 use super::files;
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::output::CommandOutput;
 use crate::bridge::Credentials;
-use crate::config::{NotAQuantity, parse_time};
+use crate::config::{ParseQuantityError, parse_time};
 use crate::mqqb::wire::{FormatName, Guid, MessageClass, MessageId, Sid};
 use crate::net::Clock;
 use crate::security::{Cipher, PublicKey};
@@ -201,9 +201,9 @@ pub enum Lifetime {
 }
 
 impl FromStr for Lifetime {
-    type Err = NotAQuantity;
+    type Err = ParseQuantityError;
 
-    fn from_str(text: &str) -> Result<Self, NotAQuantity> {
+    fn from_str(text: &str) -> Result<Self, ParseQuantityError> {
         if text == "infinite" { Ok(Self::Infinite) } else { parse_time(text).map(Self::For) }
     }
 }
@@ -225,37 +225,37 @@ pub(super) fn number(text: &str) -> Result<u32, String> {
 }
 
 /// Runs `mqbridge send`.
-pub async fn run(args: SendArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub async fn run(args: SendArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let (as_json, waits, is_transactional) = (args.json, args.wait_final, args.delivery == Delivery::Transactional);
     if waits && !is_transactional && args.admin_queue.is_some() {
-        complain(
+        report_failure(
             surroundings,
             &"--wait-final reads the acknowledgments itself: leave out --admin-queue, or use --delivery transactional",
         );
         return Exit::Usage;
     }
     if readers_of_stdin(&args) > 1 {
-        complain(surroundings, &"only one option can read standard input (-); name a file for the others");
+        report_failure(surroundings, &"only one option can read standard input (-); name a file for the others");
         return Exit::Usage;
     }
     let request = match request(args) {
         Ok(request) => request,
-        Err(why) => return complain(surroundings, &why),
+        Err(why) => return report_failure(surroundings, &why),
     };
     let (sent, have_arrived) = match deliver(&request, Clock::start()).await {
         Ok(delivered) => delivered,
         Err(error @ (SendError::Destination { .. } | SendError::Queue(_))) => {
-            complain(surroundings, &error);
+            report_failure(surroundings, &error);
             return Exit::Usage;
         }
-        Err(error) => return complain(surroundings, &error),
+        Err(error) => return report_failure(surroundings, &error),
     };
     let what = match sent.count {
         1 => sent.first.to_string(),
         count => format!("{count} messages from {} on", sent.first),
     };
     if waits && !have_arrived {
-        return complain(surroundings, &silence(sent.taken_by, &what, &request.to));
+        return report_failure(surroundings, &silence(sent.taken_by, &what, &request.to));
     }
     let class = if is_transactional { MessageClass::ACK_RECEIVE } else { MessageClass::ACK_REACH_QUEUE };
     let json = json!({
@@ -276,7 +276,7 @@ pub async fn run(args: SendArgs, surroundings: &mut Surroundings<'_>) -> Exit {
         ),
     };
     let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
-    Said::new(text, json).print(as_json, surroundings.out);
+    CommandOutput::new(text, json).print(as_json, surroundings.out);
     Exit::Done
 }
 
@@ -334,9 +334,9 @@ fn typed_body(args: &SendArgs) -> Result<(Bytes, u32), String> {
     let body = read_body(args)?;
     let target = match args.body_as {
         None | Some(BodyAs::AsIs) => return Ok((body, args.body_type)),
-        Some(BodyAs::ActivexString) => Target::ActiveXString,
-        Some(BodyAs::XmlString) => Target::XmlString,
-        Some(BodyAs::Xml) => Target::Xml,
+        Some(BodyAs::ActivexString) => TargetFormat::ActiveXString,
+        Some(BodyAs::XmlString) => TargetFormat::XmlString,
+        Some(BodyAs::Xml) => TargetFormat::Xml,
     };
     let written =
         msmq_bodies::write(&body, target).map_err(|why| format!("--body-as can't convert the body: {why}"))?;

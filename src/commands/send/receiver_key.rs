@@ -36,7 +36,7 @@ pub(super) enum KeyFileError {
 
 /// The public keys in the output of `id --json` and `key show --json`.
 #[derive(Deserialize)]
-struct Card {
+struct PublicKeyList {
     #[serde(alias = "published")]
     public_keys: Vec<ListedKey>,
 }
@@ -62,7 +62,7 @@ pub(super) fn read(path: &Path, cipher: Cipher) -> Result<PublicKey, KeyFileErro
     let text = Zeroizing::new(files::text(&bytes).ok_or(KeyFileError::Unknown)?);
     let listed = match text.trim() {
         "" => return Err(KeyFileError::Empty),
-        json if json.starts_with('{') => serde_json::from_str::<Card>(json)?.public_keys,
+        json if json.starts_with('{') => serde_json::from_str::<PublicKeyList>(json)?.public_keys,
         pem if pem.contains("PRIVATE KEY-----") => return Ok(PrivateKey::from_pem(pem)?.public().clone()),
         text => listed_in(text),
     };

@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use tar::{Archive, Builder, Header};
 use zeroize::Zeroizing;
 
-use super::Failure;
+use super::StoreCommandError;
 
 const FORMAT: u32 = 1;
 const MANIFEST: &str = "mqbridge-backup.json";
@@ -28,12 +28,12 @@ const BLOCK: u64 = 512;
 const MAX_MEMBER: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Owner {
+pub(super) struct FileOwner {
     pub(super) uid: u32,
     pub(super) gid: u32,
 }
 
-impl Owner {
+impl FileOwner {
     pub(super) fn of(metadata: &std::fs::Metadata) -> Self {
         Self { uid: metadata.uid(), gid: metadata.gid() }
     }
@@ -41,7 +41,7 @@ impl Owner {
 
 /// Metadata about the bridge and the time at which a backup was made.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Origin {
+pub(super) struct BackupOrigin {
     pub(super) version: String,
     /// Seconds since 1970.
     pub(super) created: i64,
@@ -49,20 +49,20 @@ pub(super) struct Origin {
     /// The main configuration file.
     pub(super) config: PathBuf,
     /// The user that ran the bridge.
-    pub(super) owner: Owner,
+    pub(super) owner: FileOwner,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Manifest {
     format: u32,
     #[serde(flatten)]
-    origin: Origin,
+    origin: BackupOrigin,
     /// SHA-256 by member name.
     members: BTreeMap<PathBuf, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Location {
+pub(super) enum MemberLocation {
     /// A file of the state directory, by relative path.
     State(PathBuf),
     /// A configuration file, by absolute path.
@@ -70,13 +70,13 @@ pub(super) enum Location {
 }
 
 pub(super) struct Member {
-    pub(super) location: Location,
-    pub(super) owner: Owner,
+    pub(super) location: MemberLocation,
+    pub(super) owner: FileOwner,
     pub(super) mode: u32,
     pub(super) contents: Zeroizing<Vec<u8>>,
 }
 
-impl Location {
+impl MemberLocation {
     fn member_name(&self) -> PathBuf {
         match self {
             Self::State(name) => Path::new("state").join(name),
@@ -93,25 +93,25 @@ impl Location {
 }
 
 impl Member {
-    pub(super) fn read(path: &Path, location: Location) -> io::Result<Self> {
+    pub(super) fn read(path: &Path, location: MemberLocation) -> io::Result<Self> {
         let metadata = std::fs::metadata(path)?;
         if !metadata.is_file() || metadata.len() > MAX_MEMBER {
             return Err(io::Error::other("it is not a regular file of at most 64 MiB"));
         }
         let contents = Zeroizing::new(std::fs::read(path)?);
-        Ok(Self { location, owner: Owner::of(&metadata), mode: metadata.mode() & 0o666, contents })
+        Ok(Self { location, owner: FileOwner::of(&metadata), mode: metadata.mode() & 0o666, contents })
     }
 }
 
 /// Writes a backup into an empty file. `append_store` adds the store at the file's end.
 pub(super) fn write<T>(
     mut file: &File,
-    origin: Origin,
+    origin: BackupOrigin,
     members: &[Member],
     append_store: impl FnOnce(&File) -> io::Result<T>,
 ) -> io::Result<T> {
     let (owner, created) = (origin.owner, origin.created.unsigned_abs());
-    let header = |size: u64, mode, Owner { uid, gid }| {
+    let header = |size: u64, mode, FileOwner { uid, gid }| {
         let mut header = Header::new_gnu();
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(size);
@@ -155,23 +155,24 @@ pub(super) fn is_backup(path: &Path) -> bool {
 
 /// An opened backup. All members except the store have been verified.
 pub(super) struct Backup {
-    pub(super) origin: Origin,
+    pub(super) origin: BackupOrigin,
     pub(super) members: Vec<Member>,
     pub(super) store: io::Take<File>,
 }
 
 impl Backup {
-    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn open(path: &Path) -> Result<Self, StoreCommandError> {
         let shown = path.display();
         // Opening a pipe would wait for a writer.
-        let is_file = std::fs::metadata(path).map_err(Failure::of("read", path))?.is_file();
-        let file = is_file.then(|| File::open(path)).transpose().map_err(Failure::of("read", path))?;
+        let is_file = std::fs::metadata(path).map_err(StoreCommandError::of("read", path))?.is_file();
+        let file = is_file.then(|| File::open(path)).transpose().map_err(StoreCommandError::of("read", path))?;
         let Some(file) = file.filter(|_| is_backup(path)) else {
-            return Err(Failure::Refused(format!(
+            return Err(StoreCommandError::Refused(format!(
                 "{shown} is not a file made by \"mqbridge store backup\"; if it is compressed or a pipe, write it to a plain file first"
             )));
         };
-        Self::read(file).map_err(|error| Failure::Refused(format!("the backup {shown} can't be used: {error}")))
+        Self::read(file)
+            .map_err(|error| StoreCommandError::Refused(format!("the backup {shown} can't be used: {error}")))
     }
 
     fn read(mut file: File) -> io::Result<Self> {
@@ -201,9 +202,10 @@ impl Backup {
                 continue;
             };
             let is_intact = manifest.members.remove(&name) == Some(digest(&contents));
-            let location = Location::from_member_name(&name).filter(|_| is_intact).ok_or_else(|| damaged(&name))?;
+            let location =
+                MemberLocation::from_member_name(&name).filter(|_| is_intact).ok_or_else(|| damaged(&name))?;
             let header = entry.header();
-            let owner = Owner { uid: header.uid()? as u32, gid: header.gid()? as u32 };
+            let owner = FileOwner { uid: header.uid()? as u32, gid: header.gid()? as u32 };
             members.push(Member { location, owner, mode: header.mode()? & 0o666, contents });
         }
         Err(damaged(&"the archive"))
@@ -224,9 +226,9 @@ fn digest(contents: &[u8]) -> String {
 }
 
 /// Returns the absolute path without `..`. Symbolic links are kept, because the configuration refers to them.
-pub(super) fn normalized(path: &Path) -> Result<PathBuf, Failure> {
+pub(super) fn normalized(path: &Path) -> Result<PathBuf, StoreCommandError> {
     let mut normal = PathBuf::new();
-    for part in std::path::absolute(path).map_err(Failure::of("locate", path))?.components() {
+    for part in std::path::absolute(path).map_err(StoreCommandError::of("locate", path))?.components() {
         match part {
             Component::ParentDir => _ = normal.pop(),
             part => normal.push(part),

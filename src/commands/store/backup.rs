@@ -8,57 +8,60 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::archive::{self, Location, Member, Origin, Owner, normalized};
+use super::archive::{self, BackupOrigin, FileOwner, Member, MemberLocation, normalized};
 use super::reading::read_store;
-use super::{Failure, Outcome, load};
+use super::{StoreCommandError, StoreCommandResult, load};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings};
+use crate::commands::context::{CommandContext, Exit};
+use crate::commands::output::CommandOutput;
 use crate::config::{Config, StatePaths};
 use crate::daemon::{DIRECTORY_SEEN, STORE_FILE};
 use crate::directory;
-use crate::identity::{self, Alone, IDENTITY_FILE};
+use crate::identity::{self, IDENTITY_FILE, KeyLock};
 use crate::store::watermark;
 use crate::telemetry::text::counted;
 use crate::version::VERSION;
 
-pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
     let config = load(args, surroundings)?;
     if path == Path::new("-") {
-        return Err(Failure::Refused("a backup can't be written to standard output; name a file".to_owned()));
+        return Err(StoreCommandError::Refused("a backup can't be written to standard output; name a file".to_owned()));
     }
     if fs::symlink_metadata(path).is_ok() && !archive::is_backup(path) {
-        return Err(Failure::Refused(format!("{} exists and is not a backup; name another file", path.display())));
+        return Err(StoreCommandError::Refused(format!(
+            "{} exists and is not a backup; name another file",
+            path.display()
+        )));
     }
     let state_dir = &config.queue_manager.state_dir;
     let members = {
         // Hold the lock, so that keys and certificate are consistent.
-        let _alone = Alone::wait(state_dir, Alone::BRIDGE)?;
+        let _alone = KeyLock::wait(state_dir, KeyLock::BRIDGE)?;
         read_members(&config, &args.config.config, surroundings)?
     };
     let identity = state_dir.join(IDENTITY_FILE);
-    let origin = Origin {
+    let origin = BackupOrigin {
         version: VERSION.to_owned(),
         created: surroundings.now.as_second(),
         queue_manager: config.queue_manager.name.clone(),
         config: normalized(&args.config.config)?,
-        owner: Owner::of(&fs::metadata(&identity).map_err(Failure::of("read", identity))?),
+        owner: FileOwner::of(&fs::metadata(&identity).map_err(StoreCommandError::of("read", identity))?),
     };
-    let unfinished = Unfinished::create(path).map_err(Failure::of("write", path))?;
-    let (file, target) = (unfinished.file.try_clone().map_err(Failure::of("write", path))?, path.to_owned());
+    let unfinished = PartialBackup::create(path).map_err(StoreCommandError::of("write", path))?;
+    let (file, target) = (unfinished.file.try_clone().map_err(StoreCommandError::of("write", path))?, path.to_owned());
     let files = members.len() as u64;
     let report = read_store(&StatePaths::of(&config), move |store, meter| {
         let written = archive::write(&file, origin, &members, |file| store.append_to(file, meter));
-        written.map_err(Failure::of("write", target))
+        written.map_err(StoreCommandError::of("write", target))
     })
     .await?;
     if let Some(damage) = report.damage.first() {
-        return Err(Failure::Refused(format!(
+        return Err(StoreCommandError::Refused(format!(
             "no backup was made, because {} is damaged: {damage}. Run \"mqbridge store verify\", then \"mqbridge store salvage\"",
             state_dir.join(STORE_FILE).display()
         )));
     }
-    let bytes = unfinished.finish(path).map_err(Failure::of("write", path))?;
+    let bytes = unfinished.finish(path).map_err(StoreCommandError::of("write", path))?;
     let messages = report.total(|queue| queue.messages);
     let mut text = format!(
         "wrote {} with {} and {}; it holds private keys and passwords\n",
@@ -70,11 +73,15 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
         text += "It is in the state directory, and would be lost with it: move it elsewhere.\n";
     }
     let json = json!({ "file": path.display().to_string(), "bytes": bytes, "messages": messages, "files": files });
-    Ok((Said::new(text, json), Exit::Done))
+    Ok((CommandOutput::new(text, json), Exit::Done))
 }
 
 /// Reads all files to back up, except the store.
-fn read_members(config: &Config, main: &Path, surroundings: &Surroundings<'_>) -> Result<Vec<Member>, Failure> {
+fn read_members(
+    config: &Config,
+    main: &Path,
+    surroundings: &CommandContext<'_>,
+) -> Result<Vec<Member>, StoreCommandError> {
     let mut paths = config.source_files.clone();
     paths.extend(config.named_files.iter().map(|file| file.path.clone()));
     // The default directory file is optional.
@@ -88,30 +95,31 @@ fn read_members(config: &Config, main: &Path, surroundings: &Surroundings<'_>) -
     for path in paths {
         let normal = normalized(&path)?;
         let location = match normal.strip_prefix(&state_dir) {
-            Ok(name) if !holds_config => Location::State(name.to_owned()),
-            _ => Location::Config(normal.clone()),
+            Ok(name) if !holds_config => MemberLocation::State(name.to_owned()),
+            _ => MemberLocation::Config(normal.clone()),
         };
         locations.insert(normal, (path, location));
     }
     let watermark = watermark::path_beside(STORE_FILE.as_ref());
     let listing = fs::read_dir(&config.queue_manager.state_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    for entry in listing.map_err(Failure::of("read", &state_dir))? {
+    for entry in listing.map_err(StoreCommandError::of("read", &state_dir))? {
         let name = entry.file_name();
         if name == watermark || name == DIRECTORY_SEEN || name.to_str().is_some_and(identity::is_own_file) {
-            locations.insert(state_dir.join(&name), (entry.path(), Location::State(name.into())));
+            locations.insert(state_dir.join(&name), (entry.path(), MemberLocation::State(name.into())));
         }
     }
-    let read = |(path, location): (PathBuf, _)| Member::read(&path, location).map_err(Failure::of("read", path));
+    let read =
+        |(path, location): (PathBuf, _)| Member::read(&path, location).map_err(StoreCommandError::of("read", path));
     locations.into_values().map(read).collect()
 }
 
 /// A backup that is being written under a hidden name. Dropping it removes the file.
-struct Unfinished {
+struct PartialBackup {
     file: File,
     path: PathBuf,
 }
 
-impl Unfinished {
+impl PartialBackup {
     fn create(target: &Path) -> io::Result<Self> {
         let name = target.file_name().ok_or_else(|| io::Error::other("it has no file name"))?;
         let path = target.with_file_name(format!(".{}.part", name.display()));
@@ -135,7 +143,7 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for PartialBackup {
     fn drop(&mut self) {
         // It is gone after `finish`, and otherwise the next backup removes it.
         let _ = fs::remove_file(&self.path);

@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::configuration::{JsonArgs, show};
-use super::said::Said;
-use super::surroundings::{Exit, Surroundings, complain};
+use super::context::{CommandContext, Exit, report_failure};
+use super::output::CommandOutput;
 use crate::config::{Config, Problems, Settings, StatePaths};
 
 /// Back up, restore, verify and salvage the state of this queue manager
@@ -62,7 +62,7 @@ struct FileArgs {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum StoreCommandError {
     #[error("{0}")]
     Configuration(Problems),
     #[error(transparent)]
@@ -76,16 +76,16 @@ enum Failure {
     Refused(String),
 }
 
-impl Failure {
+impl StoreCommandError {
     fn of(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.into();
         move |source| Self::File { action, path, source }
     }
 }
 
-type Outcome = Result<(Said, Exit), Failure>;
+type StoreCommandResult = Result<(CommandOutput, Exit), StoreCommandError>;
 
-pub(super) async fn run(args: StoreArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) async fn run(args: StoreArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let (outcome, args) = match &args.command {
         StoreCommand::Backup(FileArgs { file, common }) => (backup::run(file, common, surroundings).await, common),
         StoreCommand::Restore(FileArgs { file, common }) => (restore::run(file, common, surroundings).await, common),
@@ -97,22 +97,22 @@ pub(super) async fn run(args: StoreArgs, surroundings: &mut Surroundings<'_>) ->
             said.print(args.json, surroundings.out);
             exit
         }
-        Err(Failure::Configuration(problems)) => {
+        Err(StoreCommandError::Configuration(problems)) => {
             show(&problems, surroundings.err);
             Exit::Configuration
         }
-        Err(failure) => complain(surroundings, &failure),
+        Err(failure) => report_failure(surroundings, &failure),
     }
 }
 
 /// Finds the state paths even if the configuration has other errors, such as an unset password variable, so that these
 /// do not prevent a salvage or a restore.
-fn locate(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<StatePaths, Failure> {
+fn locate(args: &JsonArgs, surroundings: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
     load(args, surroundings)
         .map(|config| StatePaths::of(&config))
         .or_else(|failure| StatePaths::read(&args.config.config, surroundings.environment).ok_or(failure))
 }
 
-fn load(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Result<Config, Failure> {
-    Ok(Settings::load(&args.config.config, surroundings.environment).map_err(Failure::Configuration)?.config)
+fn load(args: &JsonArgs, surroundings: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
+    Ok(Settings::load(&args.config.config, surroundings.environment).map_err(StoreCommandError::Configuration)?.config)
 }

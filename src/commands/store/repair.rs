@@ -6,16 +6,16 @@ use std::path::Path;
 use serde_json::json;
 
 use super::reading::{read_store, with_progress};
-use super::{Failure, Outcome, locate};
+use super::{StoreCommandError, StoreCommandResult, locate};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings};
+use crate::commands::context::{CommandContext, Exit};
+use crate::commands::output::CommandOutput;
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
 use crate::telemetry::text::counted;
 
-pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+pub(super) async fn verify(args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
     let state = locate(args, surroundings)?;
     let report = read_store(&state, |store, meter| Ok(store.verify(meter)?)).await?;
     let mut said = describe(&state.directory.join(STORE_FILE), &report);
@@ -26,10 +26,10 @@ pub(super) async fn verify(args: &JsonArgs, surroundings: &Surroundings<'_>) -> 
     Ok((said, Exit::Failed))
 }
 
-pub(super) async fn salvage(args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+pub(super) async fn salvage(args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
     let path = locate(args, surroundings)?.directory.join(STORE_FILE);
     let store = StoreFile::lock(&path).map_err(|error| match error {
-        StoreError::InUse { .. } => Failure::Refused(format!("{error}. Stop the bridge first")),
+        StoreError::InUse { .. } => StoreCommandError::Refused(format!("{error}. Stop the bridge first")),
         error => error.into(),
     })?;
     let now = surroundings.now;
@@ -50,7 +50,7 @@ pub(super) async fn salvage(args: &JsonArgs, surroundings: &Surroundings<'_>) ->
     Ok((said, Exit::Done))
 }
 
-fn describe(path: &Path, report: &Report) -> Said {
+fn describe(path: &Path, report: &Report) -> CommandOutput {
     let [messages, lost, may_repeat] =
         [report.total(|it| it.messages), report.total(|it| it.lost), report.total(|it| it.may_repeat)];
     let json = json!({
@@ -60,7 +60,7 @@ fn describe(path: &Path, report: &Report) -> Said {
     });
     if !report.is_damaged() {
         let queues = counted(report.queues.len() as u64, "queue");
-        return Said::new(
+        return CommandOutput::new(
             format!("{} is intact: {} in {queues}\n", path.display(), counted(messages, "message")),
             json,
         );
@@ -84,7 +84,7 @@ fn describe(path: &Path, report: &Report) -> Said {
         lines.push(text.to_owned());
     }
     lines.extend(report.consequences.iter().map(|&text| text.to_owned()));
-    Said::new(lines.join("\n") + "\n", json)
+    CommandOutput::new(lines.join("\n") + "\n", json)
 }
 
 fn queue_line(queue: &QueueReport, is_exact: bool) -> String {

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::archive::{Backup, Location, Member, Origin, Owner, normalized};
+use super::archive::{Backup, BackupOrigin, FileOwner, Member, MemberLocation, normalized};
 use super::reading::with_progress;
-use super::{Failure, Outcome, locate};
+use super::{StoreCommandError, StoreCommandResult, locate};
 use crate::commands::configuration::JsonArgs;
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings};
+use crate::commands::context::{CommandContext, Exit};
+use crate::commands::output::CommandOutput;
 use crate::config::StatePaths;
 use crate::daemon::{RESTORING, STORE_FILE};
 use crate::identity::IDENTITY_FILE;
@@ -20,7 +20,7 @@ use crate::store::StoreError;
 use crate::store::recovery::StoreFile;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surroundings<'_>) -> Outcome {
+pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
     let Backup { origin, members, store } = Backup::open(path)?;
     let main = normalized(&args.config.config)?;
     let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
@@ -28,7 +28,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     if main.exists() {
         require_empty(&locate(args, surroundings)?, &config_files)?;
     }
-    let mut created = Created::default();
+    let mut created = CreatedFiles::default();
     let (present, missing): (Vec<_>, Vec<_>) =
         config_files.iter().partition(|(path, _)| fs::symlink_metadata(path).is_ok());
     for (path, member) in &missing {
@@ -36,7 +36,8 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     }
     let state_dir = require_empty(&locate(args, surroundings)?, &config_files)?;
     // If the package created the directory, its owner is the user that runs the bridge here.
-    let user = fs::metadata(&state_dir).map(|it| Owner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);
+    let user =
+        fs::metadata(&state_dir).map(|it| FileOwner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);
     created.directory(&state_dir, 0o700, Some(user))?;
     let (messages, _lock) = restore_store(path, store, &state_dir, user, &mut created).await?;
     let mut state_files: Vec<_> = members.iter().filter_map(|it| Some((state_path(it)?, it))).collect();
@@ -47,7 +48,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
     }
     created.keep(origin.owner, user)?;
     let marker = state_dir.join(STORE_FILE).with_added_extension(RESTORING);
-    fs::remove_file(&marker).map_err(Failure::of("remove", marker))?;
+    fs::remove_file(&marker).map_err(StoreCommandError::of("remove", marker))?;
 
     let mut lines: Vec<_> = missing.iter().map(|(path, _)| format!("restored {}", path.display())).collect();
     let mut differing = Vec::new();
@@ -55,7 +56,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
         if fs::read(path).is_ok_and(|contents| contents == *member.contents) {
             continue;
         }
-        let (copy, mut created) = (path.with_added_extension("from-backup"), Created::default());
+        let (copy, mut created) = (path.with_added_extension("from-backup"), CreatedFiles::default());
         let written = created.file(&copy, &member.contents[..], member.mode, member.owner);
         lines.push(match written.and_then(|()| created.keep(origin.owner, user)) {
             Ok(()) => format!("kept {}, which differs from the backup's version in {}", path.display(), copy.display()),
@@ -73,12 +74,12 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &Surrounding
         "restored_files": missing.iter().map(|(path, _)| path.display().to_string()).collect::<Vec<_>>(),
         "differing_files": differing,
     });
-    Ok((Said::new(lines.join("\n") + "\n", json), Exit::Done))
+    Ok((CommandOutput::new(lines.join("\n") + "\n", json), Exit::Done))
 }
 
 /// Returns where to restore a configuration file. Files beside and below the main file move with it.
-fn config_path(member: &Member, origin: &Origin, main: &Path) -> Option<PathBuf> {
-    let Location::Config(path) = &member.location else { return None };
+fn config_path(member: &Member, origin: &BackupOrigin, main: &Path) -> Option<PathBuf> {
+    let MemberLocation::Config(path) = &member.location else { return None };
     Some(match origin.config.parent().and_then(|directory| path.strip_prefix(directory).ok()) {
         _ if *path == origin.config => main.to_owned(),
         Some(relative) => main.with_file_name(relative),
@@ -88,24 +89,24 @@ fn config_path(member: &Member, origin: &Origin, main: &Path) -> Option<PathBuf>
 
 fn state_path(member: &Member) -> Option<&Path> {
     match &member.location {
-        Location::State(name) => Some(name),
-        Location::Config(_) => None,
+        MemberLocation::State(name) => Some(name),
+        MemberLocation::Config(_) => None,
     }
 }
 
 /// Checks that the state directory is empty and not in use, and returns its path.
-fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, Failure> {
+fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Result<PathBuf, StoreCommandError> {
     let state_dir = normalized(&state.directory)?;
     let is_locked = matches!(StoreFile::lock(&state_dir.join(STORE_FILE)), Err(StoreError::InUse { .. }));
     if is_locked || std::os::unix::net::UnixStream::connect(&state.socket).is_ok() {
-        return Err(Failure::Refused(format!(
+        return Err(StoreCommandError::Refused(format!(
             "{} is in use by a running bridge; stop it, and move the contents of the directory elsewhere first",
             state_dir.display()
         )));
     }
     let entries = match fs::read_dir(&state_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        entries => entries.map_err(Failure::of("read", &state_dir))?,
+        entries => entries.map_err(StoreCommandError::of("read", &state_dir))?,
     };
     let is_state = |path: &PathBuf| {
         !path.ends_with("lost+found")
@@ -113,7 +114,7 @@ fn require_empty(state: &StatePaths, config_files: &[(PathBuf, &Member)]) -> Res
             && !config_files.iter().any(|(file, _)| file.starts_with(path))
     };
     match entries.iter().map(fs::DirEntry::path).filter(is_state).min() {
-        Some(path) => Err(Failure::Refused(format!(
+        Some(path) => Err(StoreCommandError::Refused(format!(
             "{} is not empty: it has {}. Move its contents elsewhere first; they may include messages that exist nowhere else",
             state_dir.display(),
             path.display()
@@ -127,20 +128,20 @@ async fn restore_store(
     backup: &Path,
     contents: impl Read + Send + 'static,
     state_dir: &Path,
-    user: Owner,
-    created: &mut Created,
-) -> Result<(u64, StoreFile), Failure> {
+    user: FileOwner,
+    created: &mut CreatedFiles,
+) -> Result<(u64, StoreFile), StoreCommandError> {
     let path = state_dir.join(STORE_FILE);
     let unfinished = path.with_added_extension(RESTORING);
     created.0.push((unfinished.clone(), None));
     let (backup, copy) = (backup.to_owned(), unfinished.clone());
     let restored = with_progress(None, move |meter| {
-        write_new(&copy, contents, 0o600).map_err(Failure::of("write", &copy))?;
+        write_new(&copy, contents, 0o600).map_err(StoreCommandError::of("write", &copy))?;
         let store = StoreFile::lock(&copy)?;
         let report = store.verify(meter)?;
         match report.damage.first() {
             None => Ok((report.total(|queue| queue.messages), store)),
-            Some(damage) => Err(Failure::Refused(format!(
+            Some(damage) => Err(StoreCommandError::Refused(format!(
                 "the store in the backup {} is damaged: {damage}. Use another backup, or unpack this one with tar and run \
                  \"mqbridge store salvage\"",
                 backup.display()
@@ -166,21 +167,21 @@ fn write_new(path: &Path, mut contents: impl Read, mode: u32) -> io::Result<()> 
 
 /// The files and directories that a restore created, with their owners. Dropping it removes them.
 #[derive(Default)]
-struct Created(Vec<(PathBuf, Option<Owner>)>);
+struct CreatedFiles(Vec<(PathBuf, Option<FileOwner>)>);
 
-impl Created {
-    fn directory(&mut self, path: &Path, mode: u32, owner: Option<Owner>) -> Result<(), Failure> {
+impl CreatedFiles {
+    fn directory(&mut self, path: &Path, mode: u32, owner: Option<FileOwner>) -> Result<(), StoreCommandError> {
         if let Some(parent) = path.parent().filter(|_| !path.exists()) {
             self.directory(parent, 0o755, None)?;
-            DirBuilder::new().mode(mode).create(path).map_err(Failure::of("create", path))?;
+            DirBuilder::new().mode(mode).create(path).map_err(StoreCommandError::of("create", path))?;
             self.0.push((path.to_owned(), owner));
             // Set the mode regardless of the umask, so that the bridge's user can enter the directory.
-            fs::set_permissions(path, Permissions::from_mode(mode)).map_err(Failure::of("create", path))?;
+            fs::set_permissions(path, Permissions::from_mode(mode)).map_err(StoreCommandError::of("create", path))?;
         }
         Ok(())
     }
 
-    fn file(&mut self, path: &Path, contents: &[u8], mode: u32, owner: Owner) -> Result<(), Failure> {
+    fn file(&mut self, path: &Path, contents: &[u8], mode: u32, owner: FileOwner) -> Result<(), StoreCommandError> {
         path.parent().map_or(Ok(()), |parent| self.directory(parent, 0o755, None))?;
         let unfinished = path.with_added_extension(RESTORING);
         self.0.push((unfinished.clone(), None));
@@ -188,37 +189,39 @@ impl Created {
         let user = rustix::process::geteuid();
         let changes_owner = !user.is_root() && owner.uid != user.as_raw();
         let mode = if changes_owner && mode & 0o004 == 0 { mode & 0o600 } else { mode };
-        write_new(&unfinished, contents, mode).map_err(Failure::of("write", path))?;
+        write_new(&unfinished, contents, mode).map_err(StoreCommandError::of("write", path))?;
         self.link(&unfinished, path, owner)?;
         self.0.retain(|(created, _)| *created != unfinished);
-        fs::remove_file(&unfinished).map_err(Failure::of("remove", unfinished))
+        fs::remove_file(&unfinished).map_err(StoreCommandError::of("remove", unfinished))
     }
 
     /// Gives a file its final name. Unlike a rename, a link never replaces an existing file.
-    fn link(&mut self, unfinished: &Path, path: &Path, owner: Owner) -> Result<(), Failure> {
-        fs::hard_link(unfinished, path).map_err(Failure::of("write", path))?;
+    fn link(&mut self, unfinished: &Path, path: &Path, owner: FileOwner) -> Result<(), StoreCommandError> {
+        fs::hard_link(unfinished, path).map_err(StoreCommandError::of("write", path))?;
         self.0.push((path.to_owned(), Some(owner)));
         Ok(())
     }
 
     /// Syncs everything and keeps it. As root, also restores the owners, mapping the bridge's former user id to the
     /// local one.
-    fn keep(mut self, former_user: Owner, user: Owner) -> Result<(), Failure> {
+    fn keep(mut self, former_user: FileOwner, user: FileOwner) -> Result<(), StoreCommandError> {
         let is_root = rustix::process::geteuid().is_root();
         let mapped = |id, former, present| Some(if id == former && former != 0 { present } else { id });
         for (path, owner) in &self.0 {
-            if let Some(Owner { uid, gid }) = owner.filter(|_| is_root) {
+            if let Some(FileOwner { uid, gid }) = owner.filter(|_| is_root) {
                 let (uid, gid) = (mapped(uid, former_user.uid, user.uid), mapped(gid, former_user.gid, user.gid));
-                lchown(path, uid, gid).map_err(Failure::of("change the owner of", path))?;
+                lchown(path, uid, gid).map_err(StoreCommandError::of("change the owner of", path))?;
             }
-            File::open(path.with_file_name(".")).and_then(|it| it.sync_all()).map_err(Failure::of("sync", path))?;
+            File::open(path.with_file_name("."))
+                .and_then(|it| it.sync_all())
+                .map_err(StoreCommandError::of("sync", path))?;
         }
         self.0.clear();
         Ok(())
     }
 }
 
-impl Drop for Created {
+impl Drop for CreatedFiles {
     fn drop(&mut self) {
         for (path, _) in self.0.iter().rev() {
             // The failure that led here is the one to report.

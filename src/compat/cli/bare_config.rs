@@ -4,25 +4,26 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::{CheckArgs, Exit, Surroundings, add_problems, show};
+use super::{CheckArgs, Exit, add_problems, show};
+use crate::commands::context::CommandContext;
 use crate::commands::{self, configuration};
 use crate::config::{Config, Problems, Settings};
 use crate::directory::file::Snapshot;
 
 /// Reads a configuration, inspects the files that it names, and prints the problems.
-pub fn load(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+pub fn load(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
     configuration::load(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
 }
 
 /// Like [`load`], but does not read the directory.
-pub fn load_without_directory(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+pub fn load_without_directory(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
     configuration::load_without_directory(path, surroundings)?
         .into_config()
         .map_err(|problems| fail(&problems, surroundings))
 }
 
 /// Like [`load`], but prints nothing if there are only warnings.
-pub fn load_to_run(path: &Path, surroundings: &mut Surroundings<'_>) -> Result<Config, Exit> {
+pub fn load_to_run(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
     configuration::load_to_run(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
 }
 
@@ -36,7 +37,7 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
 }
 
 /// The offline part of `mqbridge check`. Returns the configuration if it is valid, and the output for `--json`.
-pub fn check(args: &CheckArgs, surroundings: &mut Surroundings<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
+pub fn check(args: &CheckArgs, surroundings: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
     let (settings, mut found) = commands::check::check(args, surroundings);
     let config = settings.and_then(|settings| {
         settings.into_config().map_err(|problems| {
@@ -47,7 +48,7 @@ pub fn check(args: &CheckArgs, surroundings: &mut Surroundings<'_>) -> (Result<C
     (config, found)
 }
 
-fn fail(problems: &Problems, surroundings: &mut Surroundings<'_>) -> Exit {
+fn fail(problems: &Problems, surroundings: &mut CommandContext<'_>) -> Exit {
     show(problems, surroundings.err);
     Exit::Configuration
 }

@@ -10,7 +10,7 @@ use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
     Settings, Severity,
 };
-use crate::directory::file::{Snapshot, WhoseName, material, whose_name};
+use crate::directory::file::{NameMatch, Snapshot, material, whose_name};
 use crate::directory::{Machine, PathName, User};
 use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
@@ -18,7 +18,7 @@ use crate::security::{Cipher, PublicKey};
 /// Returns a warning for each reference that the directory lacks. These are not errors, because the directory may
 /// change while the bridge runs.
 pub(super) fn inspect(config: &Settings, snapshot: &Snapshot) -> Vec<Problem> {
-    let references = References { config, snapshot };
+    let references = ReferenceChecker { config, snapshot };
     let of_routes = config.routes.iter().flat_map(|route| references.of_route(route));
     let of_return_routes = config.return_routes.iter().filter_map(|route| references.of_return_route(route));
     let of_computers = config.options.foreign.iter().filter_map(|computer| {
@@ -86,12 +86,12 @@ fn path_of(config: &Settings, route: &Route) -> PathName {
     PathName { machine, queue: route.from.queue.clone() }
 }
 
-struct References<'a> {
+struct ReferenceChecker<'a> {
     config: &'a Settings,
     snapshot: &'a Snapshot,
 }
 
-impl References<'_> {
+impl ReferenceChecker<'_> {
     fn of_route(&self, route: &Route) -> Vec<Problem> {
         let mut found = Vec::new();
         if let Senders::Listed(listed) = &route.from.senders {
@@ -115,9 +115,9 @@ impl References<'_> {
             return None;
         }
         match whose_name(sender, self.snapshot.users().iter().map(AsRef::<User>::as_ref)) {
-            WhoseName::Known => None,
-            WhoseName::UserWithoutDomain(sid) => Some(format!("{} is a user; write \"{sid}\"", Quoted(sender))),
-            WhoseName::Nobodys { hint } => {
+            NameMatch::Known => None,
+            NameMatch::UserWithoutDomain(sid) => Some(format!("{} is a user; write \"{sid}\"", Quoted(sender))),
+            NameMatch::Nobodys { hint } => {
                 Some(format!("no user in the directory is in a group {}{hint}", Quoted(sender)))
             }
         }

@@ -82,7 +82,7 @@ pub fn add_certificate(
     new: &NewCertificate,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(String, Problems), EditError> {
-    let edit = Edit::begin(path, environment)?;
+    let edit = FileEdit::begin(path, environment)?;
     let certificate = read_certificate(&new.file)?;
     if let Some(owner) = edit.owner_of(&certificate) {
         return Err(EditError::Refused(format!("{} is already registered for {owner}", new.file.display())));
@@ -136,7 +136,7 @@ pub fn add_machine(
     new: &NewMachine,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Problems, EditError> {
-    let edit = Edit::begin(path, environment)?;
+    let edit = FileEdit::begin(path, environment)?;
     let there = edit.before.machine_by_guid(new.guid).or_else(|| edit.before.machine_by_name(&new.name));
     if let Some(there) = there {
         let why = format!("machine {} ({}) already exists; edit it in {}", there.name, there.guid, path.display());
@@ -163,7 +163,7 @@ pub fn add_machine(
 }
 
 /// The user or machine entry to which a certificate is added.
-enum Place {
+enum CertificateOwner {
     /// A user, by index in the file and SID.
     User(usize, Sid),
     /// A machine, by index in the file and GUID.
@@ -171,7 +171,7 @@ enum Place {
 }
 
 /// Formats the entry as its SID or GUID.
-impl fmt::Display for Place {
+impl fmt::Display for CertificateOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User(_, sid) => sid.fmt(f),
@@ -181,7 +181,7 @@ impl fmt::Display for Place {
 }
 
 /// An edit of a directory file in progress.
-struct Edit {
+struct FileEdit {
     /// The path as given; paths in the file are relative to its directory.
     path: PathBuf,
     /// The path with symbolic links resolved.
@@ -192,7 +192,7 @@ struct Edit {
     _alone: File,
 }
 
-impl Edit {
+impl FileEdit {
     fn begin(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, EditError> {
         let unreadable = |why: &str| match reading::read(path, environment) {
             Err(problems) => EditError::Faulty(problems),
@@ -230,7 +230,7 @@ impl Edit {
     }
 
     /// Finds a user or machine in the file by SID, GUID or name.
-    fn find_owner(&self, wanted: &str) -> Result<Option<Place>, EditError> {
+    fn find_owner(&self, wanted: &str) -> Result<Option<CertificateOwner>, EditError> {
         let (sid, guid) = (wanted.parse::<Sid>().ok(), wanted.parse::<Guid>().ok());
         let lower_case = wanted.to_lowercase();
         let users = self.before.users().iter().enumerate();
@@ -244,11 +244,11 @@ impl Edit {
             None => machine.name.to_lowercase() == lower_case,
         });
         let mut found = users
-            .map(|(index, user)| Place::User(index, user.sid.clone()))
-            .chain(machines.map(|(index, machine)| Place::Machine(index, machine.guid)));
+            .map(|(index, user)| CertificateOwner::User(index, user.sid.clone()))
+            .chain(machines.map(|(index, machine)| CertificateOwner::Machine(index, machine.guid)));
         match (found.next(), found.next()) {
             (Some(one), Some(other)) => {
-                let id = if matches!(other, Place::User(..)) { "SID" } else { "SID or the GUID" };
+                let id = if matches!(other, CertificateOwner::User(..)) { "SID" } else { "SID or the GUID" };
                 Err(EditError::Refused(format!("{wanted} matches both {one} and {other}; give the {id}")))
             }
             (found, _) => Ok(found),
@@ -305,11 +305,11 @@ impl Edit {
     }
 
     /// Returns the file's text with a certificate added to this user or machine.
-    fn with_certificate(&self, place: &Place, file: &str) -> Result<String, EditError> {
+    fn with_certificate(&self, place: &CertificateOwner, file: &str) -> Result<String, EditError> {
         let mut document = self.document()?;
         let (kind, index) = match place {
-            Place::User(index, _) => ("user", *index),
-            Place::Machine(index, _) => ("machine", *index),
+            CertificateOwner::User(index, _) => ("user", *index),
+            CertificateOwner::Machine(index, _) => ("machine", *index),
         };
         let entry: Option<&mut dyn TableLike> = match document.get_mut(kind) {
             Some(Item::ArrayOfTables(entries)) => entries.get_mut(index).map(|entry| entry as &mut dyn TableLike),

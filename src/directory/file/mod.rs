@@ -20,10 +20,13 @@ use crate::config::{Config, Problem, Problems, Severity};
 use crate::mqqb::wire::{Guid, Sid};
 
 pub use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
-pub use names::{WhoseName, groups, whose_name};
+pub use names::{NameMatch, groups, whose_name};
 pub(crate) use reading::named_files;
 pub use reading::{read, read_for};
 pub use snapshot::Snapshot;
+
+#[doc(hidden)]
+pub use crate::compat::names::directory_file::*;
 
 /// A directory backed by a TOML file. Cheap to clone; all clones see a reload.
 #[derive(Clone, Debug)]

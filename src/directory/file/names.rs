@@ -9,7 +9,7 @@ use crate::mqqb::wire::Sid;
 
 /// What a name in a sender list refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WhoseName {
+pub enum NameMatch {
     /// A group with at least one member, or a user name that includes its domain.
     Known,
     /// A user whose name has no domain, and could therefore be confused with a group.
@@ -22,17 +22,17 @@ pub enum WhoseName {
 }
 
 /// Resolves a name against these users and their groups.
-pub fn whose_name<U: Borrow<User>>(name: &str, users: impl Iterator<Item = U> + Clone) -> WhoseName {
+pub fn whose_name<U: Borrow<User>>(name: &str, users: impl Iterator<Item = U> + Clone) -> NameMatch {
     let is_it = |known: &str| known.to_lowercase() == name.to_lowercase();
     if let Some(user) = users.clone().find(|user| is_it(&user.borrow().name)) {
         let sid = || user.borrow().sid.clone();
-        return if name.contains('\\') { WhoseName::Known } else { WhoseName::UserWithoutDomain(sid()) };
+        return if name.contains('\\') { NameMatch::Known } else { NameMatch::UserWithoutDomain(sid()) };
     }
     if users.clone().any(|user| groups(user.borrow()).iter().any(|group| is_it(group))) {
-        return WhoseName::Known;
+        return NameMatch::Known;
     }
     let written: BTreeSet<String> = users.flat_map(|user| user.borrow().groups.clone()).collect();
-    WhoseName::Nobodys { hint: suggestion(name, written.iter().map(String::as_str), "there are the groups") }
+    NameMatch::Nobodys { hint: suggestion(name, written.iter().map(String::as_str), "there are the groups") }
 }
 
 /// Returns a user's groups, each with and without its domain. A group without a domain belongs to the user's, as in

@@ -10,12 +10,12 @@ use bytes::Bytes;
 
 use super::super::entries::is_host_name;
 use super::super::{Machine, MachineAddress, PathName, PublicKeys, Queue, User, digest};
-use super::names::{WhoseName, whose_name};
+use super::names::{NameMatch, whose_name};
 use super::{Snapshot, material};
 use crate::config::files;
 use crate::config::problem::{Quoted, breaks_lines, with_backslash};
 use crate::config::queue_name::{check_spelling, parse_with_hint};
-use crate::config::raw::{At, Context, Document, Section};
+use crate::config::raw::{Context, Document, Located, Section};
 use crate::config::{Config, FileUse, Problem, Problems, Severity, USUAL_DIRECTORY as USUAL_NAME, warn_of_modes};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::{Access, AccessEntry, AccessList, Provider, PublicKey, Trustee};
@@ -112,7 +112,7 @@ fn read_text(document: &Document<'_>) -> Option<Snapshot> {
 }
 
 fn read_users(root: &Section<'_>) -> Vec<User> {
-    let (mut sids, mut certificates_seen) = (Unique::default(), Unique::default());
+    let (mut sids, mut certificates_seen) = (DuplicateDetector::default(), DuplicateDetector::default());
     let mut users = Vec::new();
     for section in root.tables("user") {
         let sid = section.text("sid").and_then(|text| section.parsed("sid", &text, str::parse::<Sid>));
@@ -163,7 +163,7 @@ fn read_groups(section: &Section<'_>) -> (Vec<String>, Vec<Sid>) {
 }
 
 fn read_machines(root: &Section<'_>) -> Vec<Machine> {
-    let (mut guids, mut names) = (Unique::default(), Unique::default());
+    let (mut guids, mut names) = (DuplicateDetector::default(), DuplicateDetector::default());
     let mut machines = Vec::new();
     for section in root.tables("machine") {
         let guid = read_guid(&section);
@@ -243,7 +243,7 @@ fn read_keys(section: &Section<'_>) -> PublicKeys {
 }
 
 /// Warns if a key is too short for any of `providers`; such a key is never used for encryption.
-fn warn_of_length(section: &Section<'_>, key: &str, file: &At<String>, read: &PublicKey, providers: &[Provider]) {
+fn warn_of_length(section: &Section<'_>, key: &str, file: &Located<String>, read: &PublicKey, providers: &[Provider]) {
     let short = providers.iter().filter(|provider| read.bits() < provider.min_key_bits());
     let short: Vec<_> = short.map(ToString::to_string).collect();
     if !short.is_empty() {
@@ -259,7 +259,8 @@ fn warn_of_length(section: &Section<'_>, key: &str, file: &At<String>, read: &Pu
 }
 
 fn read_queues(root: &Section<'_>, users: &[User]) -> Vec<Queue> {
-    let (mut paths, mut guids, mut ids) = (Unique::default(), Unique::default(), Unique::default());
+    let (mut paths, mut guids, mut ids) =
+        (DuplicateDetector::default(), DuplicateDetector::default(), DuplicateDetector::default());
     let mut queues = Vec::new();
     for section in root.tables("queue") {
         let path = section.text("path").and_then(|text| {
@@ -317,11 +318,11 @@ fn read_access(section: &Section<'_>, users: &[User]) -> Option<AccessList> {
         let Some(trustee) = section.parsed("access", &text, trustee) else { continue };
         if let Trustee::Group(name) = &trustee.value {
             match whose_name(name, users.iter()) {
-                WhoseName::Known => {}
-                WhoseName::UserWithoutDomain(sid) => {
+                NameMatch::Known => {}
+                NameMatch::UserWithoutDomain(sid) => {
                     section.error("access", trustee.line, format!("{} is a user; write \"{sid}\"", Quoted(name)));
                 }
-                WhoseName::Nobodys { hint } => {
+                NameMatch::Nobodys { hint } => {
                     let text = format!("no user in this file is in the group {}{hint}", Quoted(name));
                     section.warning("access", trustee.line, text);
                 }
@@ -383,7 +384,7 @@ fn computer_name(text: &str) -> Result<String, String> {
     Err(format!("{} is not a valid computer name; put network addresses in addresses", Quoted(text)))
 }
 
-fn read_guid(section: &Section<'_>) -> Option<At<Guid>> {
+fn read_guid(section: &Section<'_>) -> Option<Located<Guid>> {
     let text = section.text("guid")?;
     let guid = section.parsed("guid", &text, str::parse::<Guid>)?;
     if guid.value.is_null() {
@@ -393,9 +394,9 @@ fn read_guid(section: &Section<'_>) -> Option<At<Guid>> {
     Some(guid)
 }
 
-fn read_certificates(section: &Section<'_>) -> Vec<At<Bytes>> {
+fn read_certificates(section: &Section<'_>) -> Vec<Located<Bytes>> {
     let files = section.texts("certificates").unwrap_or_default();
-    let read = |file: &At<String>| {
+    let read = |file: &Located<String>| {
         let certificate = read_material(section, "certificates", file, material::certificate)?;
         if let Some(why) = material::fault_of_certificate(&certificate) {
             section.warning("certificates", file.line, format!("{} cannot be used: {why}", Quoted(&file.value)));
@@ -409,7 +410,7 @@ fn read_certificates(section: &Section<'_>) -> Vec<At<Bytes>> {
 fn read_material<T>(
     section: &Section<'_>,
     key: &'static str,
-    file: &At<String>,
+    file: &Located<String>,
     parse: impl FnOnce(&[u8]) -> Result<T, String>,
 ) -> Option<T> {
     if file.value.is_empty() {
@@ -431,17 +432,17 @@ pub(super) fn read_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, S
 }
 
 /// Detects duplicate values by remembering the line on which each first appeared.
-struct Unique<T>(HashMap<T, u32>);
+struct DuplicateDetector<T>(HashMap<T, u32>);
 
-impl<T> Default for Unique<T> {
+impl<T> Default for DuplicateDetector<T> {
     fn default() -> Self {
         Self(HashMap::new())
     }
 }
 
-impl<T: Clone + Eq + Hash> Unique<T> {
-    fn check(&mut self, section: &Section<'_>, key: &str, value: Option<&At<T>>, whose: &str) {
-        let Some(At { value, line, .. }) = value else { return };
+impl<T: Clone + Eq + Hash> DuplicateDetector<T> {
+    fn check(&mut self, section: &Section<'_>, key: &str, value: Option<&Located<T>>, whose: &str) {
+        let Some(Located { value, line, .. }) = value else { return };
         match self.0.get(value) {
             Some(first) => section.error(key, *line, format!("is already used by {whose}, in line {first}")),
             None => {

@@ -18,22 +18,22 @@ use tokio::time::timeout;
 pub(super) use ldap3::Scope;
 
 use super::entry::Entry;
-use super::guard::{Guard, check_elements};
+use super::guard::{ResponseValidator, check_elements};
 use super::tls;
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri};
 use crate::net;
 
 /// An authenticated connection to one LDAP server. Supports concurrent requests.
 pub(super) struct Connection {
     ldap: Ldap,
-    guard: Guard,
+    guard: ResponseValidator,
     /// The server's URI, for error messages.
     server: LdapUri,
     /// The configured search base.
     base_dn: String,
     /// Timeout for one request.
-    patience: Duration,
+    request_timeout: Duration,
     /// Whether any search has succeeded on this connection.
     pub(super) has_answered: AtomicBool,
 }
@@ -60,14 +60,14 @@ pub(super) struct Search<'a> {
 /// A failed LDAP request. `reason` includes the server's URI.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub(super) struct Failure {
-    pub(super) kind: FailureKind,
+pub(super) struct LdapFailure {
+    pub(super) kind: LdapFailureKind,
     pub(super) reason: String,
 }
 
 /// Category of an LDAP failure, which determines how to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailureKind {
+pub(super) enum LdapFailureKind {
     /// The connection failed or was lost; a new one may work.
     Lost,
     /// The request timed out; avoid this server for a while.
@@ -87,18 +87,18 @@ const MAX_ANSWER: usize = 64 << 20;
 
 impl Connection {
     /// Connects and binds within the connect timeout, which also covers reading the password and CA files.
-    pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>) -> Result<Self, Failure> {
+    pub(super) async fn open(server: &LdapUri, config: &Arc<LdapConfig>) -> Result<Self, LdapFailure> {
         let limit = config.connect_timeout;
         let (at, config) = (server.clone(), Arc::clone(config));
         // ldap3 panics on a valid LDAP message that is not a bind response, so isolate it in its own task.
         let opening = tokio::spawn(async move { timeout(limit, establish(at, config)).await });
-        let failed = |kind, why: &dyn fmt::Display| Failure { kind, reason: format!("{server}: {why}") };
-        match (Aborting(opening)).join().await {
-            Ok(Ok(opened)) => opened.map_err(|Failure { kind, reason }| failed(kind, &reason)),
+        let failed = |kind, why: &dyn fmt::Display| LdapFailure { kind, reason: format!("{server}: {why}") };
+        match (AbortOnDrop(opening)).join().await {
+            Ok(Ok(opened)) => opened.map_err(|LdapFailure { kind, reason }| failed(kind, &reason)),
             Ok(Err(_)) => {
-                Err(failed(FailureKind::Slow, &format!("timed out connecting and logging in after {limit:?}")))
+                Err(failed(LdapFailureKind::Slow, &format!("timed out connecting and logging in after {limit:?}")))
             }
-            Err(_) => Err(failed(FailureKind::Lost, &"the server sent an invalid response to the login")),
+            Err(_) => Err(failed(LdapFailureKind::Lost, &"the server sent an invalid response to the login")),
         }
     }
 
@@ -114,58 +114,69 @@ impl Connection {
 
     /// Runs a search and returns all matching entries. A result that ends before the server reports completion is an
     /// error. Referrals are not followed.
-    pub(super) async fn search(&self, search: &Search<'_>) -> Result<Vec<Entry>, Failure> {
-        let found = timeout(self.patience, self.all_pages(search)).await;
+    pub(super) async fn search(&self, search: &Search<'_>) -> Result<Vec<Entry>, LdapFailure> {
+        let found = timeout(self.request_timeout, self.all_pages(search)).await;
         let found = found.unwrap_or_else(|_| {
-            Err(Failure { kind: FailureKind::Slow, reason: format!("no answer within {:?}", self.patience) })
+            Err(LdapFailure {
+                kind: LdapFailureKind::Slow,
+                reason: format!("no answer within {:?}", self.request_timeout),
+            })
         });
         match found {
             Ok(entries) => {
                 self.has_answered.store(true, Ordering::Relaxed);
                 Ok(entries)
             }
-            Err(Failure { kind, reason }) => Err(Failure { kind, reason: format!("{}: {reason}", self.server) }),
+            Err(LdapFailure { kind, reason }) => {
+                Err(LdapFailure { kind, reason: format!("{}: {reason}", self.server) })
+            }
         }
     }
 
     /// Creates an object.
-    pub(super) async fn add(&self, dn: &str, attributes: Vec<(Vec<u8>, HashSet<Vec<u8>>)>) -> Result<(), Failure> {
+    pub(super) async fn add(&self, dn: &str, attributes: Vec<(Vec<u8>, HashSet<Vec<u8>>)>) -> Result<(), LdapFailure> {
         let mut ldap = self.ldap.clone();
-        self.written(timeout(self.patience, ldap.add(dn, attributes)).await)
+        self.written(timeout(self.request_timeout, ldap.add(dn, attributes)).await)
     }
 
     /// Applies all changes to an object atomically.
-    pub(super) async fn modify(&self, dn: &str, changes: Vec<Mod<Vec<u8>>>) -> Result<(), Failure> {
+    pub(super) async fn modify(&self, dn: &str, changes: Vec<Mod<Vec<u8>>>) -> Result<(), LdapFailure> {
         let mut ldap = self.ldap.clone();
-        self.written(timeout(self.patience, ldap.modify(dn, changes)).await)
+        self.written(timeout(self.request_timeout, ldap.modify(dn, changes)).await)
     }
 
-    fn written(&self, outcome: Result<Result<LdapResult, LdapError>, Elapsed>) -> Result<(), Failure> {
+    fn written(&self, outcome: Result<Result<LdapResult, LdapError>, Elapsed>) -> Result<(), LdapFailure> {
         let failure = match outcome {
             Ok(Ok(result)) if result.rc == 0 => return Ok(()),
             Ok(Ok(result)) => refused(&result),
             Ok(Err(error)) => lost(&error, &self.guard),
-            Err(_) => Failure {
-                kind: FailureKind::Slow,
-                reason: format!("no answer within {:?}; the change may or may not have been applied", self.patience),
+            Err(_) => LdapFailure {
+                kind: LdapFailureKind::Slow,
+                reason: format!(
+                    "no answer within {:?}; the change may or may not have been applied",
+                    self.request_timeout
+                ),
             },
         };
-        Err(Failure { kind: failure.kind, reason: format!("{}: {}", self.server, failure.reason) })
+        Err(LdapFailure { kind: failure.kind, reason: format!("{}: {}", self.server, failure.reason) })
     }
 
     /// Adds a hint to the failure if the result code means that the configured `base_dn` does not exist.
-    fn no_answer(&self, base: &str, failure: Failure, code: u32) -> Failure {
+    fn no_answer(&self, base: &str, failure: LdapFailure, code: u32) -> LdapFailure {
         /// Result codes `referral` (which Active Directory returns for a base outside its partitions) and
         /// `noSuchObject`.
         const NOT_HERE: [u32; 2] = [10, 32];
         if base != self.base_dn || !NOT_HERE.contains(&code) {
             return failure;
         }
-        Failure { kind: failure.kind, reason: format!("base_dn {} does not exist: {}", Visible(base), failure.reason) }
+        LdapFailure {
+            kind: failure.kind,
+            reason: format!("base_dn {} does not exist: {}", Escaped(base), failure.reason),
+        }
     }
 
-    async fn all_pages(&self, search: &Search<'_>) -> Result<Vec<Entry>, Failure> {
-        let mut found = Found { entries: Vec::new(), size: 0 };
+    async fn all_pages(&self, search: &Search<'_>) -> Result<Vec<Entry>, LdapFailure> {
+        let mut found = SearchResults { entries: Vec::new(), size: 0 };
         let mut cookie = Vec::new();
         // A page may be empty without being the last; the caller's timeout bounds this loop.
         loop {
@@ -177,12 +188,17 @@ impl Connection {
     }
 
     /// Fetches one page of results. Returns the cookie for the next page, which is empty after the last.
-    async fn page(&self, search: &Search<'_>, cookie: Vec<u8>, found: &mut Found) -> Result<Vec<u8>, Failure> {
+    async fn page(
+        &self,
+        search: &Search<'_>,
+        cookie: Vec<u8>,
+        found: &mut SearchResults,
+    ) -> Result<Vec<u8>, LdapFailure> {
         let mut controls: Vec<RawControl> = vec![PagedResults { size: PAGE, cookie }.critical().into()];
         if search.with_descriptor {
             controls.push(descriptor_parts());
         }
-        let seconds = i32::try_from(self.patience.as_secs().max(1)).unwrap_or(i32::MAX);
+        let seconds = i32::try_from(self.request_timeout.as_secs().max(1)).unwrap_or(i32::MAX);
         let options = SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
         let mut ldap = self.ldap.clone();
         ldap.with_controls(controls).with_search_options(options);
@@ -192,8 +208,8 @@ impl Connection {
             if item.is_ref() || item.is_intermediate() {
                 continue;
             }
-            let entry = Entry::read(item.0).ok_or_else(|| Failure {
-                kind: FailureKind::Lost,
+            let entry = Entry::read(item.0).ok_or_else(|| LdapFailure {
+                kind: LdapFailureKind::Lost,
                 reason: "the server sent a malformed entry".to_owned(),
             })?;
             found.add(entry)?;
@@ -207,16 +223,16 @@ impl Connection {
 }
 
 /// Accumulates the entries of a search within the size limits.
-struct Found {
+struct SearchResults {
     entries: Vec<Entry>,
     size: usize,
 }
 
-impl Found {
-    fn add(&mut self, entry: Entry) -> Result<(), Failure> {
+impl SearchResults {
+    fn add(&mut self, entry: Entry) -> Result<(), LdapFailure> {
         self.size = self.size.saturating_add(entry.size());
         self.entries.push(entry);
-        let refused = |reason| Err(Failure { kind: FailureKind::Refused, reason });
+        let refused = |reason| Err(LdapFailure { kind: LdapFailureKind::Refused, reason });
         if self.entries.len() > MAX_ENTRIES {
             return refused(format!("the search result has more than {MAX_ENTRIES} entries"));
         }
@@ -228,22 +244,22 @@ impl Found {
 }
 
 /// Task handle that aborts the task when dropped.
-struct Aborting<T>(tokio::task::JoinHandle<T>);
+struct AbortOnDrop<T>(tokio::task::JoinHandle<T>);
 
-impl<T> Aborting<T> {
+impl<T> AbortOnDrop<T> {
     async fn join(mut self) -> Result<T, tokio::task::JoinError> {
         (&mut self.0).await
     }
 }
 
-impl<T> Drop for Aborting<T> {
+impl<T> Drop for AbortOnDrop<T> {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connection, Failure> {
-    let broken = |reason: String| Failure { kind: FailureKind::Lost, reason };
+async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connection, LdapFailure> {
+    let broken = |reason: String| LdapFailure { kind: LdapFailureKind::Lost, reason };
     let files = Arc::clone(&config);
     let read = move || Ok((files.password.read()?, tls::client(files.ca_file.as_deref())?));
     let read = tokio::task::spawn_blocking(read).await.map_err(|error| broken(error.to_string()))?;
@@ -255,7 +271,7 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
         start_tls(&mut stream).await.map_err(broken)?;
     }
     let stream = tls::begin(stream, &server.host, tls).await.map_err(|why| broken(format!("TLS: {why}")))?;
-    let (guard, stream) = Guard::new(stream).map_err(|error| broken(error.to_string()))?;
+    let (guard, stream) = ResponseValidator::new(stream).map_err(|error| broken(error.to_string()))?;
     // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
     let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(stream));
     let connected = LdapConnAsync::with_settings(settings, "ldapi:///").await;
@@ -267,10 +283,10 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     let login = ldap.simple_bind(&config.bind_dn, password.expose()).await;
     let login = login.map_err(|error| lost(&error, &guard))?;
     if login.rc != 0 {
-        return Err(not_let_in(&config.bind_dn, &login));
+        return Err(bind_failure(&config.bind_dn, &login));
     }
-    let (base_dn, patience) = (config.base_dn.clone(), config.timeout);
-    Ok(Connection { ldap, guard, server, base_dn, patience, has_answered: AtomicBool::new(false) })
+    let (base_dn, request_timeout) = (config.base_dn.clone(), config.timeout);
+    Ok(Connection { ldap, guard, server, base_dn, request_timeout, has_answered: AtomicBool::new(false) })
 }
 
 /// Sends `StartTLS`, the only unencrypted exchange. Only the response's result code is used (RFC 4511, 4.14).
@@ -322,7 +338,7 @@ fn descriptor_parts() -> RawControl {
 }
 
 /// Returns the cookie for the next page (RFC 2696). A server that does not page has already sent everything.
-fn next_page(controls: &[Control]) -> Result<Vec<u8>, Failure> {
+fn next_page(controls: &[Control]) -> Result<Vec<u8>, LdapFailure> {
     const PAGED_RESULTS: &str = "1.2.840.113556.1.4.319";
     let Some(Control(_, raw)) = controls.iter().find(|Control(_, raw)| raw.ctype == PAGED_RESULTS) else {
         return Ok(Vec::new());
@@ -337,19 +353,19 @@ fn next_page(controls: &[Control]) -> Result<Vec<u8>, Failure> {
             PL::C(_) => None,
         }
     });
-    cookie.ok_or_else(|| Failure {
-        kind: FailureKind::Lost,
+    cookie.ok_or_else(|| LdapFailure {
+        kind: LdapFailureKind::Lost,
         reason: "the server sent a malformed paging control".to_owned(),
     })
 }
 
-fn lost(error: &LdapError, guard: &Guard) -> Failure {
+fn lost(error: &LdapError, guard: &ResponseValidator) -> LdapFailure {
     match error {
         LdapError::FilterParsing | LdapError::AdapterInit(_) => {
-            Failure { kind: FailureKind::Refused, reason: format!("invalid LDAP request: {error}") }
+            LdapFailure { kind: LdapFailureKind::Refused, reason: format!("invalid LDAP request: {error}") }
         }
-        _ => Failure {
-            kind: FailureKind::Lost,
+        _ => LdapFailure {
+            kind: LdapFailureKind::Lost,
             reason: format!("the connection was lost: {}", guard.reason().map_or_else(|| cause(error), str::to_owned)),
         },
     }
@@ -366,22 +382,22 @@ fn cause(error: &LdapError) -> String {
     }
 }
 
-fn refused(result: &LdapResult) -> Failure {
+fn refused(result: &LdapResult) -> LdapFailure {
     /// Result codes for which another connection may work: `operationsError` (Active Directory's "not bound"), `busy`
     /// and `unavailable`.
     const OF_THE_SERVER: [u32; 3] = [1, 51, 52];
-    let kind = if OF_THE_SERVER.contains(&result.rc) { FailureKind::Lost } else { FailureKind::Refused };
-    Failure { kind, reason: format!("the server returned {}", described(result)) }
+    let kind = if OF_THE_SERVER.contains(&result.rc) { LdapFailureKind::Lost } else { LdapFailureKind::Refused };
+    LdapFailure { kind, reason: format!("the server returned {}", described(result)) }
 }
 
-fn not_let_in(bind_dn: &str, result: &LdapResult) -> Failure {
+fn bind_failure(bind_dn: &str, result: &LdapResult) -> LdapFailure {
     /// Result codes that concern the account or the bind method: `authMethodNotSupported`, `strongerAuthRequired`,
     /// `confidentialityRequired`, `inappropriateAuthentication`, `invalidCredentials`, `insufficientAccessRights` and
     /// `unwillingToPerform`.
     const OF_THE_LOGIN: [u32; 7] = [7, 8, 13, 48, 49, 50, 53];
-    let kind = if OF_THE_LOGIN.contains(&result.rc) { FailureKind::Login } else { FailureKind::Lost };
+    let kind = if OF_THE_LOGIN.contains(&result.rc) { LdapFailureKind::Login } else { LdapFailureKind::Lost };
     let meaning = meaning_of_login(&result.text).map(|meaning| format!(": {meaning}")).unwrap_or_default();
-    Failure { kind, reason: format!("login as {} was refused{meaning}: {}", Visible(bind_dn), described(result)) }
+    LdapFailure { kind, reason: format!("login as {} was refused{meaning}: {}", Escaped(bind_dn), described(result)) }
 }
 
 /// Translates the Windows error code in Active Directory's bind diagnostic, such as `data 52e`.
@@ -422,7 +438,7 @@ fn described(result: &LdapResult) -> String {
     };
     let text = result.text.trim_end_matches('\0').trim();
     let text: String = text.chars().take(200).collect();
-    let text = if text.is_empty() { text } else { format!(", \"{}\"", Visible(&text)) };
+    let text = if text.is_empty() { text } else { format!(", \"{}\"", Escaped(&text)) };
     format!("{name} (result code {}){text}", result.rc)
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ldap3::asn1::{PL, StructureTag};
 
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 
 /// An LDAP object. Attribute values are raw bytes, which the caller interprets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(super) struct Entry {
 /// Error: an attribute has an invalid value. The message names the attribute and the object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Damaged(pub(super) String);
+pub(super) struct InvalidAttribute(pub(super) String);
 
 impl Entry {
     /// Parses a `SearchResultEntry` (RFC 4511, 4.5.2). Returns `None` if it is malformed.
@@ -47,7 +47,7 @@ impl Entry {
     }
 
     /// Returns the value of a single-valued attribute.
-    pub(super) fn value(&self, name: &str) -> Result<Option<&Bytes>, Damaged> {
+    pub(super) fn value(&self, name: &str) -> Result<Option<&Bytes>, InvalidAttribute> {
         match self.values(name) {
             [] => Ok(None),
             [value] => Ok(Some(value)),
@@ -56,20 +56,20 @@ impl Entry {
     }
 
     /// Returns the value of a single-valued attribute as text.
-    pub(super) fn text(&self, name: &str) -> Result<Option<&str>, Damaged> {
+    pub(super) fn text(&self, name: &str) -> Result<Option<&str>, InvalidAttribute> {
         let Some(value) = self.value(name)? else { return Ok(None) };
         std::str::from_utf8(value).map(Some).map_err(|_| self.damaged(name, "is not valid UTF-8"))
     }
 
     /// Returns the value of a single-valued attribute as a decimal integer.
-    pub(super) fn number(&self, name: &str) -> Result<Option<i64>, Damaged> {
+    pub(super) fn number(&self, name: &str) -> Result<Option<i64>, InvalidAttribute> {
         let Some(value) = self.text(name)? else { return Ok(None) };
         value.parse().map(Some).map_err(|_| self.damaged(name, "is not a number"))
     }
 
     /// Returns an error for an invalid attribute of this object.
-    pub(super) fn damaged(&self, name: &str, why: impl std::fmt::Display) -> Damaged {
-        Damaged(format!("{name} of {} {why}", Visible(&self.dn)))
+    pub(super) fn damaged(&self, name: &str, why: impl std::fmt::Display) -> InvalidAttribute {
+        InvalidAttribute(format!("{name} of {} {why}", Escaped(&self.dn)))
     }
 }
 

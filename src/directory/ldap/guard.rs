@@ -29,7 +29,7 @@ const PORTION: usize = 16 << 10;
 
 /// Why a message from the LDAP server was rejected and the connection closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refused {
+pub(super) enum InvalidResponse {
     /// The data is not an `LDAPMessage` in the BER subset that LDAP requires (RFC 4511, 5.1).
     #[error("the server sent data that is not LDAP")]
     NoLdap,
@@ -43,13 +43,13 @@ pub(super) enum Refused {
 
 /// Owns the task that validates and relays a server connection. Dropping it closes the connection.
 #[derive(Debug)]
-pub(super) struct Guard {
+pub(super) struct ResponseValidator {
     /// The error that ended the connection, unless the server simply closed it.
     reason: Arc<OnceLock<String>>,
     carrying: JoinHandle<()>,
 }
 
-impl Guard {
+impl ResponseValidator {
     /// Starts relaying between `server` and the returned stream, which is for ldap3, until either side closes.
     pub(super) fn new(server: impl AsyncRead + AsyncWrite + Send + 'static) -> io::Result<(Self, StdUnixStream)> {
         let (ours, library) = UnixStream::pair()?;
@@ -65,7 +65,7 @@ impl Guard {
     }
 }
 
-impl Drop for Guard {
+impl Drop for ResponseValidator {
     /// Aborts the relay, even if it is blocked writing to the server.
     fn drop(&mut self) {
         self.carrying.abort();
@@ -76,7 +76,7 @@ async fn carry(server: impl AsyncRead + AsyncWrite, library: UnixStream, reason:
     let (mut from_server, mut to_server) = tokio::io::split(server);
     let (mut from_library, mut to_library) = library.into_split();
     let ended = tokio::select! {
-        ended = let_through(&mut from_server, &mut to_library) => ended,
+        ended = forward_validated(&mut from_server, &mut to_library) => ended,
         // ldap3 closed its end, or writing to the server failed; neither is recorded as a reason.
         _ = tokio::io::copy(&mut from_library, &mut to_server) => Ok(()),
     };
@@ -93,7 +93,10 @@ async fn carry(server: impl AsyncRead + AsyncWrite, library: UnixStream, reason:
 ///
 /// # Errors
 /// Fails if the connection breaks or the server sends an invalid message.
-async fn let_through(server: &mut (impl AsyncRead + Unpin), library: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+async fn forward_validated(
+    server: &mut (impl AsyncRead + Unpin),
+    library: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
     let mut received = BytesMut::new();
     loop {
         while let Some(size) = announced(&received)?.filter(|size| *size <= received.len()) {
@@ -115,15 +118,15 @@ async fn let_through(server: &mut (impl AsyncRead + Unpin), library: &mut (impl 
 }
 
 /// Returns the total size of the message at the start of the buffer, or `None` if its length field is incomplete.
-fn announced(received: &[u8]) -> Result<Option<usize>, Refused> {
+fn announced(received: &[u8]) -> Result<Option<usize>, InvalidResponse> {
     if received.first().is_some_and(|tag| *tag != SEQUENCE) {
-        return Err(Refused::NoLdap);
+        return Err(InvalidResponse::NoLdap);
     }
-    let Some(head) = Head::read(received)? else { return Ok(None) };
+    let Some(head) = BerHeader::read(received)? else { return Ok(None) };
     let size = head.content.saturating_add(head.size as u64);
     match usize::try_from(size) {
         Ok(size) if size <= MAX_MESSAGE => Ok(Some(size)),
-        _ => Err(Refused::TooLarge(size)),
+        _ => Err(InvalidResponse::TooLarge(size)),
     }
 }
 
@@ -132,14 +135,14 @@ fn announced(received: &[u8]) -> Result<Option<usize>, Refused> {
 ///
 /// # Errors
 /// Returns the rule or limit that the message violates.
-fn check(message: &[u8]) -> Result<(), Refused> {
+fn check(message: &[u8]) -> Result<(), InvalidResponse> {
     let (envelope, content) = first(message)?;
     let (id, rest) = first(content)?;
     let is_id = id.tag == INTEGER && (1..=4).contains(&id.content);
-    let (operation, _) = first(rest.get(id.content as usize..).ok_or(Refused::NoLdap)?)?;
+    let (operation, _) = first(rest.get(id.content as usize..).ok_or(InvalidResponse::NoLdap)?)?;
     let is_message = envelope.tag == SEQUENCE && envelope.content == content.len() as u64;
     if !is_message || !is_id || operation.tag & CLASS != APPLICATION {
-        return Err(Refused::NoLdap);
+        return Err(InvalidResponse::NoLdap);
     }
     check_elements(message)
 }
@@ -148,7 +151,7 @@ fn check(message: &[u8]) -> Result<(), Refused> {
 ///
 /// # Errors
 /// Returns the rule or limit that they violate.
-pub(super) fn check_elements(bytes: &[u8]) -> Result<(), Refused> {
+pub(super) fn check_elements(bytes: &[u8]) -> Result<(), InvalidResponse> {
     // End offsets of the enclosing elements.
     let mut ends = Vec::with_capacity(MAX_DEPTH + 1);
     ends.push(bytes.len());
@@ -159,17 +162,18 @@ pub(super) fn check_elements(bytes: &[u8]) -> Result<(), Refused> {
             ends.pop();
             continue;
         }
-        let (head, content) = first(bytes.get(place..end).ok_or(Refused::NoLdap)?)?;
-        let size = usize::try_from(head.content).ok().filter(|size| *size <= content.len()).ok_or(Refused::NoLdap)?;
+        let (head, content) = first(bytes.get(place..end).ok_or(InvalidResponse::NoLdap)?)?;
+        let size =
+            usize::try_from(head.content).ok().filter(|size| *size <= content.len()).ok_or(InvalidResponse::NoLdap)?;
         place += head.size;
         elements += 1;
         if elements > MAX_ELEMENTS {
-            return Err(Refused::TooMany);
+            return Err(InvalidResponse::TooMany);
         }
         if head.tag & CONSTRUCTED == 0 {
             place += size;
         } else if ends.len() > MAX_DEPTH {
-            return Err(Refused::TooDeep);
+            return Err(InvalidResponse::TooDeep);
         } else {
             ends.push(place + size);
         }
@@ -189,7 +193,7 @@ const NUMBER: u8 = 0x1F;
 
 /// Tag and length of a BER element.
 #[derive(Clone, Copy, Debug)]
-struct Head {
+struct BerHeader {
     tag: u8,
     /// Size of the tag and length fields in bytes.
     size: usize,
@@ -197,14 +201,14 @@ struct Head {
     content: u64,
 }
 
-impl Head {
+impl BerHeader {
     /// Parses a tag and length. Returns `None` if they are incomplete.
-    fn read(bytes: &[u8]) -> Result<Option<Self>, Refused> {
+    fn read(bytes: &[u8]) -> Result<Option<Self>, InvalidResponse> {
         /// Maximum bytes in a long-form length. Active Directory uses four.
         const MAX_DIGITS: usize = 8;
         let &[tag, length, ref rest @ ..] = bytes else { return Ok(None) };
         if tag & NUMBER == NUMBER {
-            return Err(Refused::NoLdap);
+            return Err(InvalidResponse::NoLdap);
         }
         if length < 0x80 {
             return Ok(Some(Self { tag, size: 2, content: u64::from(length) }));
@@ -212,7 +216,7 @@ impl Head {
         // 0x80 is the indefinite length form, which LDAP forbids.
         let digits = usize::from(length - 0x80);
         if digits == 0 || digits > MAX_DIGITS {
-            return Err(Refused::NoLdap);
+            return Err(InvalidResponse::NoLdap);
         }
         let Some(digits) = rest.get(..digits) else { return Ok(None) };
         let content = digits.iter().fold(0, |content, digit| content << 8 | u64::from(*digit));
@@ -221,13 +225,13 @@ impl Head {
 }
 
 /// Returns the first element's header and all bytes after it.
-fn first(bytes: &[u8]) -> Result<(Head, &[u8]), Refused> {
-    let head = Head::read(bytes)?.ok_or(Refused::NoLdap)?;
-    Ok((head, bytes.get(head.size..).ok_or(Refused::NoLdap)?))
+fn first(bytes: &[u8]) -> Result<(BerHeader, &[u8]), InvalidResponse> {
+    let head = BerHeader::read(bytes)?.ok_or(InvalidResponse::NoLdap)?;
+    Ok((head, bytes.get(head.size..).ok_or(InvalidResponse::NoLdap)?))
 }
 
-impl From<Refused> for io::Error {
-    fn from(refused: Refused) -> Self {
+impl From<InvalidResponse> for io::Error {
+    fn from(refused: InvalidResponse) -> Self {
         Self::new(io::ErrorKind::InvalidData, refused)
     }
 }
@@ -277,12 +281,12 @@ mod tests {
     #[test]
     fn depth_and_number_of_elements_have_a_limit() {
         assert_eq!(check(&nested(MAX_DEPTH)), Ok(()));
-        assert_eq!(check(&nested(MAX_DEPTH + 1)), Err(Refused::TooDeep));
-        assert_eq!(check(&nested(1_000_000)), Err(Refused::TooDeep));
+        assert_eq!(check(&nested(MAX_DEPTH + 1)), Err(InvalidResponse::TooDeep));
+        assert_eq!(check(&nested(1_000_000)), Err(InvalidResponse::TooDeep));
         // The envelope, message id and operation count as three elements.
         let nulls = |count: usize| message(&element(0x64, &[0x05, 0].repeat(count)));
         assert_eq!(check(&nulls(MAX_ELEMENTS - 3)), Ok(()));
-        assert_eq!(check(&nulls(MAX_ELEMENTS - 2)), Err(Refused::TooMany));
+        assert_eq!(check(&nulls(MAX_ELEMENTS - 2)), Err(InvalidResponse::TooMany));
     }
 
     #[test]
@@ -290,13 +294,13 @@ mod tests {
         let head = |length: u32| [&[SEQUENCE, 0x84][..], &length.to_be_bytes()].concat();
         let most = u32::try_from(MAX_MESSAGE).unwrap() - 6;
         assert_eq!(announced(&head(most)), Ok(Some(MAX_MESSAGE)));
-        assert_eq!(announced(&head(most + 1)), Err(Refused::TooLarge(MAX_MESSAGE as u64 + 1)));
-        assert_eq!(announced(&[&[SEQUENCE, 0x88][..], &[0xFF; 8]].concat()), Err(Refused::TooLarge(u64::MAX)));
+        assert_eq!(announced(&head(most + 1)), Err(InvalidResponse::TooLarge(MAX_MESSAGE as u64 + 1)));
+        assert_eq!(announced(&[&[SEQUENCE, 0x88][..], &[0xFF; 8]].concat()), Err(InvalidResponse::TooLarge(u64::MAX)));
         for incomplete in [&[][..], &[SEQUENCE], &[SEQUENCE, 0x84, 0, 0, 0]] {
             assert_eq!(announced(incomplete), Ok(None));
         }
         for other in [&[0x61][..], &[0xFF; 64], &[SEQUENCE, 0x80], &[SEQUENCE, 0x89], b"HTTP/1.1"] {
-            assert_eq!(announced(other), Err(Refused::NoLdap), "{other:?}");
+            assert_eq!(announced(other), Err(InvalidResponse::NoLdap), "{other:?}");
         }
     }
 
@@ -319,7 +323,7 @@ mod tests {
             (message(&[0x61, 1, 0x04]), "an element without a length"),
             ([message(&[0x61, 0]), vec![0]].concat(), "more than a message"),
         ] {
-            assert_eq!(check(&other), Err(Refused::NoLdap), "{why}");
+            assert_eq!(check(&other), Err(InvalidResponse::NoLdap), "{why}");
         }
     }
 
@@ -332,7 +336,7 @@ mod tests {
             (message(&[0x61, 0]), None),
         ] {
             let (mut server, ours) = tokio::io::duplex(7);
-            let (guard, library) = Guard::new(ours).unwrap();
+            let (guard, library) = ResponseValidator::new(ours).unwrap();
             let mut library = UnixStream::from_std(library).unwrap();
             // The write may fail: the guard stops reading after it rejects a message.
             let _ = server.write_all(&sent).await;
@@ -351,7 +355,7 @@ mod tests {
     #[tokio::test]
     async fn either_end_ends_the_other_and_so_does_the_guard() {
         let (mut server, ours) = tokio::io::duplex(64);
-        let (_guard, library) = Guard::new(ours).unwrap();
+        let (_guard, library) = ResponseValidator::new(ours).unwrap();
         let mut library = UnixStream::from_std(library).unwrap();
         library.write_all(b"a question").await.unwrap();
         let mut question = [0; 10];
@@ -362,7 +366,7 @@ mod tests {
 
         // The server does not read, and the library writes more than the buffers hold.
         let (mut server, ours) = tokio::io::duplex(64);
-        let (guard, library) = Guard::new(ours).unwrap();
+        let (guard, library) = ResponseValidator::new(ours).unwrap();
         let mut library = UnixStream::from_std(library).unwrap();
         let speaking = tokio::spawn(async move { library.write_all(&vec![0; 16 << 20]).await });
         server.read_exact(&mut question).await.unwrap();
@@ -405,7 +409,7 @@ mod tests {
                 let place = place.index(bytes.len());
                 bytes[place] = byte;
             } else {
-                prop_assert!(matches!(check_elements(&bytes), Ok(()) | Err(Refused::TooDeep)));
+                prop_assert!(matches!(check_elements(&bytes), Ok(()) | Err(InvalidResponse::TooDeep)));
             }
             if check_elements(&bytes).is_ok() {
                 let mut rest = &bytes[..];

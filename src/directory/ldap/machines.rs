@@ -7,7 +7,7 @@ use super::super::published::read_public_keys;
 use super::super::{Answer, Host, Machine, MachineAddress, PublicKeys, Unavailable};
 use super::connection::{Scope, Search};
 use super::{Entry, LdapDirectory, dn, filter, only, users};
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
 use crate::mqqb::wire::Guid;
 
@@ -49,7 +49,7 @@ impl LdapDirectory {
             let search = Search { base, scope: Scope::OneLevel, filter, attributes, with_descriptor: false };
             found.extend(self.servers.search(&search).await?);
         }
-        only(found, &format!("the queue manager of {}", Visible(name)))
+        only(found, &format!("the queue manager of {}", Escaped(name)))
     }
 
     /// Builds a `Machine` from a queue manager object and its parent computer object (MS-MQDSSM 3.1.6.11.1).
@@ -58,7 +58,7 @@ impl LdapDirectory {
         let computer = dn::parent(&entry.dn);
         let named = computer.and_then(|computer| Some((computer, dn::own_name(computer)?)));
         let Some((computer, name)) = named else {
-            return Err(Unavailable { reason: format!("{} is not inside a computer object", Visible(&entry.dn)) });
+            return Err(Unavailable { reason: format!("{} is not inside a computer object", Escaped(&entry.dn)) });
         };
         let computer = self.object(computer, &["objectClass", "dNSHostName", "mSMQSignCertificates"]).await?;
         // Without a DNS name, connections use the computer name.
@@ -121,7 +121,7 @@ fn keys(entry: &Entry) -> (PublicKeys, bool) {
         Err(damaged) => (PublicKeys::default(), damaged, true),
     };
     tracing::warn!(
-        event = "directory_damaged", object = %Visible(&entry.dn), attribute = ATTRIBUTE, reason = %why,
+        event = "directory_damaged", object = %Escaped(&entry.dn), attribute = ATTRIBUTE, reason = %why,
         "ignoring damaged public keys of a machine"
     );
     (keys, has_none)

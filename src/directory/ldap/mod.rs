@@ -9,7 +9,7 @@
 //! * `filter`, `entry`, `dn`: search filters and results.
 //! * `users`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
 //! * [`Registrar`]: `directory register` and `verify`; the only code that writes to the directory.
-//! * [`Survey`], [`Account`]: results for `check --online` and `directory check`.
+//! * [`DirectoryCounts`], [`Account`]: results for `check --online` and `directory check`.
 
 mod accounts;
 mod connection;
@@ -31,33 +31,36 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{Answer, CertificateDigest, Condition, Directory, Machine, PathName, Queue, Unavailable, User};
-use crate::config::problem::Visible;
+use super::{Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User};
+use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::net::Clock;
 use connection::{Scope, Search};
-use entry::{Damaged, Entry};
-use names::Names;
-use servers::Servers;
+use entry::{Entry, InvalidAttribute};
+use names::NameCache;
+use servers::ServerPool;
 
 pub use accounts::Account;
 pub(crate) use dn::parent as parent_dn;
 pub use registering::Registrar;
-pub use survey::Survey;
+pub use survey::DirectoryCounts;
+
+#[doc(hidden)]
+pub use crate::compat::names::directory_ldap::*;
 
 /// A directory backed by Active Directory. Cheap to clone. Connects on the first lookup.
 #[derive(Clone, Debug)]
 pub struct LdapDirectory {
-    servers: Arc<Servers>,
-    names: Arc<Names>,
+    servers: Arc<ServerPool>,
+    names: Arc<NameCache>,
 }
 
 impl LdapDirectory {
     /// Creates a client for the configured servers, without connecting.
     pub fn new(config: LdapConfig, clock: Clock) -> Self {
-        let names = Names::new(config.cache_lifetime);
-        Self { servers: Arc::new(Servers::new(config, clock)), names: Arc::new(names) }
+        let names = NameCache::new(config.cache_lifetime);
+        Self { servers: Arc::new(ServerPool::new(config, clock)), names: Arc::new(names) }
     }
 
     /// Clears the cached names and all back-offs, so that the next lookup goes to a server immediately.
@@ -85,7 +88,7 @@ impl LdapDirectory {
         let mut found = self.servers.search(&search).await?;
         match (found.pop(), found.pop()) {
             (Some(entry), None) => Ok(entry),
-            _ => Err(Unavailable { reason: format!("{} can't be read", Visible(dn)) }),
+            _ => Err(Unavailable { reason: format!("{} can't be read", Escaped(dn)) }),
         }
     }
 }
@@ -99,8 +102,8 @@ impl Directory for LdapDirectory {
         dn::identity(&self.servers.config().base_dn)
     }
 
-    fn condition(&self) -> Condition {
-        Condition { kind: "ldap", reach: self.servers.reach(), cache: None }
+    fn condition(&self) -> DirectoryHealth {
+        DirectoryHealth { kind: "ldap", reach: self.servers.reach(), cache: None }
     }
 
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
@@ -140,7 +143,7 @@ pub fn inspect(config: &LdapConfig) -> Vec<(&'static str, String)> {
 fn only(mut found: Vec<Entry>, what: &dyn fmt::Display) -> Result<Option<Entry>, Unavailable> {
     let Some(first) = found.pop() else { return Ok(None) };
     let Some(second) = found.pop() else { return Ok(Some(first)) };
-    let reason = format!("{what} exists more than once: {} and {}", Visible(&second.dn), Visible(&first.dn));
+    let reason = format!("{what} exists more than once: {} and {}", Escaped(&second.dn), Escaped(&first.dn));
     tracing::warn!(
         event = "directory_ambiguous", reason = %reason,
         "ambiguous directory entry; messages that need it are held"
@@ -148,8 +151,8 @@ fn only(mut found: Vec<Entry>, what: &dyn fmt::Display) -> Result<Option<Entry>,
     Err(Unavailable { reason })
 }
 
-impl From<Damaged> for Unavailable {
-    fn from(damaged: Damaged) -> Self {
+impl From<InvalidAttribute> for Unavailable {
+    fn from(damaged: InvalidAttribute) -> Self {
         Self { reason: damaged.to_string() }
     }
 }

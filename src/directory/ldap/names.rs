@@ -9,19 +9,19 @@ use lru::LruCache;
 
 use super::super::Unavailable;
 use super::connection::{Scope, Search};
-use super::{Damaged, Entry, LdapDirectory, dn, filter};
+use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Sid;
 
 /// Cache of domain and group names, with the same lifetime as other lookup results.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct NameCache {
     lifetime: Duration,
-    known: Mutex<Known>,
+    known: Mutex<CachedNames>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct CachedNames {
     /// Expiry time and short domain names by DN.
     domains: Option<(Moment, Arc<BTreeMap<String, String>>)>,
     /// Expiry time and names by group SID; `None` if the group was not found.
@@ -42,11 +42,11 @@ pub(super) struct GroupName {
 /// Capacity of the group name cache.
 const GROUPS: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 /// Maximum number of SIDs per LDAP search.
-const GROUPS_OF_A_QUESTION: usize = 100;
+const SIDS_PER_SEARCH: usize = 100;
 
-impl Names {
+impl NameCache {
     pub(super) fn new(lifetime: Duration) -> Self {
-        let known = Known { domains: None, groups: LruCache::new(GROUPS), generation: 0 };
+        let known = CachedNames { domains: None, groups: LruCache::new(GROUPS), generation: 0 };
         Self { lifetime, known: Mutex::new(known) }
     }
 
@@ -58,7 +58,7 @@ impl Names {
         });
     }
 
-    fn with<T>(&self, look: impl FnOnce(&mut Known) -> T) -> T {
+    fn with<T>(&self, look: impl FnOnce(&mut CachedNames) -> T) -> T {
         look(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -87,7 +87,7 @@ impl LdapDirectory {
             known.generation
         });
         let until = now + self.names.lifetime;
-        for asked in missing.chunks(GROUPS_OF_A_QUESTION) {
+        for asked in missing.chunks(SIDS_PER_SEARCH) {
             let named = self.ask_group_names(asked).await?;
             self.names.with(|known| {
                 for sid in asked.iter().filter(|_| known.generation == generation) {
@@ -119,7 +119,7 @@ impl LdapDirectory {
                 names.insert(sid.clone(), (*name).to_owned());
             }
         }
-        for asked in sids.chunks(GROUPS_OF_A_QUESTION) {
+        for asked in sids.chunks(SIDS_PER_SEARCH) {
             for (sid, name) in self.ask_group_names(asked).await? {
                 names.insert(sid, name.full.clone().unwrap_or_else(|| name.short.clone()));
             }
@@ -194,6 +194,6 @@ pub(super) fn full_name(
 }
 
 /// Parses an attribute value as a SID.
-pub(super) fn sid_of(entry: &Entry, attribute: &str, value: &bytes::Bytes) -> Result<Sid, Damaged> {
+pub(super) fn sid_of(entry: &Entry, attribute: &str, value: &bytes::Bytes) -> Result<Sid, InvalidAttribute> {
     Sid::from_wire(value.clone()).ok_or_else(|| entry.damaged(attribute, "is not a SID"))
 }

@@ -6,8 +6,8 @@ use super::super::published::access_list;
 use super::super::{Answer, PathName, PrivacyLevel, Queue, Unavailable};
 use super::connection::{Scope, Search};
 use super::machines::guid_of;
-use super::{Damaged, Entry, LdapDirectory, dn, filter, only};
-use crate::config::problem::Visible;
+use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
+use crate::config::problem::Escaped;
 use crate::mqqb::wire::{Guid, QueuePath};
 use crate::security::AccessList;
 
@@ -58,7 +58,7 @@ impl LdapDirectory {
                 found.push(entry);
             }
         }
-        match only(found, &format!("queue {}", Visible(&path.to_string())))? {
+        match only(found, &format!("queue {}", Escaped(&path.to_string())))? {
             Some(entry) => queue(&entry).map(Arc::new).map(Some),
             None => Ok(None),
         }
@@ -73,7 +73,7 @@ impl LdapDirectory {
 fn queue(entry: &Entry) -> Result<Queue, Unavailable> {
     let machine = dn::parent(&entry.dn).and_then(dn::parent).and_then(dn::own_name);
     let machine = machine
-        .ok_or_else(|| Unavailable { reason: format!("{} is not inside a computer object", Visible(&entry.dn)) })?;
+        .ok_or_else(|| Unavailable { reason: format!("{} is not inside a computer object", Escaped(&entry.dn)) })?;
     let path = PathName { machine, queue: QueuePath::Public { name: queue_name(entry)?, suffix: None } };
     let flag = |name| flag(entry, name);
     let privacy = match entry.number("mSMQPrivacyLevel")? {
@@ -109,7 +109,7 @@ fn access(entry: &Entry) -> Result<AccessList, Unavailable> {
 
 /// Reads a flag attribute. `mSMQAuthenticate` and `mSMQTransactional` are numbers in MS-MQDSSM but booleans in the
 /// schema (MS-ADA2), so both forms are accepted.
-fn flag(entry: &Entry, name: &str) -> Result<bool, Damaged> {
+fn flag(entry: &Entry, name: &str) -> Result<bool, InvalidAttribute> {
     match entry.text(name)? {
         None | Some("FALSE" | "0") => Ok(false),
         Some("TRUE" | "1") => Ok(true),
@@ -118,7 +118,7 @@ fn flag(entry: &Entry, name: &str) -> Result<bool, Damaged> {
 }
 
 /// Reassembles a queue's name from `cn` and `mSMQQueueNameExt` (MS-MQDSSM 3.1.6.11.2.1).
-fn queue_name(entry: &Entry) -> Result<String, Damaged> {
+fn queue_name(entry: &Entry) -> Result<String, InvalidAttribute> {
     let name = entry.text("cn")?.map(str::to_owned).or_else(|| dn::own_name(&entry.dn));
     let name = name.ok_or_else(|| entry.damaged("cn", "is missing"))?;
     let extension = entry.text("mSMQQueueNameExt")?.unwrap_or_default();

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::connection::{Connection, FailureKind, Scope, Search};
+use super::connection::{Connection, LdapFailureKind, Scope, Search};
 use super::entry::Entry;
 use super::filter;
 use super::survey::nothing_below;
 use crate::config::{LdapConfig, LdapUri};
-use crate::directory::registration::{Attribute, Change, Found, Object, child, computer_account};
+use crate::directory::registration::{Attribute, Change, ExistingObjects, Object, child, computer_account};
 use crate::mqqb::wire::Guid;
 
 /// An LDAP connection for reading and changing registrations. It has no cache and does not retry.
@@ -30,7 +30,7 @@ impl Registrar {
             match Connection::open(server, &config).await {
                 Ok(connection) => return Ok(Self { connection, base: config.base_dn.clone() }),
                 Err(failure) => {
-                    let is_login = failure.kind == FailureKind::Login;
+                    let is_login = failure.kind == LdapFailureKind::Login;
                     reasons.push(failure.reason);
                     // All servers share the account, and repeated failures may lock it.
                     if is_login {
@@ -87,17 +87,17 @@ impl Registrar {
     }
 
     /// Reads a computer object, its queue manager and its queues.
-    pub async fn find(&self, computer_dn: &str) -> Result<Found, String> {
+    pub async fn find(&self, computer_dn: &str) -> Result<ExistingObjects, String> {
         let computer = self.object(computer_dn).await?;
         let manager = self.object(&child("msmq", computer_dn)).await?;
         let queues = match &manager {
             Some(manager) => {
                 let class = filter::class("mSMQQueue");
-                self.search(&manager.dn, Scope::OneLevel, &class, &Found::ATTRIBUTES, true).await?
+                self.search(&manager.dn, Scope::OneLevel, &class, &ExistingObjects::ATTRIBUTES, true).await?
             }
             None => Vec::new(),
         };
-        Ok(Found { computer, manager, queues: queues.iter().map(object).collect() })
+        Ok(ExistingObjects { computer, manager, queues: queues.iter().map(object).collect() })
     }
 
     /// Applies one change to the directory.
@@ -121,7 +121,7 @@ impl Registrar {
     /// error.
     async fn object(&self, dn: &str) -> Result<Option<Object>, String> {
         let filter = filter::text("distinguishedName", dn);
-        let found = self.search(&self.base, Scope::Subtree, &filter, &Found::ATTRIBUTES, false).await?;
+        let found = self.search(&self.base, Scope::Subtree, &filter, &ExistingObjects::ATTRIBUTES, false).await?;
         Ok(found.first().map(object))
     }
 
@@ -143,7 +143,7 @@ fn object(entry: &Entry) -> Object {
         let values = entry.values(name).to_vec();
         (!values.is_empty()).then_some(Attribute { name, values, is_kept: false })
     };
-    Object { dn: entry.dn.clone(), attributes: Found::ATTRIBUTES.into_iter().filter_map(attribute).collect() }
+    Object { dn: entry.dn.clone(), attributes: ExistingObjects::ATTRIBUTES.into_iter().filter_map(attribute).collect() }
 }
 
 fn values(attribute: &Attribute) -> HashSet<Vec<u8>> {

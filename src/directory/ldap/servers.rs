@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use super::super::{Reach, Unavailable};
-use super::connection::{Connection, Failure, FailureKind, Search};
+use super::super::{Reachability, Unavailable};
+use super::connection::{Connection, LdapFailure, LdapFailureKind, Search};
 use super::entry::Entry;
 use crate::config::{LdapConfig, LdapUri, Password, PasswordSource};
 use crate::mqqb::Moment;
@@ -19,41 +19,41 @@ use crate::net::Clock;
 /// A failed server is skipped for a while and then retried in configuration order. While all are down, lookups fail
 /// immediately with the last error until the next attempt is due.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(super) struct ServerPool {
     config: Arc<LdapConfig>,
     clock: Clock,
-    state: Mutex<State>,
+    state: Mutex<FailoverState>,
     /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
-    reach: std::sync::Mutex<Reach>,
+    reach: std::sync::Mutex<Reachability>,
     /// The last refused login. Locked during each attempt, because all servers share the account and a refused login
     /// must not be retried on another. Lock order: `state` first.
     logins: Mutex<Option<RefusedLogin>>,
-    last_read: std::sync::Mutex<LastRead>,
+    last_read: std::sync::Mutex<LastPassword>,
 }
 
 /// The last valid password, used while the password file is missing or invalid, as during a rotation.
 #[derive(Debug)]
-struct LastRead {
+struct LastPassword {
     password: Option<Password>,
     /// The read error that was logged last.
     error: Option<String>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FailoverState {
     /// The active connection and the index of its server.
     current: Option<(usize, Arc<Connection>)>,
     /// For each server, the time until which it is skipped.
     passed_over: Vec<Moment>,
     /// The current back-off, if no server could be reached.
-    rest: Option<Rest>,
+    rest: Option<ReconnectDelay>,
     /// Consecutive attempts in which no server responded.
     failures: u32,
 }
 
 /// A back-off during which no connection is attempted, with the error to report.
 #[derive(Debug)]
-struct Rest {
+struct ReconnectDelay {
     until: Moment,
     reason: String,
 }
@@ -69,9 +69,9 @@ struct RefusedLogin {
 
 /// Why connecting to an LDAP server failed.
 #[derive(Debug)]
-enum NotOpened {
+enum ConnectError {
     /// This server failed; another one may work.
-    Failed(Failure),
+    Failed(LdapFailure),
     /// The server refused the login.
     Refused(String),
     /// The login was refused earlier, and its back-off has not expired.
@@ -81,16 +81,16 @@ enum NotOpened {
 /// How long a failed server is skipped in favor of the others.
 const PASSED_OVER: Duration = Duration::from_secs(60);
 /// Initial back-off after a failed attempt; doubles with each further failure.
-const FIRST_REST: Duration = Duration::from_secs(2);
-const LONGEST_REST: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Back-off after a refused login. Domains lock an account after several failures, which would affect all of its users.
-const REST_AFTER_LOGIN: Duration = Duration::from_mins(5);
+const REFUSED_LOGIN_BACKOFF: Duration = Duration::from_mins(5);
 
-impl Servers {
+impl ServerPool {
     pub(super) fn new(config: LdapConfig, clock: Clock) -> Self {
-        let state = State { passed_over: vec![Moment::ZERO; config.uris.len()], ..State::default() };
+        let state = FailoverState { passed_over: vec![Moment::ZERO; config.uris.len()], ..FailoverState::default() };
         // The first login may be much later. It reads the file again and reports any error.
-        let last_read = LastRead { password: config.password.read().ok(), error: None };
+        let last_read = LastPassword { password: config.password.read().ok(), error: None };
         Self {
             last_read: std::sync::Mutex::new(last_read),
             config: Arc::new(config),
@@ -130,13 +130,13 @@ impl Servers {
                 }
                 Err(failure) => failure,
             };
-            if failure.kind == FailureKind::Refused {
+            if failure.kind == LdapFailureKind::Refused {
                 self.reached(&connection);
                 return Err(Unavailable { reason: failure.reason });
             }
             self.give_up(place, &connection, &failure).await;
             let is_alone = self.config.uris.len() == 1;
-            if is_second || (is_alone && failure.kind == FailureKind::Slow) {
+            if is_second || (is_alone && failure.kind == LdapFailureKind::Slow) {
                 self.missed(&failure.reason);
                 return Err(Unavailable { reason: failure.reason });
             }
@@ -145,23 +145,23 @@ impl Servers {
     }
 
     /// Returns the directory's reachability as of the last request.
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn reach(&self) -> Reachability {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn reached(&self, connection: &Connection) {
         let server = Some(connection.server().to_string());
-        *self.reach.lock().unwrap_or_else(PoisonError::into_inner) = Reach::Reachable { server };
+        *self.reach.lock().unwrap_or_else(PoisonError::into_inner) = Reachability::Reachable { server };
     }
 
     /// Records that the directory is unreachable, keeping the start time of an ongoing outage.
     fn missed(&self, reason: &str) {
         let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
         let since = match *reach {
-            Reach::Unreachable { since, .. } => since,
-            Reach::Untried | Reach::Reachable { .. } => self.clock.now(),
+            Reachability::Unreachable { since, .. } => since,
+            Reachability::Untried | Reachability::Reachable { .. } => self.clock.now(),
         };
-        *reach = Reach::Unreachable { since, reason: reason.to_owned() };
+        *reach = Reachability::Unreachable { since, reason: reason.to_owned() };
     }
 
     /// Returns the URI of the active server, connecting if necessary.
@@ -180,8 +180,8 @@ impl Servers {
                     state.current.get_or_insert_with(|| (place, Arc::new(connection)));
                     continue;
                 }
-                Err(NotOpened::Failed(failure)) => (failure.reason, false),
-                Err(NotOpened::Refused(reason) | NotOpened::Resting(reason)) => (reason, true),
+                Err(ConnectError::Failed(failure)) => (failure.reason, false),
+                Err(ConnectError::Refused(reason) | ConnectError::Resting(reason)) => (reason, true),
             };
             state.pass_over(place, self.clock.now());
             outcomes.push((server.clone(), Err(reason.clone())));
@@ -191,8 +191,8 @@ impl Servers {
             }
         }
         if state.current.is_none() {
-            let until = self.clock.now() + REST_AFTER_LOGIN;
-            state.rest = Some(Rest { until, reason: reasons.join("; ") });
+            let until = self.clock.now() + REFUSED_LOGIN_BACKOFF;
+            state.rest = Some(ReconnectDelay { until, reason: reasons.join("; ") });
         }
         outcomes
     }
@@ -202,7 +202,7 @@ impl Servers {
         let mut state = self.state.lock().await;
         if let Some((place, connection)) = state.current.as_ref().filter(|(_, connection)| !connection.is_closed()) {
             let found = (*place, Arc::clone(connection));
-            self.go_back_when_due(&mut state, found.0);
+            self.fail_back_when_due(&mut state, found.0);
             return Ok(found);
         }
         state.current = None;
@@ -222,26 +222,26 @@ impl Servers {
                     (state.rest, state.failures) = (None, 0);
                     return Ok((place, connection));
                 }
-                Err(NotOpened::Resting(reason)) => {
+                Err(ConnectError::Resting(reason)) => {
                     self.missed(&reason);
                     return Err(Unavailable { reason });
                 }
-                Err(NotOpened::Refused(reason)) => {
+                Err(ConnectError::Refused(reason)) => {
                     let _ = write!(reasons, "{separator}{reason}");
                     is_refused = true;
                     break;
                 }
-                Err(NotOpened::Failed(failure)) => {
+                Err(ConnectError::Failed(failure)) => {
                     let _ = write!(reasons, "{separator}{}", failure.reason);
                     state.pass_over(place, self.clock.now());
                 }
             }
         }
         let wait = if is_refused {
-            REST_AFTER_LOGIN
+            REFUSED_LOGIN_BACKOFF
         } else {
-            let wait = LONGEST_REST.min(FIRST_REST.saturating_mul(1 << state.failures.min(10)));
-            state.rest = Some(Rest { until: self.clock.now() + wait, reason: reasons.clone() });
+            let wait = MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(1 << state.failures.min(10)));
+            state.rest = Some(ReconnectDelay { until: self.clock.now() + wait, reason: reasons.clone() });
             state.failures = state.failures.saturating_add(1);
             wait
         };
@@ -254,14 +254,14 @@ impl Servers {
     }
 
     /// Connects and logs in, unless any server recently refused this password. Attempts are serialized.
-    async fn open(&self, server: &LdapUri) -> Result<Connection, NotOpened> {
+    async fn open(&self, server: &LdapUri) -> Result<Connection, ConnectError> {
         let mut refused = self.logins.lock().await;
         let password = self.password().await.map_err(|why| {
-            NotOpened::Failed(Failure { kind: FailureKind::Lost, reason: format!("{server}: {why}") })
+            ConnectError::Failed(LdapFailure { kind: LdapFailureKind::Lost, reason: format!("{server}: {why}") })
         })?;
         let now = self.clock.now();
         if let Some(refused) = refused.as_ref().filter(|refused| refused.until > now && refused.password == password) {
-            return Err(NotOpened::Resting(refused.reason.clone()));
+            return Err(ConnectError::Resting(refused.reason.clone()));
         }
         // Pass the password that was just read, in case the file changes before the bind.
         let config =
@@ -272,12 +272,12 @@ impl Servers {
                 *refused = None;
                 Ok(connection)
             }
-            Err(Failure { kind: FailureKind::Login, reason }) => {
-                let until = self.clock.now() + REST_AFTER_LOGIN;
+            Err(LdapFailure { kind: LdapFailureKind::Login, reason }) => {
+                let until = self.clock.now() + REFUSED_LOGIN_BACKOFF;
                 *refused = Some(RefusedLogin { until, reason: reason.clone(), password });
-                Err(NotOpened::Refused(reason))
+                Err(ConnectError::Refused(reason))
             }
-            Err(failure) => Err(NotOpened::Failed(failure)),
+            Err(failure) => Err(ConnectError::Failed(failure)),
         }
     }
 
@@ -287,7 +287,7 @@ impl Servers {
         let mut last = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
         let reason = match read {
             Ok(password) => {
-                *last = LastRead { password: Some(password.clone()), error: None };
+                *last = LastPassword { password: Some(password.clone()), error: None };
                 return Ok(password);
             }
             Err(reason) => reason,
@@ -316,19 +316,19 @@ impl Servers {
     }
 
     /// Drops a failed connection. Skips its server for a while if it timed out or never answered a search.
-    async fn give_up(&self, place: usize, connection: &Arc<Connection>, failure: &Failure) {
+    async fn give_up(&self, place: usize, connection: &Arc<Connection>, failure: &LdapFailure) {
         let mut state = self.state.lock().await;
         if state.current.as_ref().is_some_and(|(_, current)| Arc::ptr_eq(current, connection)) {
             tracing::warn!(event = "directory_lost", reason = %failure.reason, "the connection to the directory failed");
             state.current = None;
         }
-        if failure.kind == FailureKind::Slow || !connection.has_answered.load(Ordering::Relaxed) {
+        if failure.kind == LdapFailureKind::Slow || !connection.has_answered.load(Ordering::Relaxed) {
             state.pass_over(place, self.clock.now());
         }
     }
 
     /// Retries the preferred servers in the background once their skip time has expired.
-    fn go_back_when_due(self: &Arc<Self>, state: &mut State, current: usize) {
+    fn fail_back_when_due(self: &Arc<Self>, state: &mut FailoverState, current: usize) {
         let now = self.clock.now();
         let due = |(place, until): (usize, &Moment)| (place < current && *until <= now).then_some(place);
         let better: Vec<usize> = state.passed_over.iter().enumerate().filter_map(due).collect();
@@ -347,25 +347,25 @@ impl Servers {
                         servers.state.lock().await.current = Some((place, Arc::new(connection)));
                         return;
                     }
-                    Err(NotOpened::Failed(Failure { reason, .. })) => tracing::debug!(
+                    Err(ConnectError::Failed(LdapFailure { reason, .. })) => tracing::debug!(
                         event = "directory_unreachable", reason = %reason, "a preferred directory server is still unreachable"
                     ),
-                    Err(NotOpened::Refused(reason)) => {
+                    Err(ConnectError::Refused(reason)) => {
                         tracing::warn!(
-                            event = "directory_unreachable", reason = %reason, wait_s = REST_AFTER_LOGIN.as_secs(),
+                            event = "directory_unreachable", reason = %reason, wait_s = REFUSED_LOGIN_BACKOFF.as_secs(),
                             "a preferred directory server refused the login; logins are paused for a while or \
                              until the password changes"
                         );
                         return;
                     }
-                    Err(NotOpened::Resting(_)) => return,
+                    Err(ConnectError::Resting(_)) => return,
                 }
             }
         });
     }
 }
 
-impl State {
+impl FailoverState {
     fn pass_over(&mut self, place: usize, now: Moment) {
         if let Some(until) = self.passed_over.get_mut(place) {
             *until = now + PASSED_OVER;

@@ -4,11 +4,11 @@ use super::super::Unavailable;
 use super::connection::{Scope, Search};
 use super::{LdapDirectory, filter};
 use crate::config::LdapUri;
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 
 /// Counts of the MSMQ objects that the configured account can read in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Survey {
+pub struct DirectoryCounts {
     /// The server that was queried.
     pub server: LdapUri,
     /// Number of users and computers with registered certificates.
@@ -21,7 +21,7 @@ pub struct Survey {
     pub is_registered: bool,
 }
 
-impl Survey {
+impl DirectoryCounts {
     /// Returns a warning if neither users nor machines were found.
     pub fn warning(&self, base_dn: &str) -> Option<String> {
         (self.users == 0 && self.machines == 0).then(|| nothing_below(base_dn))
@@ -33,7 +33,7 @@ pub(super) fn nothing_below(base_dn: &str) -> String {
     format!(
         "this login finds neither users with certificates nor machines with MSMQ below base_dn {}: if the \
          domain has them, check base_dn and the account's read permissions",
-        Visible(base_dn)
+        Escaped(base_dn)
     )
 }
 
@@ -43,11 +43,11 @@ impl LdapDirectory {
     ///
     /// # Errors
     /// Fails if the directory is unavailable or the base DN cannot be read.
-    pub async fn survey(&self, own_name: &str) -> Result<Survey, Unavailable> {
+    pub async fn survey(&self, own_name: &str) -> Result<DirectoryCounts, Unavailable> {
         let server = self.servers.current().await?;
         self.object(&self.servers.config().base_dn, &["objectClass"]).await?;
         let users = filter::and(&[filter::class("user"), "(mSMQSignCertificates=*)".to_owned()]);
-        Ok(Survey {
+        Ok(DirectoryCounts {
             server,
             users: self.count(&users).await?,
             machines: self.count(&filter::class("mSMQConfiguration")).await?,

@@ -8,7 +8,7 @@ use super::super::published::{SignCertificates, read_sign_certificates};
 use super::super::{Answer, Unavailable, User};
 use super::names::sid_of;
 use super::{Entry, LdapDirectory, filter, only};
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::mqqb::wire::Sid;
 
 impl LdapDirectory {
@@ -36,7 +36,7 @@ impl LdapDirectory {
         let sids = entry.values(ATTRIBUTE);
         // Every user has a primary group, so an empty list means that access was denied.
         if sids.is_empty() {
-            let reason = format!("the groups of {} ({ATTRIBUTE}) may not be read", Visible(dn));
+            let reason = format!("the groups of {} ({ATTRIBUTE}) may not be read", Escaped(dn));
             return Err(Unavailable { reason });
         }
         Ok(sids.iter().map(|sid| sid_of(&entry, ATTRIBUTE, sid)).collect::<Result<_, _>>()?)
@@ -66,7 +66,7 @@ pub(super) fn certificates(entry: &Entry) -> (Vec<Bytes>, bool) {
         Err(damaged) => (Vec::new(), damaged),
     };
     tracing::warn!(
-        event = "directory_damaged", object = %Visible(&entry.dn), attribute = ATTRIBUTE, reason = %why,
+        event = "directory_damaged", object = %Escaped(&entry.dn), attribute = ATTRIBUTE, reason = %why,
         "ignoring damaged certificates of a user or computer"
     );
     (certificates, true)

@@ -113,10 +113,10 @@ pub fn access_list(descriptor: &[u8]) -> Result<AccessList, BadDescriptor> {
         let rights = match ace.kind {
             AceKind::Access(rights) if rights.concern_sending(is_inherited) => rights,
             AceKind::Access(_) => continue,
-            AceKind::Other(code) => return Ok(unjudged(code)),
+            AceKind::Other(code) => return Ok(unsupported_entry(code)),
         };
         if let Some(code) = rights.conditional {
-            return Ok(unjudged(code));
+            return Ok(unsupported_entry(code));
         }
         let access = if rights.is_denied { Access::Deny } else { Access::Allow };
         let trustee = if rights.sid.as_wire()[..] == OWNER_RIGHTS { owner()? } else { Some(rights.sid) };
@@ -125,7 +125,7 @@ pub fn access_list(descriptor: &[u8]) -> Result<AccessList, BadDescriptor> {
     Ok(AccessList::new(entries))
 }
 
-fn unjudged(code: u8) -> AccessList {
+fn unsupported_entry(code: u8) -> AccessList {
     AccessList::unreadable(format!("the security descriptor has an entry of type 0x{code:02X}, which is not supported"))
 }
 

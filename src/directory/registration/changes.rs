@@ -69,7 +69,7 @@ impl Object {
 
 /// The objects of a registration that currently exist in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct ExistingObjects {
     /// The computer object.
     pub computer: Option<Object>,
     /// The queue manager object.
@@ -78,7 +78,7 @@ pub struct Found {
     pub queues: Vec<Object>,
 }
 
-impl Found {
+impl ExistingObjects {
     /// The attributes to read from each object.
     pub const ATTRIBUTES: [&'static str; 23] = [
         "cn",
@@ -154,7 +154,7 @@ pub struct UnreadableCertificates {
 ///
 /// # Errors
 /// Fails if the computer's existing certificates are unreadable, because they would be lost.
-pub fn changes(wanted: &Registration, found: &Found) -> Result<Vec<Change>, UnreadableCertificates> {
+pub fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Change>, UnreadableCertificates> {
     let mut changes = Vec::new();
     if let Some(computer) = &found.computer {
         changes.extend(of_certificate(wanted, computer)?);

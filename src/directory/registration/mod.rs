@@ -2,7 +2,7 @@
 //! attributes (MS-MQDSSM 3.1.6.1.1, 3.1.6.1.2), and the changes that create them. No I/O.
 //!
 //! * [`Registration`]: the desired state.
-//! * [`Found`]: the current state; [`changes`] computes the difference.
+//! * [`ExistingObjects`]: the current state; [`changes`] computes the difference.
 //! * [`render`]: formats the changes as LDIF for an administrator.
 //! * [`report`]: what a Windows sender can do with the current state.
 
@@ -22,11 +22,14 @@ use crate::config::{Accepts, Authenticate, Config, Privacy, Route};
 use crate::mqqb::wire::{Guid, QueuePath};
 use crate::security::Provider;
 
-pub use changes::{Attribute, Change, Found, Object, UnreadableCertificates, changes, first_certificate};
+pub use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes, first_certificate};
 pub use ldif::render;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
 pub(crate) use report::{has_other_keys, report_of_foreign};
+
+#[doc(hidden)]
+pub use crate::compat::names::directory_registration::*;
 
 /// The directory objects that a queue manager should have.
 #[derive(Clone, Debug)]
@@ -72,7 +75,7 @@ pub struct RegisteredQueue {
 
 /// Registration options from the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Choices {
+pub struct RegistrationOptions {
     /// The distinguished name of the computer.
     pub computer_dn: String,
     /// Whether to create the computer object if it does not exist.
@@ -88,7 +91,7 @@ pub struct Choices {
 /// A published key that is on disk but not yet loaded by the running bridge, which therefore refuses messages encrypted
 /// for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnreadKey {
+pub struct UnloadedKey {
     /// The cryptographic provider that the key is for.
     pub provider: Provider,
     /// Path of the key file.
@@ -109,7 +112,13 @@ const BASE_PRIORITY: u32 = 0;
 
 impl Registration {
     /// Builds the desired registration for a configuration. `own` is the queue manager's GUID.
-    pub fn new(config: &Config, own: Guid, keys: PublicKeys, certificate: Option<Bytes>, choices: &Choices) -> Self {
+    pub fn new(
+        config: &Config,
+        own: Guid,
+        keys: PublicKeys,
+        certificate: Option<Bytes>,
+        choices: &RegistrationOptions,
+    ) -> Self {
         let name = config.queue_manager.name.clone();
         let manager_dn = child("msmq", &choices.computer_dn);
         let accept_as = &config.queue_manager.accept_as;
@@ -133,7 +142,7 @@ impl Registration {
     }
 }
 
-fn computer(name: &str, other_names: &[String], choices: &Choices) -> Object {
+fn computer(name: &str, other_names: &[String], choices: &RegistrationOptions) -> Object {
     let short = computer_name(name).to_lowercase();
     let mut names = other_names.iter().map(String::as_str).chain([name]);
     let long = names.find(|name| name.to_lowercase().strip_prefix(&short).is_some_and(|rest| rest.starts_with('.')));
@@ -146,7 +155,7 @@ fn computer(name: &str, other_names: &[String], choices: &Choices) -> Object {
     Object { dn: choices.computer_dn.clone(), attributes }
 }
 
-fn manager(dn: String, config: &Config, keys: &PublicKeys, choices: &Choices) -> Object {
+fn manager(dn: String, config: &Config, keys: &PublicKeys, choices: &RegistrationOptions) -> Object {
     let os = if choices.foreign { OS_FOREIGN } else { OS_SERVER };
     let mut attributes = vec![
         Attribute::once("objectClass", "mSMQConfiguration"),

@@ -5,7 +5,8 @@ use std::net::Ipv4Addr;
 use bytes::Bytes;
 
 use super::{
-    Attribute, Found, MAX_COMPUTER_NAME, Object, RegisteredQueue, Registration, UnreadKey, has_too_long_a_name,
+    Attribute, ExistingObjects, MAX_COMPUTER_NAME, Object, RegisteredQueue, Registration, UnloadedKey,
+    has_too_long_a_name,
 };
 use crate::config::own_names::OwnNames;
 use crate::directory::PublicKeys;
@@ -29,14 +30,18 @@ const ABSENT: &str = "is not registered, or may not be read by this account";
 
 /// Checks the registration in the order in which a sender uses it. `own` is the bridge's GUID, and `unread` lists the
 /// keys that the running bridge has not loaded.
-pub fn report(wanted: &Registration, found: &Found, own: Guid, unread: &[UnreadKey]) -> Vec<Finding> {
-    report_on(wanted, found, Subject::Bridge(own), unread)
+pub fn report(wanted: &Registration, found: &ExistingObjects, own: Guid, unread: &[UnloadedKey]) -> Vec<Finding> {
+    report_on(wanted, found, ReportTarget::Bridge(own), unread)
 }
 
 /// [`report`] for a foreign computer that the bridge represents. `guid_conflict` describes any problem with its GUID.
-pub(crate) fn report_of_foreign(wanted: &Registration, found: &Found, guid_conflict: Option<String>) -> Vec<Finding> {
+pub(crate) fn report_of_foreign(
+    wanted: &Registration,
+    found: &ExistingObjects,
+    guid_conflict: Option<String>,
+) -> Vec<Finding> {
     let named = |finding: Finding| Finding { text: format!("{}: {}", wanted.name, finding.text), ..finding };
-    report_on(wanted, found, Subject::Foreign { guid_conflict }, &[]).into_iter().map(named).collect()
+    report_on(wanted, found, ReportTarget::Foreign { guid_conflict }, &[]).into_iter().map(named).collect()
 }
 
 /// Returns whether a queue manager has published keys, none of which is in `keys`.
@@ -46,15 +51,20 @@ pub(crate) fn has_other_keys(manager: &Object, keys: &PublicKeys) -> bool {
     !registered.named().any(|(_, key)| keys.named().any(|(_, known)| known == key))
 }
 
-enum Subject {
+enum ReportTarget {
     Bridge(Guid),
     Foreign { guid_conflict: Option<String> },
 }
 
-fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[UnreadKey]) -> Vec<Finding> {
-    let is_foreign = matches!(subject, Subject::Foreign { .. });
+fn report_on(
+    wanted: &Registration,
+    found: &ExistingObjects,
+    subject: ReportTarget,
+    unread: &[UnloadedKey],
+) -> Vec<Finding> {
+    let is_foreign = matches!(subject, ReportTarget::Foreign { .. });
     let register = format!("run: mqbridge directory register --apply{}", wanted.options);
-    let mut report = Report { findings: Vec::new(), register, unread, is_foreign };
+    let mut report = FindingsBuilder { findings: Vec::new(), register, unread, is_foreign };
     if has_too_long_a_name(&wanted.name) {
         report.bad(too_long_a_name(&wanted.name));
     }
@@ -75,10 +85,10 @@ fn report_on(wanted: &Registration, found: &Found, subject: Subject, unread: &[U
         return report.findings;
     };
     match (subject, manager.guid()) {
-        (Subject::Bridge(own), _) => report.identity(manager, own),
-        (Subject::Foreign { guid_conflict: Some(conflict) }, _) => report.bad(conflict),
-        (Subject::Foreign { .. }, Some(guid)) => report.good(format!("identify it by its GUID {guid}")),
-        (Subject::Foreign { .. }, None) => report.identity(manager, Guid::NULL),
+        (ReportTarget::Bridge(own), _) => report.identity(manager, own),
+        (ReportTarget::Foreign { guid_conflict: Some(conflict) }, _) => report.bad(conflict),
+        (ReportTarget::Foreign { .. }, Some(guid)) => report.good(format!("identify it by its GUID {guid}")),
+        (ReportTarget::Foreign { .. }, None) => report.identity(manager, Guid::NULL),
     }
     if manager.is_foreign() && !wanted.manager.is_foreign() {
         report.bad(as_foreign(&computer.dn));
@@ -148,16 +158,16 @@ pub fn as_foreign(computer_dn: &str) -> String {
     )
 }
 
-struct Report<'a> {
+struct FindingsBuilder<'a> {
     findings: Vec<Finding>,
     /// The command to suggest for registering missing objects.
     register: String,
-    unread: &'a [UnreadKey],
+    unread: &'a [UnloadedKey],
     /// The report is on a foreign computer, whose private key the bridge does not have.
     is_foreign: bool,
 }
 
-impl Report<'_> {
+impl FindingsBuilder<'_> {
     fn good(&mut self, text: String) {
         self.findings.push(Finding { is_good: true, text, next: None });
     }
@@ -395,7 +405,7 @@ fn is_accepted(wanted: &Registration, host: &str) -> bool {
 }
 
 /// Returns the advice for making the running bridge load a key.
-fn sighup(UnreadKey { file, process, .. }: &UnreadKey) -> String {
+fn sighup(UnloadedKey { file, process, .. }: &UnloadedKey) -> String {
     let process = process.map_or_else(|| "PID".to_owned(), |process| process.to_string());
     format!(
         "the running bridge has not read the key from {} and refuses messages encrypted for it: run mqbridge \

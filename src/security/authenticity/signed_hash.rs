@@ -9,7 +9,7 @@ use crate::security::{HashAlgorithm, PublicKey};
 #[derive(Clone, Debug)]
 pub(super) struct SignedHash {
     pub(super) hash: Vec<u8>,
-    pub(super) place: Place,
+    pub(super) place: SignaturePosition,
     pub(super) digest_info: bool,
     pub(super) big_endian: bool,
 }
@@ -18,7 +18,7 @@ pub(super) struct SignedHash {
 /// passes two to its queue manager in one buffer (MS-MQMP 3.1.5.2): a 1.0 signature or four zero bytes, followed by a
 /// 2.0 signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum SignaturePosition {
     /// The signature fills the field.
     Alone,
     /// The signature follows other data.
@@ -28,7 +28,7 @@ pub(super) enum Place {
 }
 
 /// Formats the suffix for the `reading` log field.
-impl fmt::Display for Place {
+impl fmt::Display for SignaturePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Alone => "",
@@ -43,11 +43,11 @@ impl SignedHash {
     pub(super) fn open_all(value: &[u8], key: &PublicKey, hash: HashAlgorithm) -> Result<Vec<Self>, BadSignature> {
         let size = key.size();
         if value.len() == size {
-            let alone = Self::open(value, Place::Alone, key, hash).ok_or(BadSignature::NotOpened(hash))?;
+            let alone = Self::open(value, SignaturePosition::Alone, key, hash).ok_or(BadSignature::NotOpened(hash))?;
             return Ok(vec![alone]);
         }
         let (beginning, end) = parts(value, size);
-        let places = [(Place::End, end), (Place::Beginning, beginning)];
+        let places = [(SignaturePosition::End, end), (SignaturePosition::Beginning, beginning)];
         let found = places.into_iter().filter_map(|(place, value)| Self::open(value?, place, key, hash));
         let found: Vec<_> = found.collect();
         if found.is_empty() {
@@ -57,7 +57,7 @@ impl SignedHash {
     }
 
     /// Tries little-endian, then big-endian, each with or without a `DigestInfo`.
-    fn open(value: &[u8], place: Place, key: &PublicKey, hash: HashAlgorithm) -> Option<Self> {
+    fn open(value: &[u8], place: SignaturePosition, key: &PublicKey, hash: HashAlgorithm) -> Option<Self> {
         let mut reversed = value.to_vec();
         reversed.reverse();
         for (value, big_endian) in [(&reversed[..], false), (value, true)] {

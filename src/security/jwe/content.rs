@@ -19,7 +19,7 @@ pub(super) enum ContentEncryption {
 
 /// The encrypted content of a JWE, with its IV, tag and authenticated data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Sealed {
+pub(super) struct EncryptedContent {
     pub(super) initialization_vector: Vec<u8>,
     pub(super) ciphertext: Vec<u8>,
     pub(super) tag: Vec<u8>,
@@ -42,7 +42,7 @@ impl ContentEncryption {
     }
 
     /// Decrypts the content. Returns `None` if the key length is wrong or authentication fails.
-    pub(super) fn open(self, key: &[u8], sealed: &Sealed) -> Option<Vec<u8>> {
+    pub(super) fn open(self, key: &[u8], sealed: &EncryptedContent) -> Option<Vec<u8>> {
         match self {
             Self::A128Gcm => open_gcm::<Aes128Gcm>(key, sealed),
             Self::A192Gcm => open_gcm::<AesGcm<Aes192, U12>>(key, sealed),
@@ -55,7 +55,7 @@ impl ContentEncryption {
 }
 
 /// Decrypts AES-GCM (RFC 7518 5.3).
-fn open_gcm<C: AeadInOut + KeyInit>(key: &[u8], sealed: &Sealed) -> Option<Vec<u8>> {
+fn open_gcm<C: AeadInOut + KeyInit>(key: &[u8], sealed: &EncryptedContent) -> Option<Vec<u8>> {
     let cipher = C::new_from_slice(key).ok()?;
     let nonce = Nonce::<C>::try_from(sealed.initialization_vector.as_slice()).ok()?;
     let tag = Tag::<C>::try_from(sealed.tag.as_slice()).ok()?;
@@ -69,9 +69,9 @@ fn open_gcm<C: AeadInOut + KeyInit>(key: &[u8], sealed: &Sealed) -> Option<Vec<u
 fn open_cbc<C: BlockCipherDecrypt + KeyInit, M: Mac + KeyInit>(
     key: &[u8],
     key_size: usize,
-    sealed: &Sealed,
+    sealed: &EncryptedContent,
 ) -> Option<Vec<u8>> {
-    let Sealed { initialization_vector, ciphertext, tag, associated } = sealed;
+    let EncryptedContent { initialization_vector, ciphertext, tag, associated } = sealed;
     if key.len() != key_size || tag.len() != key_size / 2 {
         return None;
     }

@@ -5,16 +5,16 @@ use rand::TryCryptoRng;
 use zeroize::Zeroizing;
 
 use super::content::ContentEncryption;
-use super::serialized::{Header, Receiver, Serialized};
+use super::serialized::{Header, JweRecipient, ParsedJwe};
 use crate::security::{Keyring, PrivateKey, PublicKey};
 
 /// A parsed incoming JWE (RFC 7516), which may be for any recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceivedJwe(Serialized);
+pub struct ReceivedJwe(ParsedJwe);
 
 /// The decrypted content of a JWE addressed to this queue manager.
 #[derive(Clone, PartialEq, Eq)]
-pub struct OpenedJwe {
+pub struct DecryptedJwe {
     /// The decrypted content.
     pub plaintext: Bytes,
     /// The content's media type (`cty`), if the sender gave one.
@@ -53,19 +53,19 @@ enum KeyEncryption {
 }
 
 /// A decrypted content key, with the recipient header and private key that matched.
-struct Found<'a> {
+struct MatchedRecipient<'a> {
     header: &'a Header,
     private: &'a PrivateKey,
     content_key: Zeroizing<Vec<u8>>,
 }
 
 /// Maximum RSA operations for finding a matching recipient, because the sender controls their number.
-const MOST_OPERATIONS: usize = 16;
+const MAX_RSA_OPERATIONS: usize = 16;
 
 impl ReceivedJwe {
     /// Parses the compact or JSON serialization. Returns `None` if the text is not a JWE, such as another JOSE object.
     pub fn read(text: &[u8]) -> Option<Self> {
-        Serialized::read(std::str::from_utf8(text).ok()?).map(Self)
+        ParsedJwe::read(std::str::from_utf8(text).ok()?).map(Self)
     }
 
     /// Decrypts the JWE with the keyring. Returns `None` if it is for another recipient. Blocks for milliseconds per
@@ -74,8 +74,10 @@ impl ReceivedJwe {
         &self,
         keyring: &Keyring,
         random: &mut R,
-    ) -> Result<Option<OpenedJwe>, BadJwe> {
-        let Some(Found { header, private, content_key }) = self.find(keyring, random)? else { return Ok(None) };
+    ) -> Result<Option<DecryptedJwe>, BadJwe> {
+        let Some(MatchedRecipient { header, private, content_key }) = self.find(keyring, random)? else {
+            return Ok(None);
+        };
         if header.crit.is_some() {
             return Err(BadJwe::Critical);
         }
@@ -88,7 +90,7 @@ impl ReceivedJwe {
             return Err(BadJwe::ShortKey(bits));
         }
         let plaintext = encryption.open(&content_key, &self.0.sealed).ok_or(BadJwe::Closed)?;
-        Ok(Some(OpenedJwe { plaintext: plaintext.into(), content_type: header.cty.as_deref().map(media_type) }))
+        Ok(Some(DecryptedJwe { plaintext: plaintext.into(), content_type: header.cty.as_deref().map(media_type) }))
     }
 
     /// Finds the recipient whose `kid` names one of the keys. Senders may use key names of their own, so otherwise it
@@ -97,23 +99,23 @@ impl ReceivedJwe {
         &'a self,
         keyring: &'a Keyring,
         random: &mut R,
-    ) -> Result<Option<Found<'a>>, BadJwe> {
+    ) -> Result<Option<MatchedRecipient<'a>>, BadJwe> {
         let receivers = &self.0.receivers;
         let named = receivers.iter().find_map(|one| Some((one, keyring.called(one.header.kid.as_deref()?)?)));
-        if let Some((Receiver { header, encrypted_key }, private)) = named {
+        if let Some((JweRecipient { header, encrypted_key }, private)) = named {
             let encryption = KeyEncryption::of(&header.alg).ok_or_else(|| other_algorithm(header))?;
             let content_key = encryption.open(private, encrypted_key, random).ok_or(BadJwe::Closed)?;
-            return Ok(Some(Found { header, private, content_key }));
+            return Ok(Some(MatchedRecipient { header, private, content_key }));
         }
         let keys = keyring.private_keys();
         let all = receivers.iter().flat_map(|receiver| keys.iter().map(move |private| (receiver, *private)));
-        let likely = all.filter_map(|(Receiver { header, encrypted_key }, private)| {
+        let likely = all.filter_map(|(JweRecipient { header, encrypted_key }, private)| {
             let fits = encrypted_key.len() == private.public().size();
             Some((header, encrypted_key, private, KeyEncryption::of(&header.alg).filter(|_| fits)?))
         });
-        for (header, encrypted_key, private, encryption) in likely.take(MOST_OPERATIONS) {
+        for (header, encrypted_key, private, encryption) in likely.take(MAX_RSA_OPERATIONS) {
             if let Some(content_key) = encryption.open(private, encrypted_key, random) {
-                return Ok(Some(Found { header, private, content_key }));
+                return Ok(Some(MatchedRecipient { header, private, content_key }));
             }
         }
         Ok(None)
@@ -155,7 +157,7 @@ fn media_type(cty: &str) -> String {
 }
 
 /// Shows the size, never the content.
-impl fmt::Debug for OpenedJwe {
+impl fmt::Debug for DecryptedJwe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "OpenedJwe({} bytes, {:?})", self.plaintext.len(), self.content_type)
     }

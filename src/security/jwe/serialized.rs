@@ -2,18 +2,18 @@ use base64ct::{Base64UrlUnpadded, Encoding};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::content::Sealed;
+use super::content::EncryptedContent;
 
 /// A parsed JWE (RFC 7516 7), from the compact form or from JSON with one or more recipients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Serialized {
-    pub(super) receivers: Vec<Receiver>,
-    pub(super) sealed: Sealed,
+pub(super) struct ParsedJwe {
+    pub(super) receivers: Vec<JweRecipient>,
+    pub(super) sealed: EncryptedContent,
 }
 
 /// One recipient of a JWE: its header and encrypted content key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Receiver {
+pub(super) struct JweRecipient {
     pub(super) header: Header,
     pub(super) encrypted_key: Vec<u8>,
 }
@@ -33,7 +33,7 @@ pub(super) struct Header {
 
 /// The JSON serialization, flattened for one recipient (`header`, `encrypted_key`) or general.
 #[derive(Deserialize)]
-struct Json {
+struct JsonJwe {
     protected: Option<String>,
     unprotected: Option<Map<String, Value>>,
     #[serde(flatten)]
@@ -51,7 +51,7 @@ struct JsonReceiver {
     encrypted_key: Option<String>,
 }
 
-impl Serialized {
+impl ParsedJwe {
     /// Parses either serialization. Returns `None` if the text is not a JWE.
     pub(super) fn read(text: &str) -> Option<Self> {
         let text = text.trim();
@@ -65,8 +65,8 @@ impl Serialized {
         if parts.next().is_some() {
             return None;
         }
-        let receiver = Receiver { header: joined([Some(protected(header)?)])?, encrypted_key: decode(key)? };
-        let sealed = Sealed {
+        let receiver = JweRecipient { header: joined([Some(protected(header)?)])?, encrypted_key: decode(key)? };
+        let sealed = EncryptedContent {
             initialization_vector: decode(vector)?,
             ciphertext: decode(ciphertext)?,
             tag: decode(tag)?,
@@ -76,7 +76,7 @@ impl Serialized {
     }
 
     fn read_json(text: &str) -> Option<Self> {
-        let Json { protected: shared, unprotected, only, recipients, aad, iv, ciphertext, tag } =
+        let JsonJwe { protected: shared, unprotected, only, recipients, aad, iv, ciphertext, tag } =
             serde_json::from_str(text).ok()?;
         let shared_header = match &shared {
             Some(shared) => Some(protected(shared)?),
@@ -85,7 +85,7 @@ impl Serialized {
         let receivers = recipients.unwrap_or_else(|| vec![only]);
         let receivers = receivers.into_iter().map(|JsonReceiver { header, encrypted_key }| {
             let header = joined([shared_header.clone(), unprotected.clone(), header])?;
-            Some(Receiver { header, encrypted_key: decode(&encrypted_key.unwrap_or_default())? })
+            Some(JweRecipient { header, encrypted_key: decode(&encrypted_key.unwrap_or_default())? })
         });
         let mut associated = shared.unwrap_or_default();
         if let Some(aad) = aad {
@@ -94,7 +94,7 @@ impl Serialized {
         }
         Some(Self {
             receivers: receivers.collect::<Option<_>>()?,
-            sealed: Sealed {
+            sealed: EncryptedContent {
                 initialization_vector: decode(&iv)?,
                 ciphertext: decode(&ciphertext)?,
                 tag: decode(&tag)?,

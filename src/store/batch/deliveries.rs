@@ -3,7 +3,7 @@
 use redb::WriteTransaction;
 
 use super::Batch;
-use crate::store::fault::Fault;
+use crate::store::engine_errors::DatabaseFailure;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, StoreError, deliveries, schema};
 
 impl<'r> Batch<'_, 'r> {
@@ -13,7 +13,7 @@ impl<'r> Batch<'_, 'r> {
         message: &'r NewMessage,
         record: &'r DeliveryRecord,
         is_retry: bool,
-    ) -> Result<Result<Enqueued, StoreError>, Fault> {
+    ) -> Result<Result<Enqueued, StoreError>, DatabaseFailure> {
         if is_retry
             && let Some((_, (_, position))) = deliveries::find(&transaction.open_table(schema::NOTES)?, record.number)?
         {
@@ -26,7 +26,7 @@ impl<'r> Batch<'_, 'r> {
         Ok(outcome)
     }
 
-    pub(super) fn update_deliveries(&mut self, update: &'r DeliveryUpdate) -> Result<(), Fault> {
+    pub(super) fn update_deliveries(&mut self, update: &'r DeliveryUpdate) -> Result<(), DatabaseFailure> {
         for rows in update.remove_rows.chunk_by(|a, b| a.0 == b.0) {
             let Some((queue, _)) = rows.first() else { continue };
             self.remove(*queue, &rows.iter().map(|(_, position)| *position).collect::<Vec<_>>())?;
@@ -35,7 +35,7 @@ impl<'r> Batch<'_, 'r> {
         Ok(())
     }
 
-    pub(super) fn write_deliveries(&mut self, transaction: &WriteTransaction) -> Result<(), Fault> {
+    pub(super) fn write_deliveries(&mut self, transaction: &WriteTransaction) -> Result<(), DatabaseFailure> {
         if self.new_deliveries.is_empty() && self.delivery_updates.is_empty() {
             return Ok(());
         }
@@ -44,7 +44,7 @@ impl<'r> Batch<'_, 'r> {
         for update in &self.delivery_updates {
             deliveries::apply(&mut notes, update)?;
         }
-        self.books.notes = redb::ReadableTableMetadata::len(&notes)?;
+        self.writer_state.notes = redb::ReadableTableMetadata::len(&notes)?;
         Ok(())
     }
 }

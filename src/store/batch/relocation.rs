@@ -2,16 +2,16 @@
 
 use redb::ReadableTable;
 
-use super::{Batch, Past, Room, in_stream};
-use crate::store::fault::Fault;
-use crate::store::schema::{self, Head, Row};
+use super::{Batch, Past, QuotaMode, in_stream};
+use crate::store::engine_errors::DatabaseFailure;
+use crate::store::schema::{self, Row, RowHeader};
 use crate::store::{
-    Enqueued, IfFull, Instead, Keep, NewMessage, Position, QueueId, Reason, SetAside, StoreError, Transfer,
-    TransferItem, Transferred,
+    Enqueued, IfFull, NewMessage, OverflowAction, Position, QueueId, Reason, RetentionQueue, SetAside, StoreError,
+    Transfer, TransferItem, Transferred,
 };
 
 /// Result of moving one row.
-enum Relocated {
+enum MoveResult {
     Moved,
     /// The row no longer exists.
     Gone,
@@ -20,34 +20,39 @@ enum Relocated {
 
 impl<'r> Batch<'_, 'r> {
     /// Moves messages in order. Stops at the first failure, so that no message overtakes another.
-    pub(super) fn transfer(&mut self, transfer: &'r Transfer) -> Result<Transferred, Fault> {
+    pub(super) fn transfer(&mut self, transfer: &'r Transfer) -> Result<Transferred, DatabaseFailure> {
         let Transfer { from, to, items, reason, quota, if_full } = transfer;
         let mut transferred = Transferred::default();
         for TransferItem { position, is_repeat, companions } in items {
             match self.relocate((*from, *position), *to, reason, *quota, *is_repeat)? {
-                Relocated::Moved => transferred.moved.push(*position),
-                Relocated::Gone => continue,
-                Relocated::Failed(StoreError::QueueFull { .. }) if *if_full == IfFull::Remove => {
+                MoveResult::Moved => transferred.moved.push(*position),
+                MoveResult::Gone => continue,
+                MoveResult::Failed(StoreError::QueueFull { .. }) if *if_full == IfFull::Remove => {
                     self.remove(*from, &[*position])?;
                     transferred.removed += 1;
                 }
-                Relocated::Failed(error) => {
+                MoveResult::Failed(error) => {
                     transferred.stopped = Some(error);
                     break;
                 }
             }
-            self.accompany(companions, Room::AsMuchAsThereIs);
+            self.store_companions(companions, QuotaMode::Unlimited);
         }
         Ok(transferred)
     }
 
     /// Removes messages, moving those that fit to the `keep` queue. Returns the number that were not kept.
-    pub(super) fn remove_keeping(&mut self, queue: QueueId, positions: &[Position], keep: Keep) -> Result<u64, Fault> {
+    pub(super) fn remove_keeping(
+        &mut self,
+        queue: QueueId,
+        positions: &[Position],
+        keep: RetentionQueue,
+    ) -> Result<u64, DatabaseFailure> {
         let mut positions = positions.to_vec();
         positions.sort_unstable();
         let mut left = Vec::new();
         for position in positions {
-            if let Relocated::Failed(_) =
+            if let MoveResult::Failed(_) =
                 self.relocate((queue, position), keep.queue, &Reason::None, keep.quota, true)?
             {
                 left.push(position);
@@ -64,15 +69,15 @@ impl<'r> Batch<'_, 'r> {
         reason: Option<&SetAside>,
     ) -> Result<Enqueued, StoreError> {
         let past = Past { may_be_repeated: true, reason };
-        in_stream(message.stream.as_ref(), || self.store_row(message, Room::WithinQuotas, past))
+        in_stream(message.stream.as_ref(), || self.store_row(message, QuotaMode::WithinQuotas, past))
     }
 
     /// Stores the acknowledgments and dead letter for a refused message. Returns whether the dead letter was stored.
-    pub(super) fn replace(&mut self, instead: &'r Instead, room: Room) -> bool {
-        self.accompany(&instead.answers, room);
+    pub(super) fn replace(&mut self, instead: &'r OverflowAction, room: QuotaMode) -> bool {
+        self.store_companions(&instead.answers, room);
         let Some((letter, why)) = instead.dead_letter.as_deref() else { return false };
         let past = Past { may_be_repeated: false, reason: Some(why) };
-        self.store_row(letter, Room::WithinQuotas, past).is_ok()
+        self.store_row(letter, QuotaMode::WithinQuotas, past).is_ok()
     }
 
     /// Moves a message to the same position of another queue.
@@ -81,8 +86,8 @@ impl<'r> Batch<'_, 'r> {
         from: QueueId,
         position: Position,
         to: QueueId,
-    ) -> Result<Result<(), StoreError>, Fault> {
-        if self.books.ledger.account(to).is_none() {
+    ) -> Result<Result<(), StoreError>, DatabaseFailure> {
+        if self.writer_state.ledger.account(to).is_none() {
             return Ok(Err(StoreError::NoSuchQueue(to)));
         }
         let key = schema::message_key(from, position);
@@ -92,15 +97,15 @@ impl<'r> Batch<'_, 'r> {
             Err(why) => return Ok(Err(StoreError::Unreadable { position, reason: why.to_owned() })),
         };
         let bytes = u64::from(row.head.length);
-        if self.books.ledger.add(to, bytes).is_none() {
+        if self.writer_state.ledger.add(to, bytes).is_none() {
             return Ok(Err(StoreError::NoSuchQueue(to)));
         }
-        self.books.ledger.subtract(from, bytes);
+        self.writer_state.ledger.subtract(from, bytes);
         self.messages.remove(&key)?;
-        let may_be_repeated = row.head.may_be_repeated || position.arrival < self.books.repeated_below;
+        let may_be_repeated = row.head.may_be_repeated || position.arrival < self.writer_state.repeated_below;
         // Insert at once: the key may precede existing rows, and the bulk insert at the end can only append.
         let (key, mut moved) = (schema::message_key(to, position), Vec::new());
-        schema::encode_row(&mut moved, &key, Head { may_be_repeated, ..row.head }, None, row.inline);
+        schema::encode_row(&mut moved, &key, RowHeader { may_be_repeated, ..row.head }, None, row.inline);
         self.messages.insert(&key, moved.as_slice())?;
         Ok(Ok(()))
     }
@@ -112,16 +117,16 @@ impl<'r> Batch<'_, 'r> {
         reason: &Reason,
         quota: u64,
         is_repeat: bool,
-    ) -> Result<Relocated, Fault> {
-        let no_such_queue = || Relocated::Failed(StoreError::NoSuchQueue(to));
-        if self.books.ledger.account(to).is_none() {
+    ) -> Result<MoveResult, DatabaseFailure> {
+        let no_such_queue = || MoveResult::Failed(StoreError::NoSuchQueue(to));
+        if self.writer_state.ledger.account(to).is_none() {
             return Ok(no_such_queue());
         }
         let key = schema::message_key(from, position);
         let Some(value) = self.messages.get(&key)?.map(|value| value.value().to_vec()) else {
-            return Ok(Relocated::Gone);
+            return Ok(MoveResult::Gone);
         };
-        let unreadable = |why: &str| Relocated::Failed(StoreError::Unreadable { position, reason: why.to_owned() });
+        let unreadable = |why: &str| MoveResult::Failed(StoreError::Unreadable { position, reason: why.to_owned() });
         let row = match Row::decode(&key, &value) {
             Ok(row) => row,
             Err(why) => return Ok(unreadable(why)),
@@ -136,21 +141,22 @@ impl<'r> Batch<'_, 'r> {
         };
         let bytes = u64::from(row.head.length);
         // Subtract first, so that a move between a queue and its sub-queue is not counted twice against the quota.
-        self.books.ledger.subtract(from, bytes);
-        let used = self.books.ledger.bytes_with_sub_queues(to);
+        self.writer_state.ledger.subtract(from, bytes);
+        let used = self.writer_state.ledger.bytes_with_sub_queues(to);
         if used.saturating_add(bytes) > quota {
-            self.books.ledger.put_back(from, bytes);
-            return Ok(Relocated::Failed(StoreError::QueueFull { used, quota }));
+            self.writer_state.ledger.put_back(from, bytes);
+            return Ok(MoveResult::Failed(StoreError::QueueFull { used, quota }));
         }
-        let Some(arrival) = self.books.ledger.add(to, bytes) else {
-            self.books.ledger.put_back(from, bytes);
+        let Some(arrival) = self.writer_state.ledger.add(to, bytes) else {
+            self.writer_state.ledger.put_back(from, bytes);
             return Ok(no_such_queue());
         };
         self.messages.remove(&key)?;
-        let may_be_repeated = is_repeat || row.head.may_be_repeated || position.arrival < self.books.repeated_below;
-        let head = Head { may_be_repeated, ..row.head };
+        let may_be_repeated =
+            is_repeat || row.head.may_be_repeated || position.arrival < self.writer_state.repeated_below;
+        let head = RowHeader { may_be_repeated, ..row.head };
         let moved = Position { inverse_priority: position.inverse_priority, arrival };
         self.put(schema::message_key(to, moved), head, why.as_ref(), row.inline);
-        Ok(Relocated::Moved)
+        Ok(MoveResult::Moved)
     }
 }

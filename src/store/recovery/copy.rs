@@ -6,15 +6,16 @@ use std::sync::atomic::Ordering;
 use redb::TableHandle;
 
 use super::pages::array;
-use super::rebuild::Rebuild;
+use super::rebuild::StoreBuilder;
 use super::report::{QueueReport, Report};
 use super::root::next_arrival;
-use super::scan::{Orphan, Usage};
-use super::survey::{Survey, queue_of};
+use super::scan::{OrphanRow, PageUsage};
+use super::survey::{IntegrityCheck, queue_of};
 use crate::store::deliveries;
-use crate::store::fault::Fault;
+use crate::store::engine_errors::DatabaseFailure;
 use crate::store::schema::{
-    self, FOREIGN, HISTORY, Head, LIVES, MESSAGES, META, MessageKey, NOTES, QUEUES, QueueRow, Row, SEQUENCES, SLICES,
+    self, FOREIGN, HISTORY, LIVES, MESSAGES, META, MessageKey, NOTES, QUEUES, QueueRow, Row, RowHeader, SEQUENCES,
+    SLICES,
 };
 
 /// Arrival numbers to skip if the last one is unknown, because delivery records may still refer to lost messages.
@@ -22,23 +23,26 @@ const ARRIVAL_MARGIN: u64 = 1 << 32;
 
 /// Why the store is being copied.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Purpose {
+pub(super) enum CopyPurpose {
     Backup,
     /// A salvage at this time, in Unix seconds.
     Salvage(u32),
 }
 
 struct Copy<'a> {
-    survey: &'a Survey<'a>,
+    survey: &'a IntegrityCheck<'a>,
     /// The new store; `None` to verify only.
-    target: Option<(&'a mut Rebuild, Purpose)>,
+    target: Option<(&'a mut StoreBuilder, CopyPurpose)>,
     queues: BTreeMap<u32, QueueReport>,
     /// Rows on intact pages whose message can't be read.
     unreadable: HashSet<MessageKey>,
     next_arrival: u64,
 }
 
-pub(super) fn run<'a>(survey: &'a Survey<'a>, target: Option<(&'a mut Rebuild, Purpose)>) -> Result<Report, Fault> {
+pub(super) fn run<'a>(
+    survey: &'a IntegrityCheck<'a>,
+    target: Option<(&'a mut StoreBuilder, CopyPurpose)>,
+) -> Result<Report, DatabaseFailure> {
     let total = survey.queues.values().fold(0_u64, |sum, queue| sum.saturating_add(queue.messages));
     survey.file.meter.total.store(total, Ordering::Relaxed);
     let next_arrival = next_arrival(&survey.queues);
@@ -51,11 +55,11 @@ pub(super) fn run<'a>(survey: &'a Survey<'a>, target: Option<(&'a mut Rebuild, P
 }
 
 impl Copy<'_> {
-    fn put(&mut self, table: &impl TableHandle, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+    fn put(&mut self, table: &impl TableHandle, key: &[u8], value: &[u8]) -> Result<(), DatabaseFailure> {
         self.target.as_mut().map_or(Ok(()), |(target, _)| target.put(table.name(), key, value))
     }
 
-    fn messages(&mut self) -> Result<(), Fault> {
+    fn messages(&mut self) -> Result<(), DatabaseFailure> {
         let survey = self.survey;
         let mut orphans = survey.found.messages.iter().peekable();
         survey.root.table(&MESSAGES).try_walk(&survey.file, None, |row| {
@@ -70,11 +74,17 @@ impl Copy<'_> {
         orphans.try_for_each(|orphan| self.orphan(orphan))
     }
 
-    fn orphan(&mut self, orphan: &Orphan) -> Result<(), Fault> {
-        self.message(orphan.key, &orphan.extent.read(&self.survey.file), true, orphan.usage != Usage::Used)
+    fn orphan(&mut self, orphan: &OrphanRow) -> Result<(), DatabaseFailure> {
+        self.message(orphan.key, &orphan.extent.read(&self.survey.file), true, orphan.usage != PageUsage::Used)
     }
 
-    fn message(&mut self, key: MessageKey, value: &[u8], is_recovered: bool, may_repeat: bool) -> Result<(), Fault> {
+    fn message(
+        &mut self,
+        key: MessageKey,
+        value: &[u8],
+        is_recovered: bool,
+        may_repeat: bool,
+    ) -> Result<(), DatabaseFailure> {
         self.survey.file.meter.done.fetch_add(1, Ordering::Relaxed);
         let (Some((slices, has_recovered_slices)), Ok(row)) =
             (self.survey.check_frame(&key, value), Row::decode(&key, value))
@@ -96,12 +106,18 @@ impl Copy<'_> {
         if !may_repeat {
             return self.put(&MESSAGES, &key, value);
         }
-        let (mut marked, reason) = (Vec::new(), row.reason().map_err(Fault::new)?);
-        schema::encode_row(&mut marked, &key, Head { may_be_repeated: true, ..row.head }, reason.as_ref(), row.inline);
+        let (mut marked, reason) = (Vec::new(), row.reason().map_err(DatabaseFailure::new)?);
+        schema::encode_row(
+            &mut marked,
+            &key,
+            RowHeader { may_be_repeated: true, ..row.head },
+            reason.as_ref(),
+            row.inline,
+        );
         self.put(&MESSAGES, &key, &marked)
     }
 
-    fn other_tables(&mut self) -> Result<(), Fault> {
+    fn other_tables(&mut self) -> Result<(), DatabaseFailure> {
         self.table(&HISTORY)?;
         self.table(&FOREIGN)?;
         self.table(&SEQUENCES)?;
@@ -113,7 +129,7 @@ impl Copy<'_> {
         })?;
         match self.target {
             // All waiting messages get new sequence numbers.
-            Some((_, Purpose::Salvage(now))) if survey.has_gaps(&LIVES) => {
+            Some((_, CopyPurpose::Salvage(now))) if survey.has_gaps(&LIVES) => {
                 self.put(&LIVES, &0_u64.to_le_bytes(), &now.saturating_add(1).to_le_bytes())
             }
             _ => self.table(&LIVES),
@@ -125,12 +141,12 @@ impl Copy<'_> {
         self.unreadable.contains(key) || self.survey.is_in_gap(&MESSAGES, key) && !is_found
     }
 
-    fn table(&mut self, table: &impl TableHandle) -> Result<(), Fault> {
+    fn table(&mut self, table: &impl TableHandle) -> Result<(), DatabaseFailure> {
         let survey = self.survey;
         survey.root.table(table).try_walk(&survey.file, None, |row| self.put(table, row.key, row.value)).map(drop)
     }
 
-    fn queues(&mut self) -> Result<(), Fault> {
+    fn queues(&mut self) -> Result<(), DatabaseFailure> {
         let survey = self.survey;
         let mut numbers: Vec<u32> = survey.queues.keys().chain(self.queues.keys()).copied().collect();
         numbers.sort_unstable();
@@ -154,11 +170,11 @@ impl Copy<'_> {
         Ok(())
     }
 
-    fn meta(&mut self) -> Result<(), Fault> {
+    fn meta(&mut self) -> Result<(), DatabaseFailure> {
         let mut meta = self.survey.meta.clone();
         meta.entry(schema::META_VERSION.to_owned()).or_insert(schema::VERSION);
         // Messages in a backup may be delivered after it is taken, so mark the copy as not cleanly closed.
-        if matches!(self.target, Some((_, Purpose::Backup))) || !self.survey.is_whole(&META) {
+        if matches!(self.target, Some((_, CopyPurpose::Backup))) || !self.survey.is_whole(&META) {
             meta.insert(schema::META_CLEAN.to_owned(), 0);
         }
         meta.iter().try_for_each(|(name, value)| self.put(&META, name.as_bytes(), &value.to_le_bytes()))

@@ -27,21 +27,21 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use self::copy::Purpose;
+use self::copy::CopyPurpose;
 use self::header::Header;
 use self::pages::PageFile;
-use self::rebuild::Rebuild;
-use self::root::Root;
-use self::survey::{Survey, read_meta};
-use super::database::{Place, sync_directory};
-use super::fault::Fault;
+use self::rebuild::StoreBuilder;
+use self::root::CommitRoot;
+use self::survey::{IntegrityCheck, read_meta};
+use super::database::{StoreLocation, sync_directory};
+use super::engine_errors::DatabaseFailure;
 use super::{StoreError, queue_names, schema, watermark};
 
 pub(crate) use self::report::{QueueReport, Report};
 
 /// Progress counters of a verify, backup or salvage. Other threads may read them.
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
+pub(crate) struct RecoveryProgress {
     /// Number of file reads; increases whenever there is progress.
     pub(crate) reads: AtomicU64,
     /// Number of messages processed, out of `total`.
@@ -51,7 +51,7 @@ pub(crate) struct Meter {
 
 /// How the file is protected against changes while it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
+enum FileProtection {
     Locked,
     Pinned,
 }
@@ -61,54 +61,54 @@ enum Access {
 pub(crate) struct StoreFile {
     path: PathBuf,
     file: File,
-    access: Access,
+    access: FileProtection,
 }
 
 impl StoreFile {
     /// Opens and locks the file, so that no bridge can open it until this is dropped. Fails with [`StoreError::InUse`]
     /// if it is in use.
     pub(crate) fn lock(path: &Path) -> Result<Self, StoreError> {
-        let this = Self::open(path, Access::Locked)?;
+        let this = Self::open(path, FileProtection::Locked)?;
         match this.file.try_lock() {
             Ok(()) => Ok(this),
-            Err(TryLockError::WouldBlock) => Err(Place::at(path).in_use()),
+            Err(TryLockError::WouldBlock) => Err(StoreLocation::at(path).in_use()),
             Err(TryLockError::Error(error)) => Err(this.failed(&error)),
         }
     }
 
     /// Opens the file of a running bridge that holds a [`Pin`](pin::Pin).
     pub(crate) fn pinned(path: &Path) -> Result<Self, StoreError> {
-        Self::open(path, Access::Pinned)
+        Self::open(path, FileProtection::Pinned)
     }
 
-    fn open(path: &Path, access: Access) -> Result<Self, StoreError> {
+    fn open(path: &Path, access: FileProtection) -> Result<Self, StoreError> {
         // An exclusive lock on NFS needs write access, which a read-only mount does not give.
         let opened = OpenOptions::new().read(true).write(true).open(path).or_else(|_| File::open(path));
-        let file = opened.map_err(|error| Place::at(path).failed(&error))?;
+        let file = opened.map_err(|error| StoreLocation::at(path).failed(&error))?;
         Ok(Self { path: path.to_owned(), file, access })
     }
 
     /// Checks every page and row. The report lists what [`Self::salvage`] would recover.
-    pub(crate) fn verify(&self, meter: &Meter) -> Result<Report, StoreError> {
+    pub(crate) fn verify(&self, meter: &RecoveryProgress) -> Result<Report, StoreError> {
         self.survey(meter).and_then(|survey| copy::run(&survey, None)).map_err(|fault| self.failed(&fault.why))
     }
 
     /// Appends a copy of the store to `target`, in the same format. The copy is unusable if the report shows damage.
-    pub(crate) fn append_to(&self, target: &File, meter: &Meter) -> io::Result<Report> {
+    pub(crate) fn append_to(&self, target: &File, meter: &RecoveryProgress) -> io::Result<Report> {
         let survey = self.survey(meter).map_err(|fault| io::Error::other(self.failed(&fault.why)))?;
         if survey.report.is_damaged() {
             return Ok(survey.report);
         }
-        rebuild(&survey, target, Purpose::Backup).map_err(|fault| io::Error::other(fault.why))
+        rebuild(&survey, target, CopyPurpose::Backup).map_err(|fault| io::Error::other(fault.why))
     }
 
     /// Replaces the store with a new one that has all valid rows, and keeps the old file as `kept`. If interrupted, the
     /// store's path holds either the old or the new file. `now` is in Unix seconds.
-    pub(crate) fn salvage(self, kept: &Path, now: u32, meter: &Meter) -> Result<Report, StoreError> {
+    pub(crate) fn salvage(self, kept: &Path, now: u32, meter: &RecoveryProgress) -> Result<Report, StoreError> {
         let unfinished = self.path.with_extension("salvage");
         let salvaged = self.survey(meter).and_then(|survey| {
             let target = self.create_like(&unfinished)?;
-            let report = rebuild(&survey, &target, Purpose::Salvage(now))?;
+            let report = rebuild(&survey, &target, CopyPurpose::Salvage(now))?;
             target.sync_all()?;
             if !survey.root.is_exact {
                 watermark::mark_as_restored(&self.path)?;
@@ -139,17 +139,17 @@ impl StoreFile {
         Ok(file)
     }
 
-    fn survey<'a>(&'a self, meter: &'a Meter) -> Result<Survey<'a>, Fault> {
-        Survey::new(PageFile::new(&self.file, meter)?, self.access, queue_names::read(&self.path))
+    fn survey<'a>(&'a self, meter: &'a RecoveryProgress) -> Result<IntegrityCheck<'a>, DatabaseFailure> {
+        IntegrityCheck::new(PageFile::new(&self.file, meter)?, self.access, queue_names::read(&self.path))
     }
 
     fn failed(&self, why: &dyn std::fmt::Display) -> StoreError {
-        Place::at(&self.path).failed(why)
+        StoreLocation::at(&self.path).failed(why)
     }
 }
 
-fn rebuild(survey: &Survey<'_>, target: &File, purpose: Purpose) -> Result<Report, Fault> {
-    let mut store = Rebuild::new(target, target.metadata()?.len(), survey.root.catalog.keys())?;
+fn rebuild(survey: &IntegrityCheck<'_>, target: &File, purpose: CopyPurpose) -> Result<Report, DatabaseFailure> {
+    let mut store = StoreBuilder::new(target, target.metadata()?.len(), survey.root.catalog.keys())?;
     let report = copy::run(survey, Some((&mut store, purpose)))?;
     store.finish()?;
     Ok(report)
@@ -167,10 +167,10 @@ pub(crate) enum Compatibility {
 
 /// Reads the format of a store that may be open. `None` if it is absent or can't be read.
 pub(crate) fn compatibility(path: &Path) -> Option<Compatibility> {
-    let (file, meter) = (path.is_file().then(|| File::open(path).ok())??, Meter::default());
+    let (file, meter) = (path.is_file().then(|| File::open(path).ok())??, RecoveryProgress::default());
     let file = PageFile::new(&file, &meter).ok()?;
     let (catalog, _) = tree::read_catalog(&file, Header::read(&file).primary?.user_root);
-    let format = *read_meta(&file, &Root { catalog, is_exact: true, free: None }).get(schema::META_VERSION)?;
+    let format = *read_meta(&file, &CommitRoot { catalog, is_exact: true, free: None }).get(schema::META_VERSION)?;
     Some(match schema::check_format(format) {
         Err(why) => Compatibility::Unsupported(why),
         Ok(()) if format < schema::VERSION => Compatibility::Converts(format, schema::VERSION),

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use twox_hash::XxHash3_128;
 
-use super::Meter;
+use super::RecoveryProgress;
 
 pub(super) const PAGE_SIZE: u64 = 4096;
 /// The pages of a region. Regions follow the file's header without headers of their own.
@@ -145,13 +145,13 @@ pub(super) struct Page {
 pub(super) struct PageFile<'a> {
     file: &'a File,
     pub(super) length: u64,
-    pub(super) meter: &'a Meter,
+    pub(super) meter: &'a RecoveryProgress,
     /// Cached results of the searches for a flipped bit, by page offset and checksum.
     repairs: RefCell<HashMap<(u64, u128), Option<usize>>>,
 }
 
 impl<'a> PageFile<'a> {
-    pub(super) fn new(file: &'a File, meter: &'a Meter) -> io::Result<Self> {
+    pub(super) fn new(file: &'a File, meter: &'a RecoveryProgress) -> io::Result<Self> {
         Ok(Self { file, length: file.metadata()?.len(), meter, repairs: RefCell::default() })
     }
 

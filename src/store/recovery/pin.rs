@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use redb::{ReadTransaction, ReadableDatabase};
 
-use crate::store::fault::guarded;
+use crate::store::engine_errors::catch_engine_panic;
 use crate::store::{Store, StoreError};
 
 type Slot = Mutex<Option<ReadTransaction>>;
@@ -40,7 +40,8 @@ impl Store {
         shared.look_for_file()?;
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let transaction = guarded(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.failed(&fault))?;
+        let transaction =
+            catch_engine_panic(|| Ok(engine.get()?.begin_read()?)).map_err(|fault| shared.failed(&fault))?;
         let slot = Arc::new(Mutex::new(Some(transaction)));
         let mut pins = engine.pins.0.lock().unwrap_or_else(PoisonError::into_inner);
         pins.retain(|pin| pin.strong_count() > 0);

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use redb::{Key, TableDefinition, TableHandle, Value, WriteTransaction};
 
-use crate::store::database::{Engine, Place};
-use crate::store::fault::{Fault, guarded};
+use crate::store::database::{Engine, StoreLocation};
+use crate::store::engine_errors::{DatabaseFailure, catch_engine_panic};
 use crate::store::{Medium, schema, writer};
 
 const BATCH_BYTES: usize = 8 << 20;
@@ -19,36 +19,40 @@ const ROW_OVERHEAD: usize = 64;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-pub(super) struct Rebuild {
+pub(super) struct StoreBuilder {
     engine: Engine,
     batch: BTreeMap<String, Rows>,
     batch_bytes: usize,
 }
 
-impl Rebuild {
+impl StoreBuilder {
     /// Creates a store with these tables at `offset`, the end of `file`.
-    pub(super) fn new<'a>(file: &File, offset: u64, tables: impl Iterator<Item = &'a String>) -> Result<Self, Fault> {
-        let place = Place::Medium(Arc::new(Tail { file: file.try_clone()?, offset }));
-        let (engine, _) = place.open().map_err(|error| Fault::new(error.to_string()))?;
+    pub(super) fn new<'a>(
+        file: &File,
+        offset: u64,
+        tables: impl Iterator<Item = &'a String>,
+    ) -> Result<Self, DatabaseFailure> {
+        let place = StoreLocation::Medium(Arc::new(FileTail { file: file.try_clone()?, offset }));
+        let (engine, _) = place.open().map_err(|error| DatabaseFailure::new(error.to_string()))?;
         Ok(Self { engine, batch: tables.map(|name| (name.clone(), Rows::new())).collect(), batch_bytes: 0 })
     }
 
     /// Adds a row. Key and value are in redb's encoding.
-    pub(super) fn put(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+    pub(super) fn put(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<(), DatabaseFailure> {
         self.batch.entry(table.to_owned()).or_default().push((key.to_vec(), value.to_vec()));
         self.batch_bytes += key.len() + value.len() + ROW_OVERHEAD;
         if self.batch_bytes < BATCH_BYTES { Ok(()) } else { self.commit() }
     }
 
-    pub(super) fn finish(mut self) -> Result<(), Fault> {
+    pub(super) fn finish(mut self) -> Result<(), DatabaseFailure> {
         self.commit()?;
         self.engine.close()
     }
 
-    fn commit(&mut self) -> Result<(), Fault> {
+    fn commit(&mut self) -> Result<(), DatabaseFailure> {
         let mut batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        guarded(|| {
+        catch_engine_panic(|| {
             let transaction = writer::begin(&self.engine)?;
             insert(&transaction, schema::META, &mut batch)?;
             insert(&transaction, schema::QUEUES, &mut batch)?;
@@ -68,7 +72,7 @@ fn insert<K: Key + 'static, V: Value + 'static>(
     transaction: &WriteTransaction,
     definition: TableDefinition<'_, K, V>,
     batch: &mut BTreeMap<String, Rows>,
-) -> Result<(), Fault> {
+) -> Result<(), DatabaseFailure> {
     let Some(mut rows) = batch.remove(definition.name()) else { return Ok(()) };
     rows.sort_unstable_by(|a, b| K::compare(&a.0, &b.0));
     rows.dedup_by(|a, b| a.0 == b.0);
@@ -89,12 +93,12 @@ fn insert<K: Key + 'static, V: Value + 'static>(
 
 /// Storage backend for the part of a file that starts at `offset`.
 #[derive(Debug)]
-struct Tail {
+struct FileTail {
     file: File,
     offset: u64,
 }
 
-impl Medium for Tail {
+impl Medium for FileTail {
     fn length(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len().saturating_sub(self.offset))
     }

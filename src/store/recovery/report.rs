@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::tree::Damage;
+use super::tree::TreeDamage;
 
 /// Maximum number of damaged pages listed individually per table.
 const MAX_LISTED: usize = 5;
@@ -50,7 +50,7 @@ impl Report {
         self.queues.iter().map(count).fold(0, u64::saturating_add)
     }
 
-    pub(super) fn add_pages(&mut self, part: &str, damage: &Damage) {
+    pub(super) fn add_pages(&mut self, part: &str, damage: &TreeDamage) {
         let gaps = damage.gaps.iter().map(|gap| (gap.offset, "is damaged"));
         let mut pages = gaps.chain(damage.repaired.iter().map(|offset| (*offset, "has a flipped bit")));
         let listed = pages.by_ref().take(MAX_LISTED);

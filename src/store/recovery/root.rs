@@ -9,11 +9,11 @@ use redb::TableHandle;
 use super::header::{Commit, Header};
 use super::pages::{Blocks, Layout, Node, PAGE_SIZE, PageFile, array};
 use super::report::Report;
-use super::tree::{Catalog, Damage, Tree, read_catalog};
-use super::{Access, free_pages};
+use super::tree::{Catalog, Tree, TreeDamage, read_catalog};
+use super::{FileProtection, free_pages};
 use crate::store::schema::{MESSAGES, META, QUEUES, QueueRow};
 
-pub(super) struct Root {
+pub(super) struct CommitRoot {
     pub(super) catalog: Catalog,
     /// Whether this is certainly the last commit.
     pub(super) is_exact: bool,
@@ -21,20 +21,20 @@ pub(super) struct Root {
     pub(super) free: Option<Blocks>,
 }
 
-impl Root {
+impl CommitRoot {
     /// Locates the last commit, and checks the file header and redb's system tables.
-    pub(super) fn find(file: &PageFile<'_>, access: Access, report: &mut Report) -> Self {
+    pub(super) fn find(file: &PageFile<'_>, access: FileProtection, report: &mut Report) -> Self {
         let commit = match access {
             // A read can overlap the bridge's write of the header.
-            Access::Pinned => (0..100).find_map(|_| Header::read(file).primary),
-            Access::Locked => last_commit(file, report),
+            FileProtection::Pinned => (0..100).find_map(|_| Header::read(file).primary),
+            FileProtection::Locked => last_commit(file, report),
         };
         let free = commit.and_then(|commit| {
             let (system, mut damage) = read_catalog(file, commit.system_root);
             let free = free_pages::read(file, &system).filter(|_| damage.gaps.is_empty());
             // A pin does not keep a running bridge from reusing these pages.
-            if access == Access::Locked {
-                for Damage { gaps, repaired } in system.values().map(|tree| tree.walk(file, None, |_| ())) {
+            if access == FileProtection::Locked {
+                for TreeDamage { gaps, repaired } in system.values().map(|tree| tree.walk(file, None, |_| ())) {
                     damage.gaps.extend(gaps);
                     damage.repaired.extend(repaired);
                 }
@@ -94,7 +94,7 @@ fn search(file: &PageFile<'_>) -> Catalog {
     catalogs.max_by_key(|(age, _)| *age).map(|(_, catalog)| catalog).unwrap_or_default()
 }
 
-pub(super) fn read_queues(file: &PageFile<'_>, tree: Tree) -> (BTreeMap<u32, QueueRow>, Damage) {
+pub(super) fn read_queues(file: &PageFile<'_>, tree: Tree) -> (BTreeMap<u32, QueueRow>, TreeDamage) {
     let mut queues = BTreeMap::new();
     let damage = tree.walk(file, None, |row| queues.extend(queue_row(row.key, row.value)));
     (queues, damage)

@@ -27,7 +27,7 @@ impl Extent {
 
 /// Whether the last commit uses a page. Ordered from most to least trustworthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Usage {
+pub(super) enum PageUsage {
     Used,
     Unknown,
     Free,
@@ -35,19 +35,19 @@ pub(super) enum Usage {
 
 /// A message row with a valid header that was found outside the intact trees.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Orphan {
+pub(super) struct OrphanRow {
     pub(super) key: MessageKey,
     pub(super) body: u64,
     pub(super) extent: Extent,
-    pub(super) usage: Usage,
+    pub(super) usage: PageUsage,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) messages: Vec<Orphan>,
+pub(super) struct ScanResults {
+    pub(super) messages: Vec<OrphanRow>,
     /// Sorted by key. Slices have no checksum of their own, so these are candidates until a message's checksum confirms
     /// them.
-    pub(super) slices: Vec<(SliceKey, Usage, Extent)>,
+    pub(super) slices: Vec<(SliceKey, PageUsage, Extent)>,
     /// The newest row found for each queue.
     pub(super) queues: BTreeMap<u32, QueueRow>,
 }
@@ -64,13 +64,14 @@ pub(super) struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    pub(super) fn run(&self, file: &PageFile<'_>) -> Found {
-        let mut found = Found::default();
+    pub(super) fn run(&self, file: &PageFile<'_>) -> ScanResults {
+        let mut found = ScanResults::default();
         for block in (1..file.length.div_ceil(PAGE_SIZE)).filter(|block| !self.intact.contains(*block)) {
             let offset = block * PAGE_SIZE;
             let bytes = file.read(offset, PAGE_SIZE as usize);
-            let usage =
-                self.free.map_or(Usage::Unknown, |it| if it.contains(block) { Usage::Free } else { Usage::Used });
+            let usage = self
+                .free
+                .map_or(PageUsage::Unknown, |it| if it.contains(block) { PageUsage::Free } else { PageUsage::Used });
             if self.damaged.binary_search(&offset).is_ok() {
                 // The page's row count may be damaged too, so try every count.
                 (1..=MAX_ROWS).for_each(|count| self.carve(file, (offset, &bytes), count, usage, &mut found));
@@ -87,7 +88,14 @@ impl Scan<'_> {
 
     /// Extracts the valid rows of a leaf, assuming that it has `count` messages. Looks for each row both after the
     /// previous one and at the offset in the leaf's index, since either may be damaged.
-    fn carve(&self, file: &PageFile<'_>, (offset, page): (u64, &[u8]), count: usize, usage: Usage, found: &mut Found) {
+    fn carve(
+        &self,
+        file: &PageFile<'_>,
+        (offset, page): (u64, &[u8]),
+        count: usize,
+        usage: PageUsage,
+        found: &mut ScanResults,
+    ) {
         let keys = 4 + 4 * count;
         let mut next = keys + count * size_of::<MessageKey>();
         let listed = |index: usize| array(page, 4 * index).map_or(0, |end| u32::from_le_bytes(end) as usize);
@@ -102,12 +110,12 @@ impl Scan<'_> {
             next = page.len() - row.inline.len() + (length - sliced);
             if (self.wants_message)(&key, body) {
                 let extent = Extent { offset: offset + start as u64, length: (next - start) as u32 };
-                found.messages.push(Orphan { key, body, extent, usage });
+                found.messages.push(OrphanRow { key, body, extent, usage });
             }
         }
     }
 
-    fn add_slices(&self, offset: u64, leaf: Node<'_>, usage: Usage, found: &mut Found) {
+    fn add_slices(&self, offset: u64, leaf: Node<'_>, usage: PageUsage, found: &mut ScanResults) {
         let slices = (0..leaf.count()).map_while(|index| Some((array(leaf.key(index)?, 0)?, leaf.value_range(index)?)));
         for (key, range) in slices.filter(|(key, range)| range.end <= cut::LARGEST_PAGE && (self.wants_slice)(key)) {
             found.slices.push((key, usage, Extent { offset: offset + range.start as u64, length: range.len() as u32 }));
@@ -117,7 +125,7 @@ impl Scan<'_> {
 
 /// Collects the rows of a leaf that looks like part of the queue table. Queue rows have no checksum, but other leaves
 /// rarely parse as such.
-fn add_queues(leaf: Node<'_>, found: &mut Found) {
+fn add_queues(leaf: Node<'_>, found: &mut ScanResults) {
     let is_plausible = |row: &QueueRow| {
         !row.name.is_empty() && !row.name.contains(char::is_control) && row.messages <= row.next_arrival.min(row.bytes)
     };

@@ -5,40 +5,44 @@ use std::collections::{BTreeMap, HashSet};
 
 use redb::TableHandle;
 
-use super::Access;
+use super::FileProtection;
 use super::pages::{Blocks, PageFile, array};
 use super::report::Report;
-use super::root::{Root, next_arrival, read_queues};
-use super::scan::{Found, Orphan, Scan, Usage};
-use super::tree::Damage;
-use crate::store::fault::Fault;
+use super::root::{CommitRoot, next_arrival, read_queues};
+use super::scan::{OrphanRow, PageUsage, Scan, ScanResults};
+use super::tree::TreeDamage;
+use crate::store::engine_errors::DatabaseFailure;
 use crate::store::schema::{self, LIVES, MESSAGES, META, MessageKey, QUEUES, QueueRow, Row, SLICES, SliceKey};
 
-pub(super) struct Survey<'a> {
+pub(super) struct IntegrityCheck<'a> {
     pub(super) file: PageFile<'a>,
-    pub(super) root: Root,
+    pub(super) root: CommitRoot,
     pub(super) report: Report,
     /// The damage found, by table name.
-    damage: BTreeMap<String, Damage>,
+    damage: BTreeMap<String, TreeDamage>,
     pub(super) meta: BTreeMap<String, u64>,
     /// The queues of the chosen commit.
     pub(super) queues: BTreeMap<u32, QueueRow>,
     /// Queue names read from `store.queues`.
     pub(super) names: BTreeMap<u32, String>,
     /// Results of the scan. Its `messages` are only the accepted ones, sorted by key.
-    pub(super) found: Found,
+    pub(super) found: ScanResults,
 }
 
-impl<'a> Survey<'a> {
-    pub(super) fn new(file: PageFile<'a>, access: Access, names: BTreeMap<u32, String>) -> Result<Self, Fault> {
+impl<'a> IntegrityCheck<'a> {
+    pub(super) fn new(
+        file: PageFile<'a>,
+        access: FileProtection,
+        names: BTreeMap<u32, String>,
+    ) -> Result<Self, DatabaseFailure> {
         let mut report = Report::default();
-        let mut root = Root::find(&file, access, &mut report);
+        let mut root = CommitRoot::find(&file, access, &mut report);
         let meta = read_meta(&file, &root);
         report.format = meta.get(schema::META_VERSION).copied();
         if !root.catalog.is_empty() && !root.catalog.contains_key(META.name()) {
-            return Err(Fault::new("the file is a database of another program"));
+            return Err(DatabaseFailure::new("the file is a database of another program"));
         }
-        report.format.map_or(Ok(()), schema::check_format).map_err(Fault::new)?;
+        report.format.map_or(Ok(()), schema::check_format).map_err(DatabaseFailure::new)?;
         let (mut queues, _) = read_queues(&file, root.table(&QUEUES));
         if !root.is_exact && root.free.is_some() {
             // The pages in use have exactly the current messages; an older commit's trees and counts would only mislead.
@@ -54,7 +58,7 @@ impl<'a> Survey<'a> {
             report.add_pages(&format!("table {name}"), &found);
             damage.insert(name.clone(), found);
         }
-        let mut survey = Self { file, root, report, damage, meta, queues, names, found: Found::default() };
+        let mut survey = Self { file, root, report, damage, meta, queues, names, found: ScanResults::default() };
         survey.report.is_exact = survey.is_whole(&QUEUES);
         if !(survey.is_whole(&QUEUES) && survey.is_whole(&MESSAGES) && survey.is_whole(&SLICES)) {
             survey.found = survey.scan(&intact);
@@ -78,7 +82,7 @@ impl<'a> Survey<'a> {
         self.damage.get(table.name()).is_none_or(|damage| damage.covers(key))
     }
 
-    fn scan(&self, intact: &Blocks) -> Found {
+    fn scan(&self, intact: &Blocks) -> ScanResults {
         // Body numbers are assigned at write time, so numbers from here on belong to commits after the chosen one.
         let first_later = if self.root.is_exact { u64::MAX } else { next_arrival(&self.queues) };
         let gaps = self.damage.get(MESSAGES.name()).into_iter().flat_map(|damage| &damage.gaps);
@@ -94,10 +98,10 @@ impl<'a> Survey<'a> {
 
     /// Selects the candidates to recover. Rows on pages in use are always taken. The others may have been removed
     /// earlier, so they are taken only if their queue is missing messages.
-    fn select(&self, mut candidates: Vec<Orphan>) -> Vec<Orphan> {
-        let first_life = self.first_life();
+    fn select(&self, mut candidates: Vec<OrphanRow>) -> Vec<OrphanRow> {
+        let first_epoch = self.first_epoch();
         candidates.retain(|orphan| {
-            (orphan.usage == Usage::Used || !self.predates(orphan, first_life))
+            (orphan.usage == PageUsage::Used || !self.predates(orphan, first_epoch))
                 && self.check_frame(&orphan.key, &orphan.extent.read(&self.file)).is_some()
         });
         // A message that was moved has the same body in each of its rows.
@@ -121,9 +125,9 @@ impl<'a> Survey<'a> {
             let missing = missing.entry(queue_of(&orphan.key)).or_default();
             let is_taken = match orphan.usage {
                 _ if reachable.contains(&orphan.body) => false,
-                Usage::Used => true,
-                Usage::Unknown => !self.root.is_exact || !complete.contains(&queue_of(&orphan.key)),
-                Usage::Free => *missing > 0,
+                PageUsage::Used => true,
+                PageUsage::Unknown => !self.root.is_exact || !complete.contains(&queue_of(&orphan.key)),
+                PageUsage::Free => *missing > 0,
             };
             *missing = missing.saturating_sub(is_taken.into());
             is_taken
@@ -133,7 +137,7 @@ impl<'a> Survey<'a> {
         candidates
     }
 
-    fn first_life(&self) -> u64 {
+    fn first_epoch(&self) -> u64 {
         let mut first = None;
         self.root.table(&LIVES).walk(&self.file, None, |row| first = first.or(array(row.key, 0)));
         first.filter(|_| !self.has_gaps(&LIVES)).map_or(0, u64::from_le_bytes)
@@ -141,10 +145,10 @@ impl<'a> Survey<'a> {
 
     /// Returns whether an outgoing message is older than the first known epoch. An epoch is dropped only after its last
     /// lowest-priority message has left, so recovering this one would reuse another message's sequence number.
-    fn predates(&self, orphan: &Orphan, first_life: u64) -> bool {
+    fn predates(&self, orphan: &OrphanRow, first_epoch: u64) -> bool {
         let is_outgoing =
             self.queues.get(&queue_of(&orphan.key)).is_some_and(|queue| queue.name.starts_with("outgoing:"));
-        is_outgoing && schema::position_of(&orphan.key).priority() == 0 && arrival(orphan) < first_life
+        is_outgoing && schema::position_of(&orphan.key).priority() == 0 && arrival(orphan) < first_epoch
     }
 
     /// Verifies a message's row header and frame. Returns its slices, and whether any was below a damaged or repaired
@@ -180,7 +184,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-pub(super) fn read_meta(file: &PageFile<'_>, root: &Root) -> BTreeMap<String, u64> {
+pub(super) fn read_meta(file: &PageFile<'_>, root: &CommitRoot) -> BTreeMap<String, u64> {
     let mut meta = BTreeMap::new();
     root.table(&META).walk(file, None, |row| {
         meta.extend(String::from_utf8(row.key.to_vec()).ok().zip(array(row.value, 0).map(u64::from_le_bytes)));
@@ -192,6 +196,6 @@ pub(super) const fn queue_of(key: &MessageKey) -> u32 {
     u32::from_be_bytes([key[0], key[1], key[2], key[3]])
 }
 
-fn arrival(orphan: &Orphan) -> u64 {
+fn arrival(orphan: &OrphanRow) -> u64 {
     schema::position_of(&orphan.key).arrival
 }

@@ -119,11 +119,11 @@ impl Sample {
         fs::write(&path, bytes).unwrap();
         fs::write(path.with_extension("queues"), &self.names).unwrap();
         let file = StoreFile::lock(&path).unwrap();
-        let report = file.verify(&Meter::default()).unwrap();
-        let salvaged = file.salvage(&kept, NOW, &Meter::default()).unwrap();
+        let report = file.verify(&RecoveryProgress::default()).unwrap();
+        let salvaged = file.salvage(&kept, NOW, &RecoveryProgress::default()).unwrap();
         assert_eq!(serde_json::json!(report), serde_json::json!(salvaged), "{what}");
         assert!(fs::read(&kept).unwrap() == bytes, "{what}: the damaged file is kept as it was");
-        let again = StoreFile::lock(&path).unwrap().verify(&Meter::default()).unwrap();
+        let again = StoreFile::lock(&path).unwrap().verify(&RecoveryProgress::default()).unwrap();
         assert!(!again.is_damaged(), "{what}: {again:?}");
 
         let store = Store::open(&path, OPTIONS).unwrap();
@@ -258,7 +258,7 @@ fn a_lost_message_loses_its_delivery_record_so_that_the_broker_can_replace_it() 
     let is_second = |block: &&mut [u8]| block.windows(8).filter(|window| **window == marker(1)).count() > 400;
     bytes.chunks_mut(BLOCK).filter(is_second).for_each(|block| block.fill(0));
     fs::write(&path, bytes).unwrap();
-    StoreFile::lock(&path).unwrap().salvage(&folder.path().join("kept"), NOW, &Meter::default()).unwrap();
+    StoreFile::lock(&path).unwrap().salvage(&folder.path().join("kept"), NOW, &RecoveryProgress::default()).unwrap();
     let records = Store::open(&path, OPTIONS).unwrap().deliveries().unwrap();
     let records: Vec<_> = records.iter().map(|(record, row)| (record.number, row.map(|row| row.1))).collect();
     assert_eq!(records, [(0, Some(positions[0])), (2, Some(positions[2]))]);
@@ -269,13 +269,14 @@ fn salvage_without(path: &Path, bytes: &[u8]) -> (Report, Store) {
     let mut file = fs::read(path).unwrap();
     file.chunks_mut(BLOCK).filter(|block| block.windows(bytes.len()).any(|it| it == bytes)).for_each(|it| it.fill(0));
     fs::write(path, file).unwrap();
-    let report = StoreFile::lock(path).unwrap().salvage(&path.with_extension("kept"), NOW, &Meter::default());
+    let report =
+        StoreFile::lock(path).unwrap().salvage(&path.with_extension("kept"), NOW, &RecoveryProgress::default());
     (report.unwrap(), Store::open(path, OPTIONS).unwrap())
 }
 
 /// Builds a store in which message 1 was added and removed in one epoch, and message 2 is queued in the next. All old
 /// pages are preserved.
-fn with_two_lives(path: &Path, queue: &str) {
+fn with_two_epochs(path: &Path, queue: &str) {
     let store = Store::open(path, OPTIONS).unwrap();
     let (queue, _pin) = (store.queue(queue).unwrap(), store.pin().unwrap());
     for number in [1, 2] {
@@ -295,7 +296,7 @@ fn an_old_copy_is_reported_as_a_repeat_unless_it_would_take_the_sequence_number_
     for (queue, expected) in [(QUEUES[0], (1, 0)), (QUEUES[1], (0, 1))] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.redb");
-        with_two_lives(&path, queue);
+        with_two_epochs(&path, queue);
         let (report, _) = salvage_without(&path, &marker(2));
         assert_eq!((report.total(|it| it.may_repeat), report.total(|it| it.lost)), expected, "{queue}");
     }
@@ -306,7 +307,7 @@ fn a_queue_whose_name_is_nowhere_in_the_store_has_it_from_the_file_beside_it_or_
     for (has_names, expected) in [(true, QUEUES[0]), (false, r"private$\salvaged-1")] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.redb");
-        with_two_lives(&path, QUEUES[0]);
+        with_two_epochs(&path, QUEUES[0]);
         if !has_names {
             fs::remove_file(path.with_extension("queues")).unwrap();
         }
@@ -319,7 +320,7 @@ fn a_queue_whose_name_is_nowhere_in_the_store_has_it_from_the_file_beside_it_or_
 fn waiting_messages_get_a_new_epoch_when_the_epoch_table_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("store.redb");
-    with_two_lives(&path, QUEUES[1]);
+    with_two_epochs(&path, QUEUES[1]);
     let (report, store) = salvage_without(&path, &(NOW - 50).to_le_bytes());
     assert!(report.consequences.iter().any(|line| line.contains("new sequence numbers")), "{report:?}");
     assert_eq!(block_on(store.begin_life(NOW)).unwrap()[0], (0, NOW + 1));
@@ -339,7 +340,7 @@ fn a_pinned_store_is_copied_consistently_while_it_is_written() {
         block_on(store.restore(batch(20 * round), None)).unwrap();
     }
     assert!(matches!(StoreFile::lock(&path), Err(StoreError::InUse { .. })));
-    let (pin, meter) = (store.pin().unwrap(), Meter::default());
+    let (pin, meter) = (store.pin().unwrap(), RecoveryProgress::default());
     let file = StoreFile::pinned(&path).unwrap();
     let survey = file.survey(&meter).unwrap();
     // Every page of that commit is freed, and would be reused.
@@ -348,7 +349,7 @@ fn a_pinned_store_is_copied_consistently_while_it_is_written() {
         block_on(store.remove_with(queue, oldest, vec![batch(20 * round)])).unwrap();
     }
     let copy = folder.path().join("copy.redb");
-    let report = rebuild(&survey, &file.create_like(&copy).unwrap(), Purpose::Backup).unwrap();
+    let report = rebuild(&survey, &file.create_like(&copy).unwrap(), CopyPurpose::Backup).unwrap();
     assert!(pin.is_held() && !report.is_damaged(), "{report:?}");
     let copied = contents(&Store::open(&copy, OPTIONS).unwrap());
     assert!(copied[QUEUES[0]].iter().map(number_of).eq(0..1000));

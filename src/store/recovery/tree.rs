@@ -19,7 +19,7 @@ pub(super) type Catalog = BTreeMap<String, Tree>;
 
 /// A damaged page and the key range that it covered.
 #[derive(Clone, Debug)]
-pub(super) struct Gap {
+pub(super) struct DamagedRange {
     pub(super) offset: u64,
     after: Option<Vec<u8>>,
     up_to: Option<Vec<u8>>,
@@ -27,14 +27,14 @@ pub(super) struct Gap {
 
 /// The damage in one tree.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Damage {
+pub(super) struct TreeDamage {
     /// In the order of their keys.
-    pub(super) gaps: Vec<Gap>,
+    pub(super) gaps: Vec<DamagedRange>,
     /// Offsets of pages with a flipped bit.
     pub(super) repaired: Vec<u64>,
 }
 
-impl Damage {
+impl TreeDamage {
     /// Whether a key was below a damaged page. Only for tables whose keys sort as bytes.
     pub(super) fn covers(&self, key: &[u8]) -> bool {
         let index = self.gaps.partition_point(|gap| gap.up_to.as_deref().is_some_and(|up_to| up_to < key));
@@ -49,15 +49,15 @@ pub(super) struct Row<'a> {
     pub(super) is_repaired: bool,
 }
 
-struct Walk<'a, 'f, F> {
+struct TreeWalk<'a, 'f, F> {
     file: &'a PageFile<'f>,
     layout: Layout,
     visit: F,
-    damage: Damage,
+    damage: TreeDamage,
     intact: Option<&'a mut Blocks>,
 }
 
-impl<E, F: FnMut(Row<'_>) -> Result<(), E>> Walk<'_, '_, F> {
+impl<E, F: FnMut(Row<'_>) -> Result<(), E>> TreeWalk<'_, '_, F> {
     fn descend(
         &mut self,
         at: PageRef,
@@ -67,7 +67,7 @@ impl<E, F: FnMut(Row<'_>) -> Result<(), E>> Walk<'_, '_, F> {
     ) -> Result<(), E> {
         let Some(page) = self.file.page(at, self.layout).filter(|_| depth < MAX_DEPTH) else {
             let (after, up_to) = (after.map(<[u8]>::to_vec), up_to.map(<[u8]>::to_vec));
-            self.damage.gaps.push(Gap { offset: at.offset, after, up_to });
+            self.damage.gaps.push(DamagedRange { offset: at.offset, after, up_to });
             return Ok(());
         };
         self.damage.repaired.extend(page.is_repaired.then_some(at.offset));
@@ -93,8 +93,8 @@ impl Tree {
         file: &PageFile<'_>,
         intact: Option<&mut Blocks>,
         visit: impl FnMut(Row<'_>) -> Result<(), E>,
-    ) -> Result<Damage, E> {
-        let mut walk = Walk { file, layout: self.layout, visit, damage: Damage::default(), intact };
+    ) -> Result<TreeDamage, E> {
+        let mut walk = TreeWalk { file, layout: self.layout, visit, damage: TreeDamage::default(), intact };
         self.root.map_or(Ok(()), |root| walk.descend(root, (None, None), 0, false))?;
         Ok(walk.damage)
     }
@@ -104,7 +104,7 @@ impl Tree {
         file: &PageFile<'_>,
         intact: Option<&mut Blocks>,
         mut visit: impl FnMut(Row<'_>),
-    ) -> Damage {
+    ) -> TreeDamage {
         let Ok(damage) = self.try_walk::<std::convert::Infallible>(file, intact, |row| {
             visit(row);
             Ok(())
@@ -139,7 +139,7 @@ impl Tree {
 }
 
 /// Reads the table list of a commit.
-pub(super) fn read_catalog(file: &PageFile<'_>, root: Option<PageRef>) -> (Catalog, Damage) {
+pub(super) fn read_catalog(file: &PageFile<'_>, root: Option<PageRef>) -> (Catalog, TreeDamage) {
     let mut catalog = Catalog::new();
     let tree = Tree { root, layout: Layout::default() };
     let damage = tree.walk(file, None, |row| catalog.extend(Tree::from_definition(row.key, row.value)));

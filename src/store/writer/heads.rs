@@ -6,32 +6,32 @@ use std::sync::PoisonError;
 
 use redb::ReadableDatabase;
 
-use super::{Writer, refuse, undisturbed};
-use crate::store::fault::{Fault, guarded};
-use crate::store::late::pending::{Order, Round, Way};
-use crate::store::late::reservations::Block;
-use crate::store::line::{LateRow, Request};
-use crate::store::{Enqueued, Offer, Position, QueueId, StoreError, Stream, Writing, schema};
+use super::{Writer, catch_panic, refuse};
+use crate::store::deferred::pending::{BatchScopes, ExecutionPath, OrderingScope};
+use crate::store::deferred::reservations::IdBlock;
+use crate::store::engine_errors::{DatabaseFailure, catch_engine_panic};
+use crate::store::request_queue::{DeferredRow, Request};
+use crate::store::{Enqueued, Offer, Position, QueueId, StoreError, Stream, WritePolicy, schema};
 
 /// The requests collected for the next transaction.
 #[derive(Default)]
-struct Gathered {
+struct NextTransaction {
     requests: Vec<Request>,
-    round: Round,
+    round: BatchScopes,
     /// Id blocks to reserve, each with the arrival time of one of its messages.
-    blocks: HashMap<Block, u64>,
+    blocks: HashMap<IdBlock, u64>,
 }
 
-impl Gathered {
-    fn note_block(&mut self, request: &Request, way: Way) {
-        if let (Request::Offer(offer), Way::Reserve) = (request, way) {
-            self.blocks.insert(Block::of(offer.id), offer.message.received_at);
+impl NextTransaction {
+    fn note_block(&mut self, request: &Request, way: ExecutionPath) {
+        if let (Request::Offer(offer), ExecutionPath::Reserve) = (request, way) {
+            self.blocks.insert(IdBlock::of(offer.id), offer.message.received_at);
         }
     }
 }
 
 /// Which in-memory messages of a queue must be written.
-enum Need {
+enum RowsToWrite {
     All,
     These(Vec<Position>),
 }
@@ -39,48 +39,49 @@ enum Need {
 impl Writer<'_> {
     /// Executes the requests that need no disk, parks those that must wait, and returns the rest. Waiting requests are
     /// considered first.
-    pub(super) fn sort_out(&mut self, batch: Vec<Request>) -> Vec<Request> {
-        let mut next = Gathered::default();
+    pub(super) fn dispatch(&mut self, batch: Vec<Request>) -> Vec<Request> {
+        let mut next = NextTransaction::default();
         let mut has_moved = !batch.is_empty();
-        for lane in self.books.parked.lanes() {
-            while let Some(request) = self.books.parked.front(&lane) {
-                let way = self.books.way(self.shared, request, &next.round);
+        for lane in self.writer_state.parked.lanes() {
+            while let Some(request) = self.writer_state.parked.front(&lane) {
+                let way = self.writer_state.way(self.shared, request, &next.round);
                 let is_given_up = request.stream().is_some_and(Stream::is_over);
-                if way == Way::Reserve || way == Way::Wait && !is_given_up {
+                if way == ExecutionPath::Reserve || way == ExecutionPath::Wait && !is_given_up {
                     next.note_block(request, way);
                     break;
                 }
-                let Some(request) = self.books.parked.pop(&lane) else { break };
+                let Some(request) = self.writer_state.parked.pop(&lane) else { break };
                 has_moved = true;
                 self.go(way, request, &mut next);
             }
         }
         for request in batch {
-            let way = self.books.way(self.shared, &request, &next.round);
-            let waits = matches!(way, Way::Reserve | Way::Wait) || self.books.is_behind_parked(&request);
-            let Some(lane) = self.books.lane_of(&request).filter(|_| waits) else {
+            let way = self.writer_state.way(self.shared, &request, &next.round);
+            let waits = matches!(way, ExecutionPath::Reserve | ExecutionPath::Wait)
+                || self.writer_state.is_behind_parked(&request);
+            let Some(lane) = self.writer_state.lane_of(&request).filter(|_| waits) else {
                 self.go(way, request, &mut next);
                 continue;
             };
             next.note_block(&request, way);
-            while way != Way::Reserve
-                && let Some(evicted) = self.books.parked.evict_for(lane.1, &request)
+            while way != ExecutionPath::Reserve
+                && let Some(evicted) = self.writer_state.parked.evict_for(lane.1, &request)
             {
-                self.go(Way::Wait, evicted, &mut next);
+                self.go(ExecutionPath::Wait, evicted, &mut next);
             }
             // A reservation takes only one commit. Other waits can last as long as a broker outage, so they are
             // limited.
-            if way != Way::Reserve && self.books.parked.is_full() {
-                self.go(Way::Wait, request, &mut next);
+            if way != ExecutionPath::Reserve && self.writer_state.parked.is_full() {
+                self.go(ExecutionPath::Wait, request, &mut next);
             } else {
-                self.books.parked.push(lane, request);
+                self.writer_state.parked.push(lane, request);
             }
         }
         if !next.blocks.is_empty() {
             has_moved = true;
             next.requests.push(Request::Reserve { blocks: next.blocks });
         }
-        if has_moved && !self.books.parked.is_empty() {
+        if has_moved && !self.writer_state.parked.is_empty() {
             self.shared.line.nudge();
         }
         next.requests
@@ -88,32 +89,32 @@ impl Writer<'_> {
 
     /// Executes a request in memory or adds it to the next transaction. Fails one that would have to wait; its sender
     /// keeps the message.
-    fn go(&mut self, way: Way, request: Request, next: &mut Gathered) {
+    fn go(&mut self, way: ExecutionPath, request: Request, next: &mut NextTransaction) {
         match way {
-            Way::Memory => self.books.in_memory(self.shared, request).tell(),
-            Way::Disk => {
-                next.round.extend(request.sequence().map(Order::Sequence));
+            ExecutionPath::Memory => self.writer_state.in_memory(self.shared, request).tell(),
+            ExecutionPath::Disk => {
+                next.round.extend(request.sequence().map(OrderingScope::Sequence));
                 let request = match request {
                     Request::Offer(offer) => {
-                        next.round.insert(Order::Queue(offer.message.queue));
-                        self.for_the_disk(*offer)
+                        next.round.insert(OrderingScope::Queue(offer.message.queue));
+                        self.into_store_request(*offer)
                     }
                     request => request,
                 };
                 next.requests.push(request);
             }
-            Way::Reserve | Way::Wait => {
+            ExecutionPath::Reserve | ExecutionPath::Wait => {
                 let error = if request.stream().is_some_and(Stream::is_over) {
                     StoreError::Interrupted
                 } else {
                     StoreError::NoMemory
                 };
-                undisturbed(|| request.fail(error));
+                catch_panic(|| request.fail(error));
             }
         }
     }
 
-    fn for_the_disk(&self, offer: Offer) -> Request {
+    fn into_store_request(&self, offer: Offer) -> Request {
         let Offer { message, id, may_be_repeated, mut waiter, .. } = offer;
         let done = Box::new(move |outcome| {
             if let Ok(Enqueued::Stored(position)) = outcome {
@@ -121,26 +122,30 @@ impl Writer<'_> {
             }
             waiter.settled(outcome);
         });
-        Request::Store { message, may_be_repeated: may_be_repeated || self.books.reservations.is_in_doubt(id), done }
+        Request::Store {
+            message,
+            may_be_repeated: may_be_repeated || self.writer_state.reservations.is_in_doubt(id),
+            done,
+        }
     }
 
     /// Writes, in a separate transaction, the in-memory messages that these requests need or must not overtake. Returns
     /// the requests that can proceed.
     pub(super) fn write_heads_for(&mut self, batch: Vec<Request>) -> Vec<Request> {
-        if self.books.pending.is_empty() {
+        if self.writer_state.pending.is_empty() {
             return batch;
         }
         let mut needs = BTreeMap::new();
         for (queue, need) in batch.iter().flat_map(|request| self.needs(request)) {
-            match (needs.entry(queue).or_insert(Need::These(Vec::new())), need) {
-                (Need::These(known), Need::These(more)) => known.extend(more),
-                (known, _) => *known = Need::All,
+            match (needs.entry(queue).or_insert(RowsToWrite::These(Vec::new())), need) {
+                (RowsToWrite::These(known), RowsToWrite::These(more)) => known.extend(more),
+                (known, _) => *known = RowsToWrite::All,
             }
         }
         let mut batch = match self.write_heads(needs) {
             Ok(()) => batch,
             Err(error) => {
-                let is_open = !self.books.is_stale || self.reopen().is_ok();
+                let is_open = !self.writer_state.is_stale || self.reopen().is_ok();
                 let (free, bound) = batch.into_iter().partition(|request| is_open && self.needs(request).is_empty());
                 refuse(bound, &error);
                 free
@@ -158,8 +163,8 @@ impl Writer<'_> {
         batch
     }
 
-    fn needs(&self, request: &Request) -> Vec<(QueueId, Need)> {
-        let all = |id: QueueId| (!self.shared.queues.by_id(id)?.head().is_empty()).then_some((id, Need::All));
+    fn needs(&self, request: &Request) -> Vec<(QueueId, RowsToWrite)> {
+        let all = |id: QueueId| (!self.shared.queues.by_id(id)?.head().is_empty()).then_some((id, RowsToWrite::All));
         let these = |id: QueueId, mut positions: Vec<Position>| {
             let queue = self.shared.queues.by_id(id)?;
             let head = queue.head();
@@ -167,9 +172,16 @@ impl Writer<'_> {
             if positions.is_empty() {
                 return None;
             }
-            Some((id, if head.writing() == Some(Writing::Never) { Need::These(positions) } else { Need::All }))
+            Some((
+                id,
+                if head.writing() == Some(WritePolicy::Never) {
+                    RowsToWrite::These(positions)
+                } else {
+                    RowsToWrite::All
+                },
+            ))
         };
-        let of_sequence = |part| self.books.pending.queue_of(part).and_then(all);
+        let of_sequence = |part| self.writer_state.pending.queue_of(part).and_then(all);
         match request {
             Request::Store { message, .. } => {
                 all(message.queue).into_iter().chain(message.sequence.as_ref().and_then(of_sequence)).collect()
@@ -189,26 +201,26 @@ impl Writer<'_> {
     /// Writes all heads whose policy allows it. Called when the store closes.
     pub(super) fn write_late_heads(&mut self) -> Result<(), StoreError> {
         let queues = self.shared.heads.queues().into_iter();
-        let late = queues.filter(|queue| queue.head().writing() == Some(Writing::Late));
-        self.write_heads(late.map(|queue| (queue.id, Need::All)).collect())
+        let late = queues.filter(|queue| queue.head().writing() == Some(WritePolicy::Late));
+        self.write_heads(late.map(|queue| (queue.id, RowsToWrite::All)).collect())
     }
 
-    fn write_heads(&mut self, needs: BTreeMap<QueueId, Need>) -> Result<(), StoreError> {
+    fn write_heads(&mut self, needs: BTreeMap<QueueId, RowsToWrite>) -> Result<(), StoreError> {
         let (mut requests, mut bytes) = (Vec::new(), 0);
         for (id, need) in needs {
             let queue = self.shared.queues.by_id_or_empty(id);
             let head = queue.head();
-            let is_whole = matches!(need, Need::All);
+            let is_whole = matches!(need, RowsToWrite::All);
             let mut positions = match need {
-                Need::All => head.iter().map(|(position, _)| position).collect(),
-                Need::These(positions) => positions,
+                RowsToWrite::All => head.iter().map(|(position, _)| position).collect(),
+                RowsToWrite::These(positions) => positions,
             };
             positions.sort_unstable_by_key(|position| position.arrival);
             positions.dedup();
             let row = |position| {
                 let offer = head.get(position)?;
                 bytes += offer.message.frame.len() as u64;
-                Some(LateRow { position, message: offer.message.clone(), may_be_repeated: offer.may_be_repeated })
+                Some(DeferredRow { position, message: offer.message.clone(), may_be_repeated: offer.may_be_repeated })
             };
             let rows: Vec<_> = positions.into_iter().filter_map(row).collect();
             if !rows.is_empty() {
@@ -219,15 +231,15 @@ impl Writer<'_> {
             return Ok(());
         }
         self.shared.look_for_file()?;
-        self.look_at_volume();
-        self.books.volume.map_or(Ok(()), |volume| volume.has_room(bytes))?;
+        self.refresh_free_space();
+        self.writer_state.volume.map_or(Ok(()), |volume| volume.has_room(bytes))?;
         self.write(&requests).map(drop).inspect_err(|_| self.shared.record.failed())
     }
 
     /// Settles the in-memory messages that a committed batch wrote or removed.
     pub(super) fn settle_heads(&mut self, batch: &[Request]) {
         for request in batch {
-            if self.books.pending.is_empty() {
+            if self.writer_state.pending.is_empty() {
                 return;
             }
             let (queue, positions) = match request {
@@ -235,17 +247,17 @@ impl Writer<'_> {
                 Request::Rows { queue, rows, .. } => (queue, &rows.iter().map(|row| row.position).collect()),
                 _ => continue,
             };
-            self.books.are_safe(&self.shared.queues.by_id_or_empty(*queue), positions).tell();
+            self.writer_state.mark_safe(&self.shared.queues.by_id_or_empty(*queue), positions).tell();
         }
     }
 
     /// Settles the in-memory messages that are found on disk after a reopen: a failed commit may have succeeded.
-    pub(super) fn find_written(&mut self) -> Result<(), Fault> {
+    pub(super) fn find_written(&mut self) -> Result<(), DatabaseFailure> {
         for queue in self.shared.heads.queues() {
             let positions: Vec<_> = queue.head().iter().map(|(position, _)| position).collect();
-            let written = guarded(|| {
+            let written = catch_engine_panic(|| {
                 let engine = self.shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-                let engine = engine.as_ref().ok_or_else(|| Fault::new("the database is not open"))?;
+                let engine = engine.as_ref().ok_or_else(|| DatabaseFailure::new("the database is not open"))?;
                 let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
                 let mut written = Vec::new();
                 for position in positions {
@@ -255,7 +267,7 @@ impl Writer<'_> {
                 }
                 Ok(written)
             })?;
-            self.books.are_safe(&queue, &written).tell();
+            self.writer_state.mark_safe(&queue, &written).tell();
         }
         Ok(())
     }

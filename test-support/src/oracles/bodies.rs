@@ -1,6 +1,6 @@
 //! What must hold for any body.
 
-use msmq_bodies::{Target, Unread, Wanted, read, write};
+use msmq_bodies::{BodyDecodeError, OutputFormat, TargetFormat, read, write};
 
 /// The first byte is the body type, the rest the body.
 ///
@@ -8,13 +8,13 @@ use msmq_bodies::{Target, Unread, Wanted, read, write};
 /// When something does not hold.
 pub fn bodies(input: &[u8]) {
     let Some((body_type, body)) = input.split_first() else { return };
-    for wanted in [Wanted::Text, Wanted::Json] {
+    for wanted in [OutputFormat::Text, OutputFormat::Json] {
         match read(body, (*body_type).into(), wanted) {
             Ok(read) if read.form.is_none() => assert_eq!(read.body, body),
             Ok(read) => {
                 let text = str::from_utf8(&read.body).expect("UTF-8");
                 assert!(text.len() <= 16 * body.len() + (1 << 20));
-                if wanted == Wanted::Json {
+                if wanted == OutputFormat::Json {
                     serde_json::from_str::<serde::de::IgnoredAny>(text).expect("JSON");
                 }
             }
@@ -22,10 +22,13 @@ pub fn bodies(input: &[u8]) {
         }
     }
     if let Some(text) = str::from_utf8(body).ok().filter(|text| !text.starts_with('\u{feff}')) {
-        let written = write(body, Target::XmlString).expect("any text is a string");
-        assert_eq!(read(&written.body, 0, Wanted::Text).expect("our own string").body, text.as_bytes());
+        let written = write(body, TargetFormat::XmlString).expect("any text is a string");
+        assert_eq!(read(&written.body, 0, OutputFormat::Text).expect("our own string").body, text.as_bytes());
     }
-    if let Ok(written) = write(body, Target::Xml) {
-        assert!(matches!(read(&written.body, 0, Wanted::Text), Ok(_) | Err(Unread::Excessive(_))), "our own XML");
+    if let Ok(written) = write(body, TargetFormat::Xml) {
+        assert!(
+            matches!(read(&written.body, 0, OutputFormat::Text), Ok(_) | Err(BodyDecodeError::Excessive(_))),
+            "our own XML"
+        );
     }
 }

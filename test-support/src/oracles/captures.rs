@@ -2,12 +2,14 @@
 
 use std::io::{self, Read};
 
-use mqbridge::admin::describe::capture::{CaptureError, Ports, Sighting, Tally, is_capture, read_capture};
-use mqbridge::admin::describe::{Content, Looking, decode_file, in_words};
+use mqbridge::admin::describe::capture::{
+    CaptureCounts, CaptureError, CapturedPacket, Ports, is_capture, read_capture,
+};
+use mqbridge::admin::describe::{Content, Looking as DecodeOptions, decode_file, in_words};
 
 /// Anything can be looked at, what is found is in the file, and a file that comes in portions is the same file.
 pub fn capture(input: &[u8]) {
-    let looking = Looking { bodies: true, keys: None };
+    let looking = DecodeOptions { bodies: true, keys: None };
     if let Ok(pieces) = decode_file(input) {
         for piece in &pieces {
             let _ = in_words(&piece.shown(&looking));
@@ -26,12 +28,12 @@ pub fn capture(input: &[u8]) {
     }
     assert!(found <= input.len(), "{found} bytes were found in {}", input.len());
     let (again, ended_again) = read(Portions(input));
-    let texts = |sightings: &[Sighting]| sightings.iter().map(|one| one.piece.to_text()).collect::<Vec<_>>();
+    let texts = |sightings: &[CapturedPacket]| sightings.iter().map(|one| one.piece.to_text()).collect::<Vec<_>>();
     assert_eq!(texts(&sightings), texts(&again));
     assert_eq!(ended, ended_again);
 }
 
-fn read(input: impl Read + Send) -> (Vec<Sighting>, Result<Tally, (Tally, CaptureError)>) {
+fn read(input: impl Read + Send) -> (Vec<CapturedPacket>, Result<CaptureCounts, (CaptureCounts, CaptureError)>) {
     let mut sightings = Vec::new();
     let ended = read_capture(input, Ports::STANDARD, &mut |sighting| sightings.push(sighting));
     (sightings, ended)

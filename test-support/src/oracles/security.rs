@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
-use mqbridge::mqqb::wire::{FrameCutter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
+use mqbridge::mqqb::wire::{FrameSplitter, MAX_PACKET_SIZE, Packet, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
-    Authenticity, Certificate, Cipher, CipherPolicy, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Owner,
-    PrivateKey, PublicKey, SignaturePolicy, SignatureVersion, Trust, UserCertificate,
+    Authenticity, Certificate, Cipher, CipherPolicy, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, PrivateKey,
+    PublicKey, SenderIdentity, SignaturePolicy, SignatureVersion, Trust, UserCertificate,
 };
 use rand::{TryCryptoRng, TryRng};
 
@@ -50,7 +50,7 @@ pub fn security(input: &[u8]) {
 
 fn packet(input: &[u8]) {
     let mut buffer = BytesMut::from(input);
-    let Ok(Some(frame)) = FrameCutter::new(MAX_PACKET_SIZE).cut(&mut buffer) else { return };
+    let Ok(Some(frame)) = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) else { return };
     let Ok(Packet::User(message)) = Packet::decode(&frame) else { return };
     let policy = CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 512 };
     let Ok(mut body) = ClearBody::open(&message, &KEYRING, &policy, &mut Zeros) else { return };
@@ -58,7 +58,7 @@ fn packet(input: &[u8]) {
     assert!(body.plaintext().len() <= message.properties.body.len(), "no cipher makes a body shorter");
     let policy = SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
     let Ok(authenticity) = Authenticity::of(&message, &mut body, &policy) else { return };
-    let owner = Owner::of(&message, &authenticity, |_| DirectoryAnswer::Certificates(&[]));
+    let owner = SenderIdentity::of(&message, &authenticity, |_| DirectoryAnswer::Certificates(&[]));
     assert!(!owner.is_ok_and(|owner| owner.is_proven()), "nothing is registered");
     if authenticity.proof().is_some() {
         stays_genuine_only_untouched(&message, &body);

@@ -10,8 +10,8 @@ use bytes::{Bytes, BytesMut};
 use msmq::Moment;
 use msmq::session::{CloseCause, Event, Outgoing, Receipt, SendToken, Session, SessionSettings, Settled};
 use msmq::wire::{
-    BaseHeader, ConnectionParameters, EstablishConnection, Frame, Guid, Packet, SessionAck, SessionHeader, Unreadable,
-    append_session_header,
+    BaseHeader, ConnectionParameters, EstablishConnection, Frame, Guid, Packet, SessionAck, SessionHeader,
+    UndecodableMessage, append_session_header,
 };
 
 use crate::packets::{Packets, guid, start};
@@ -271,7 +271,7 @@ impl Driver {
         }
     }
 
-    fn keep(&mut self, packet: &Unreadable) {
+    fn keep(&mut self, packet: &UndecodableMessage) {
         let Some(receipt) = self.session.receive_unreadable(self.now, packet) else { return };
         self.receipts.push((self.received.len(), receipt));
         self.received.push((packet.is_recoverable(), false));

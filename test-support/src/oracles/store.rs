@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
-use mqbridge::commands::{BuiltIn, Exit, Invocation, Surroundings};
+use mqbridge::commands::{BuiltInConnectors, CommandContext, Exit, Invocation};
 
 pub fn store(input: &[u8]) {
     let home = tempfile::tempdir().unwrap();
@@ -23,10 +23,10 @@ pub fn store(input: &[u8]) {
 
 fn run(command: &str, config: &Path) -> (Exit, String) {
     let words = ["mqbridge", "store", command, "--config"].map(OsString::from).into_iter().chain([config.into()]);
-    let built_in = BuiltIn { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
+    let built_in = BuiltInConnectors { make_connector: |_, _| Err("unused".to_owned()), chatty_log_targets: &[] };
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let mut surroundings =
-        Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::UNIX_EPOCH };
+        CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::UNIX_EPOCH };
     let exit = Invocation::parse(words).unwrap().execute(&built_in, &Ok(()), &mut surroundings);
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }

@@ -1,7 +1,7 @@
 //! What must hold for any input.
 
 use bytes::{Bytes, BytesMut};
-use msmq::wire::{FormatName, Frame, FrameCutter, MAX_PACKET_SIZE, Malformed, Packet};
+use msmq::wire::{FormatName, Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet};
 
 /// However a stream arrives, the same frames come out of it, in order, and nothing else.
 ///
@@ -25,7 +25,7 @@ pub fn frame(input: &[u8]) {
 
 /// All frames of a stream that arrives in portions of that size, and how it ends: bytes that wait, or an error.
 fn cut(stream: &[u8], portion: usize) -> (Vec<Frame>, Result<usize, Malformed>) {
-    let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+    let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
     let mut buffer = BytesMut::new();
     let mut frames = Vec::new();
     for bytes in stream.chunks(portion) {
@@ -44,7 +44,7 @@ fn cut(stream: &[u8], portion: usize) -> (Vec<Frame>, Result<usize, Malformed>) 
 /// What decodes encodes to the same bytes, and those decode to the same packet.
 pub fn packet(input: &[u8]) {
     let mut buffer = BytesMut::from(input);
-    let Ok(Some(frame)) = FrameCutter::new(MAX_PACKET_SIZE).cut(&mut buffer) else {
+    let Ok(Some(frame)) = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) else {
         return;
     };
     if let Ok(packet) = Packet::decode(&frame) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use mqbridge::mqqb::wire::{FrameCutter, MAX_PACKET_SIZE};
+use mqbridge::mqqb::wire::{FrameSplitter, MAX_PACKET_SIZE};
 
 use super::state::{SequenceKey, State};
 use super::{OrderAcks, POLL, guid};
@@ -78,7 +78,7 @@ impl Connection {
     }
 
     fn receive(&mut self, state: &mut State, now: Moment) {
-        let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+        let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
         // A paused receiver still completes handshakes, so that it counts as reachable.
         while !(self.session.is_open() && state.is_paused()) {
             let Some(frame) = cutter.cut(&mut self.input).unwrap() else { return };

@@ -3,8 +3,8 @@
 use std::fs;
 
 use bytes::Bytes;
-use connector_api::{Address, Incoming, Value};
-use mqbridge::security::{BadJwe, Jwe, Keyring, OpenedJwe, PrivateKey, PublicKey, ReceivedJwe};
+use connector_api::{Address, IncomingMessage, Value};
+use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicKey, ReceivedJwe};
 use proptest::prelude::*;
 use test_support::vectors::{any_cipher, key, keyring};
 
@@ -19,7 +19,7 @@ fn fixture(name: &str) -> String {
     fs::read_to_string(format!("{}/tests/fixtures/jose/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-fn open(text: &str, keyring: &Keyring) -> Result<Option<OpenedJwe>, BadJwe> {
+fn open(text: &str, keyring: &Keyring) -> Result<Option<DecryptedJwe>, BadJwe> {
     ReceivedJwe::read(text.as_bytes()).expect("a JWE").open(keyring, &mut rand::rng())
 }
 
@@ -109,20 +109,20 @@ proptest! {
 }
 
 /// With this content type and a JWE of the secret for the holder of `key`.
-fn sealed(body: &str, key: &PublicKey) -> Incoming {
+fn sealed(body: &str, key: &PublicKey) -> IncomingMessage {
     let jwe = Jwe::seal(body.as_bytes(), key, &mut rand::rng()).unwrap();
     let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
     let body = Bytes::from(jwe.as_str().to_owned());
-    Incoming { content_type: Some("application/jose".to_owned()), ..Incoming::new(address, body) }
+    IncomingMessage { content_type: Some("application/jose".to_owned()), ..IncomingMessage::new(address, body) }
 }
 
-fn vector(name: &str) -> Incoming {
+fn vector(name: &str) -> IncomingMessage {
     let vectors: serde_json::Value = serde_json::from_str(&fixture("vectors.json")).unwrap();
     let vector = vectors["vectors"].as_array().unwrap().iter().find(|vector| vector["name"] == name).unwrap();
     let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
-    Incoming {
+    IncomingMessage {
         content_type: Some("Application/JOSE; charset=utf-8".to_owned()),
-        ..Incoming::new(address, Bytes::from(vector["text"].as_str().unwrap().to_owned()))
+        ..IncomingMessage::new(address, Bytes::from(vector["text"].as_str().unwrap().to_owned()))
     }
 }
 
@@ -136,7 +136,7 @@ async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
     // Whoever else it is for: it goes on as it came.
     let foreign = sealed(SECRET, key("qm-other-1024").public());
     site.system.put("out", foreign.clone());
-    site.system.put("out", Incoming { content_type: None, ..sealed(SECRET, ours.public()) });
+    site.system.put("out", IncomingMessage { content_type: None, ..sealed(SECRET, ours.public()) });
     let messages = site.machine.wait_for(4).await;
     assert_eq!(messages[0].properties.body, SECRET);
     assert_eq!(messages[1].properties.body, "{\"order\":4711}");
@@ -183,8 +183,10 @@ async fn a_private_message_is_encrypted_again_for_its_machine() {
 async fn one_that_can_t_be_opened_is_refused_and_stops_nothing() {
     let mut site = Site::start(&route_out(HERE, ""), ALL_KEYS).await;
     site.machine.switch_on().await;
-    let damaged =
-        Incoming { body: with_header(r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#).into(), ..vector("a short key") };
+    let damaged = IncomingMessage {
+        body: with_header(r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#).into(),
+        ..vector("a short key")
+    };
     site.system.put("out", damaged);
     site.system.put("out", vector("a short key"));
     site.put("next");

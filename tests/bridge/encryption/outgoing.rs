@@ -1,10 +1,10 @@
 //! Routes to MSMQ that sign and encrypt.
 
 use bytes::Bytes;
-use mqbridge::bridge::{Credentials, MoveOrder};
+use mqbridge::bridge::{Credentials, MoveRequest};
 use mqbridge::mqqb::wire::{SenderId, UserMessage};
 use mqbridge::security::{
-    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Owner, Provider,
+    Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
     SignatureVersion,
 };
 use test_support::flaky_directory::Outage;
@@ -35,7 +35,7 @@ fn assert_signed_by_the_bridge(site: &Site, message: &UserMessage) {
     let proof = authenticity.proof().expect("signed");
     assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha256));
     let registered = [site.credentials.certificate.der().clone()];
-    let owner = Owner::of(message, &authenticity, |sender| {
+    let owner = SenderIdentity::of(message, &authenticity, |sender| {
         assert_eq!(*sender, SenderId::QueueManager(Site::own()));
         DirectoryAnswer::Certificates(&registered)
     });
@@ -99,7 +99,7 @@ async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
         let mut site = Site::start(&route_out(HERE, security), ALL_KEYS).await;
         site.put(SECRET);
         site.wait_for_stored(1).await;
-        let order = MoveOrder {
+        let order = MoveRequest {
             from: format!("outgoing:{HERE}"),
             to: r"outgoing:DIRECT=OS:other.invalid\private$\q".to_owned(),
             conditions: Vec::new(),

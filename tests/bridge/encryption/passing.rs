@@ -1,9 +1,9 @@
 //! Transparent routes to MSMQ: the evidence comes in headers and arrives as it was.
 
 use bytes::Bytes;
-use connector_api::{Headers, Incoming, Value};
+use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
-use mqbridge::security::{Authenticity, Cipher, ClearBody, Keyring, Provider, SealingKey, SignatureVersion};
+use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
 use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 use super::eventually;
@@ -63,7 +63,7 @@ fn for_the_machine() -> UserMessage {
 fn put(site: &Site, message: &UserMessage, headers: Headers) {
     let (body, id) = (message.properties.body.clone(), message.id().to_string());
     site.put_with("", |incoming| {
-        *incoming = Incoming { body, message_id: Some(id), durable: true, headers, ..incoming.clone() };
+        *incoming = IncomingMessage { body, message_id: Some(id), durable: true, headers, ..incoming.clone() };
     });
 }
 
@@ -72,7 +72,8 @@ async fn signature_certificate_and_key_arrive_as_they_came() {
     let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), "").await;
     site.machine.switch_on().await;
     let receiver = key("qm-other-1024");
-    let sealing_key = SealingKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
+    let sealing_key =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
     for (ordinal, signed, sealed) in [(1, true, true), (2, true, false), (3, false, true), (4, false, false)] {
         let mut sent = for_the_machine();
         sent.user.message_id = ordinal;
@@ -135,7 +136,7 @@ async fn evidence_that_makes_no_sense_is_refused() {
     let mut sent = for_the_machine();
     sign(&mut sent, SignatureVersion::V2);
     let receiver = key("qm-other-1024");
-    let key = SealingKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
+    let key = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
     key.seal(&mut sent).unwrap();
     let whole = in_headers(&sent);
     let changes: [(&'static str, Value); 9] = [

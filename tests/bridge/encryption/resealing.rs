@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use connector_api::{Address, Body, Message, Value};
-use mqbridge::bridge::MoveOrder;
+use mqbridge::bridge::MoveRequest;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
-use mqbridge::security::{Authenticity, Cipher, ClearBody, Jwe, Keyring, Provider, SealingKey, SignatureVersion};
+use mqbridge::security::{
+    Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, Provider, SignatureVersion,
+};
 use test_support::flaky_directory::Outage;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
@@ -37,7 +39,7 @@ fn signed_and_sealed(ordinal: u32) -> UserMessage {
     message.security = Some(SecurityHeader::default());
     sign(&mut message, SignatureVersion::V2);
     let receiver = key("qm-local-2048");
-    let key = SealingKey::generate(Provider::Aes, Cipher::Aes128, receiver.public(), &mut rand::rng()).unwrap();
+    let key = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes128, receiver.public(), &mut rand::rng()).unwrap();
     key.seal(&mut message).unwrap();
     message
 }
@@ -142,7 +144,7 @@ async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_k
     assert!(peek(r"system$;deadletter").is_empty());
 
     site.bridge.keys().replace(keyring(), None);
-    let order = MoveOrder {
+    let order = MoveRequest {
         from: r"private$\orders;failed".to_owned(),
         to: r"private$\orders".to_owned(),
         conditions: Vec::new(),
@@ -203,7 +205,8 @@ async fn a_body_is_converted_after_its_signature_is_verified_and_before_it_is_re
     let mut sent = to_the_bridge(b"h\0i\0", 1);
     sent.security = Some(SecurityHeader::default());
     sign(&mut sent, SignatureVersion::V2);
-    let sealing = SealingKey::generate(Provider::Aes, Cipher::Aes256, key("qm-local-2048").public(), &mut rand::rng());
+    let sealing =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, key("qm-local-2048").public(), &mut rand::rng());
     sealing.unwrap().seal(&mut sent).unwrap();
     let receiver = key("qm-other-1024");
     for form in ["msmq", "jwe"] {

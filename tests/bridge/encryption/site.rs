@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connector_api::memory::MemorySystem;
-use connector_api::{Address, Incoming, Message};
-use mqbridge::bridge::{Bridge, Credentials, Parts};
+use connector_api::memory::MemoryBroker;
+use connector_api::{Address, IncomingMessage, Message};
+use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::Certificate;
 use test_support::bridge::{self, Running};
@@ -22,7 +22,7 @@ pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
 pub(crate) struct Site {
     home: tempfile::TempDir,
-    pub(crate) system: MemorySystem,
+    pub(crate) system: MemoryBroker,
     pub(crate) machine: Machine,
     pub(crate) directory: Flaky,
     pub(crate) credentials: Credentials,
@@ -45,7 +45,7 @@ impl Site {
         let machine = Machine::new("win-a");
         write_directory(home.path(), &machine, keys);
         let directory = Flaky::open(&home.path().join("directory.toml"));
-        let system = MemorySystem::new();
+        let system = MemoryBroker::new();
         system.declare("out");
         let own = key("qm-local-2048");
         let certificate = Certificate::internal(&own, "bridge01", "bridge01", 0, 365, &mut rand::rng()).unwrap();
@@ -68,9 +68,9 @@ impl Site {
         self.put_with(body, |_| {});
     }
 
-    pub(crate) fn put_with(&self, body: &'static str, change: impl FnOnce(&mut Incoming)) {
+    pub(crate) fn put_with(&self, body: &'static str, change: impl FnOnce(&mut IncomingMessage)) {
         let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
-        let mut incoming = Incoming::new(address, Bytes::from_static(body.as_bytes()));
+        let mut incoming = IncomingMessage::new(address, Bytes::from_static(body.as_bytes()));
         change(&mut incoming);
         self.system.put("out", incoming);
     }
@@ -127,8 +127,8 @@ fn write_directory(home: &Path, machine: &Machine, keys: &str) {
     std::fs::write(home.join("directory.toml"), known).unwrap();
 }
 
-async fn start(home: &Path, system: &MemorySystem, directory: &Flaky, credentials: &Credentials) -> Running {
-    let parts = Parts {
+async fn start(home: &Path, system: &MemoryBroker, directory: &Flaky, credentials: &Credentials) -> Running {
+    let parts = BridgeParts {
         keyring: keyring(),
         credentials: Some(credentials.clone()),
         directory: Some(Arc::new(directory.clone())),

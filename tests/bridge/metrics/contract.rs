@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use mqbridge::bridge::Terms;
+use mqbridge::bridge::RefusalCode;
 use serde_json::Value;
 use test_support::machine::Machine;
 use test_support::setup::{Site, inward, route};
@@ -94,7 +94,7 @@ async fn the_names_that_were_promised_are_there() {
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_that_can_be_counted_is_there_as_zero() {
     let metrics = fresh().await;
-    for Terms { reason, class } in Terms::ALL {
+    for RefusalCode { reason, class } in RefusalCode::ALL {
         for route in ["", "in"] {
             let series =
                 format!("mqbridge_rejected_messages_total{{route=\"{route}\",reason=\"{reason}\",class=\"{class}\"}}");

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{Guid, SecurityItem};
 use mqbridge::net::Clock;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
@@ -118,7 +118,7 @@ async fn headers_that_can_not_be_read_are_counted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
     let (site, bridge, served, _machine) = world("").await;
-    site.system.treat(to("x"), Treatment::Refuse);
+    site.system.treat(to("x"), PublishResponse::Refuse);
     send(bridge.address, &[message("orders", 1)]).await;
     served
         .wait_for(&[
@@ -126,7 +126,7 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
             (r#"mqbridge_set_aside_messages{route="in"}"#, 1.0),
         ])
         .await;
-    site.system.treat(to("x"), Treatment::Unroutable);
+    site.system.treat(to("x"), PublishResponse::Unroutable);
     send(bridge.address, &[message("orders", 2)]).await;
     let series = r#"mqbridge_returned_messages_total{route="in"}"#;
     super::eventually("it comes back", || {
@@ -140,7 +140,7 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
     assert_eq!(metrics.of(r#"mqbridge_queue_messages{queue="private$\\orders"}"#), 1.0);
     assert!(metrics.of(r#"mqbridge_queue_bytes{queue="private$\\orders"}"#) > 100.0);
     assert!(metrics.of("mqbridge_store_bytes") > 200.0, "that which is set aside, too");
-    site.system.treat(to("x"), Treatment::Accept);
+    site.system.treat(to("x"), PublishResponse::Accept);
     served
         .wait_for(&[
             (r#"mqbridge_route_ready{route="in"}"#, 1.0),
@@ -159,7 +159,7 @@ async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
     site.clock = Some(Clock::start().off_by(wall));
     let bridge = site.start().await;
     let served = Served::of(&bridge).await;
-    site.system.treat(to("x"), Treatment::Refuse);
+    site.system.treat(to("x"), PublishResponse::Refuse);
     send(bridge.address, &[message("orders", 1)]).await;
     served
         .wait_for(&[
@@ -419,7 +419,7 @@ async fn a_broker_that_is_down_makes_the_bridge_not_ready_and_never_dead() {
     let bridge = site.start().await;
     let served = Served::of(&bridge).await;
     served.wait_for(&[("mqbridge_ready", 1.0)]).await;
-    site.system.treat(to("y"), Treatment::Nack);
+    site.system.treat(to("y"), PublishResponse::Nack);
     send(bridge.address, &[message("notes", 1)]).await;
     served.wait_for(&[(r#"mqbridge_route_ready{route="notes"}"#, 0.0), ("mqbridge_ready", 1.0)]).await;
     assert!(served.ask("/readyz").await.0.starts_with("HTTP/1.1 200 "), "the route is not required");
@@ -455,7 +455,7 @@ async fn dropped_messages_are_counted() {
     let site = Site::new("", &[("in", inward("orders", "x", "") + "[on_failure]\nunroutable = \"drop\"")]);
     let bridge = site.start().await;
     let served = Served::of(&bridge).await;
-    site.system.treat(to("x"), Treatment::Unroutable);
+    site.system.treat(to("x"), PublishResponse::Unroutable);
     send(bridge.address, &[message("orders", 1), message("orders", 2)]).await;
     let metrics = served.wait_for(&[(r#"mqbridge_dropped_messages_total{route="in"}"#, 2.0)]).await;
     assert_eq!(metrics.of(r#"mqbridge_confirmed_messages_total{route="in"}"#), 0.0);

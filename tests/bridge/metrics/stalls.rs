@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use jiff::Timestamp;
 use mqbridge::admin::commands::run_status;
 use mqbridge::admin::page::{Hosts, Page, PageOptions};
-use mqbridge::admin::socket::{ControlDesk, ControlSocket, ask_status};
+use mqbridge::admin::socket::{ControlHandler, ControlSocket, ask_status};
 use mqbridge::bridge::{Disclosure, OutgoingStatus};
-use mqbridge::cli::{ConfigArgs, Exit, StatusArgs, Surroundings};
+use mqbridge::cli::{ConfigArgs, Exit, StatusArgs};
+use mqbridge::commands::CommandContext;
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
     WideText,
@@ -56,7 +57,7 @@ impl Observed {
         let (view, config) = (bridge.bridge.view(), settings(site.path()).0);
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
         let (_, log) = log::layer(&config.log, &[], NoLog, Timestamp::now);
-        let desk = ControlDesk::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
+        let desk = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
         let (switch, stop) = StopSwitch::new();
         tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(desk, stop));
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts: Hosts::new(config.queue_manager, vec![]) };
@@ -69,7 +70,7 @@ impl Observed {
         let config = ConfigArgs { config: self.site.path().join("mqbridge.toml") };
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut surroundings =
-            Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
+            CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
         let exit = run_status(&StatusArgs { config, json, keys: false }, &mut surroundings).await;
         assert_eq!(exit, Exit::Done, "{}", String::from_utf8_lossy(&err));
         String::from_utf8(out).unwrap()
@@ -114,7 +115,7 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     let observed = Observed::start(site).await;
     for number in 1..=3_u32 {
         let body = Bytes::copy_from_slice(&number.to_be_bytes());
-        observed.site.system.put("out", Incoming::new(incoming("").address, body));
+        observed.site.system.put("out", IncomingMessage::new(incoming("").address, body));
     }
     observed.wait_for_queue("all are sent", |queue| queue.unacknowledged_messages == 3).await;
     observed.wait_for_queue("the session acknowledges", |queue| queue.state == "connected").await;
@@ -154,7 +155,7 @@ async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
     let site = Site::new("", &[("back", route(&destination, "", ""))]);
     site.know(&[&machine]);
     let observed = Observed::start(site).await;
-    observed.site.system.put("out", Incoming { expiration: Some(3_600_000), ..incoming("expires") });
+    observed.site.system.put("out", IncomingMessage { expiration: Some(3_600_000), ..incoming("expires") });
     observed.site.system.put("out", incoming("stays"));
     observed.wait_for_queue("both wait", |queue| queue.queue_messages == 2).await;
     let problem = observed.wait_for_problem("is failing, 2 messages waiting: cannot connect").await;

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use mqbridge::mqqb::session::{Event, SendToken, Session, SessionSettings};
-use mqbridge::mqqb::wire::{DeliveryMode, FrameCutter, Guid, UserMessage};
+use mqbridge::mqqb::wire::{DeliveryMode, FrameSplitter, Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -53,7 +53,7 @@ pub(crate) async fn open_from(local: [u8; 4], bridge: SocketAddr, queue_manager:
     let mut stream = socket.connect(bridge).await.unwrap();
     let clock = Clock::start();
     let mut session = Session::initiator(SessionSettings::new(queue_manager), Guid::NULL, clock.now());
-    let (cutter, mut input) = (FrameCutter::new(4 << 20), BytesMut::new());
+    let (cutter, mut input) = (FrameSplitter::new(4 << 20), BytesMut::new());
     loop {
         while let Some(bytes) = session.poll_transmit() {
             stream.write_all(&bytes).await.unwrap();

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::memory::Treatment;
-use mqbridge::bridge::MoveOrder;
+use connector_api::memory::PublishResponse;
+use mqbridge::bridge::MoveRequest;
 use mqbridge::mqqb::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
 use mqbridge::net::Clock;
 use test_support::machine::Machine;
@@ -25,12 +25,12 @@ async fn a_refused_message_waits_in_its_sub_queue_and_is_answered_when_it_is_rep
     machine.switch_on().await;
     let site = Site::new("", &[orders("", "")]);
     site.know(&[&machine]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, (1..=3).map(|ordinal| asking(&machine, ordinal))).await;
     running.wait_for_depth(FAILED, 3).await;
     assert_eq!(running.report().routes[0].set_aside_messages, 3);
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     send(&running, [message(4)]).await;
     until("the next one proceeds", || arrived(&site) == [4]).await;
     let rows = running.peek(FAILED);
@@ -61,7 +61,7 @@ async fn a_message_without_a_form_and_one_without_a_place_go_where_the_route_say
     let mut long = message(1);
     long.properties.label = Some(WideText::from_text(&"x".repeat(200)));
     let address = connector_api::Address { exchange: "orders".to_owned(), routing_key: "eveneven".to_owned() };
-    site.system.treat(address, Treatment::Unroutable);
+    site.system.treat(address, PublishResponse::Unroutable);
     send(&running, [long, message(2), message(3)]).await;
     until("the third", || arrived(&site) == [3]).await;
     running.wait_for_depth(r"private$\orders;odd", 1).await;
@@ -78,7 +78,7 @@ async fn purging_what_waits_tells_its_senders_and_purging_dead_letters_tells_nob
     machine.switch_on().await;
     let site = Site::new("", &[orders("", "")]);
     site.know(&[&machine]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, (1..=2).map(|ordinal| asking(&machine, ordinal))).await;
     running.wait_for_depth(FAILED, 2).await;
@@ -109,7 +109,7 @@ async fn purging_what_waits_tells_its_senders_and_purging_dead_letters_tells_nob
 #[tokio::test]
 async fn transactional_dead_letters_have_a_queue_of_their_own() {
     let site = Site::new("", &[orders("transactional = \"both\"", "[on_failure]\nrefused = \"dead-letter\"")]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, [transactional(1), message(2)]).await;
     running.wait_for_depth(r"system$;deadxact", 1).await;
@@ -129,7 +129,7 @@ async fn a_dead_letter_never_expires() {
     let mut site = Site::new("", &[orders("", "[on_failure]\nrefused = \"dead-letter\"")]);
     let wall: &AtomicI64 = Box::leak(Box::default());
     site.clock = Some(Clock::start().off_by(wall));
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     let mut short_lived = message(1);
     short_lived.user.time_to_be_received = 120;
@@ -150,7 +150,7 @@ async fn a_dead_letter_never_expires() {
 async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
     let site = Site::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", rest)]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
@@ -167,10 +167,10 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
     // One that is moved between the two looks is seen twice, or not at all.
     until("nothing is lost", || running.depth(r"system$;deadletter") + running.depth(ORDERS) == 3).await;
     assert!(running.ordinals(ORDERS).contains(&2));
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     until("it goes through in the end", || arrived(&site).contains(&2)).await;
     until("the route works again", || running.failing().is_none()).await;
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     send(&running, [large(4)]).await;
     eventually("the route fails again", || running.failing()).await;
     running.purge(r"system$;deadletter").await.unwrap();
@@ -183,7 +183,7 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
 #[tokio::test]
 async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room_itself() {
     let site = Site::new("", &[orders("quota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
@@ -194,7 +194,7 @@ async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room
     running.wait_for_depth(FAILED, 1).await;
     send(&running, [large(2)]).await;
     assert_eq!(running.report().routes[0].rejected_messages, 1, "the queue is full with what is set aside");
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     assert_eq!(running.shift(FAILED, ORDERS, &[]).await.unwrap().messages, 1);
     running.wait_for_depth(ORDERS, 0).await;
     send(&running, [large(3)]).await;
@@ -206,7 +206,7 @@ async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room
 #[tokio::test]
 async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replayed_or_purged() {
     let site = Site::new("", &[orders("transactional = true", "")]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
     sender.connect(running.address).await;
@@ -214,10 +214,10 @@ async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replaye
     sender.wait_for_order(3).await;
     running.wait_for_depth(FAILED, 3).await;
     assert_eq!(sender.finals(), []);
-    treat(&site, Treatment::Accept);
-    running.order(MoveOrder { limit: Some(1), ..between(FAILED, ORDERS) }).await.unwrap();
+    treat(&site, PublishResponse::Accept);
+    running.order(MoveRequest { limit: Some(1), ..between(FAILED, ORDERS) }).await.unwrap();
     sender.wait_for_finals(&[(1, MessageClass::ACK_RECEIVE)]).await;
-    running.order(MoveOrder { limit: Some(1), ..between(FAILED, r"system$;deadxact") }).await.unwrap();
+    running.order(MoveRequest { limit: Some(1), ..between(FAILED, r"system$;deadxact") }).await.unwrap();
     running.purge(FAILED).await.unwrap();
     let (rejected, purged) = (MessageClass::NACK_RECEIVE_REJECTED, MessageClass::NACK_Q_PURGED);
     sender.wait_for_finals(&[(1, MessageClass::ACK_RECEIVE), (2, rejected), (3, purged)]).await;
@@ -313,7 +313,7 @@ async fn an_empty_queue_without_a_route_is_gone_with_the_next_start() {
         let queues = running.bridge.view().queues().into_iter().map(|queue| queue.name);
         queues.filter(|name| !name.starts_with("system$")).collect()
     };
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, [message(1)]).await;
     running.wait_for_depth(FAILED, 1).await;
@@ -346,7 +346,7 @@ async fn a_dropped_message_is_kept_nowhere_and_its_sender_is_told() {
             &[orders(from, "[on_failure]\nrefused = \"exchange:refused\"\nunroutable = \"drop\"")],
         );
         site.know(&[&machine]);
-        treat(&site, Treatment::Unroutable);
+        treat(&site, PublishResponse::Unroutable);
         let running = site.start().await;
         send(&running, [asking(&machine, 1)]).await;
         until("the sender is told", || classes(&machine).contains(&MessageClass::NACK_BAD_DST_Q)).await;

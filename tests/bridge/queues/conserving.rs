@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mqbridge::bridge::{MoveOrder, Record};
+use mqbridge::bridge::{MoveRequest, Record};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use test_support::orders_route::{FAILED, ORDERS, between, message, orders, send};
@@ -63,7 +63,7 @@ impl Model {
             }
             Step::Move { from, to, limit, only_even } => {
                 let conditions = if only_even { vec!["label=even".parse().unwrap()] } else { Vec::new() };
-                let order = MoveOrder { limit, conditions, ..between(QUEUES[from], QUEUES[to]) };
+                let order = MoveRequest { limit, conditions, ..between(QUEUES[from], QUEUES[to]) };
                 if !self.queues.contains_key(&from) || from == to {
                     assert!(running.order(order).await.is_err());
                     return running;

@@ -1,7 +1,7 @@
 //! Messages that expire while their route can't forward.
 
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::Machine;
 use test_support::orders_route::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
@@ -25,7 +25,7 @@ async fn a_waiting_message_expires_and_its_sender_is_told() {
         site.know(&[&machine]);
         match trouble {
             "blocked" => site.system.block("alarm"),
-            "full" => treat(&site, Treatment::Nack),
+            "full" => treat(&site, PublishResponse::Nack),
             _ => site.system.disconnect("down"),
         }
         let mut running = site.start().await;
@@ -39,7 +39,7 @@ async fn a_waiting_message_expires_and_its_sender_is_told() {
         assert_eq!((running.ordinals(DEAD_LETTERS), running.ordinals(ORDERS)), (vec![2], vec![1, 3]), "{trouble}");
         match trouble {
             "blocked" => site.system.unblock(),
-            "full" => treat(&site, Treatment::Accept),
+            "full" => treat(&site, PublishResponse::Accept),
             _ => site.system.reconnect(),
         }
         running.wait_for_depth(ORDERS, 0).await;
@@ -62,14 +62,14 @@ async fn a_backlog_of_several_batches_expires_by_the_steady_clock() {
 #[tokio::test]
 async fn a_message_that_expires_after_a_nack_is_marked_when_it_is_replayed() {
     let site = Site::new("", &[orders("", "")]);
-    treat(&site, Treatment::Nack);
+    treat(&site, PublishResponse::Nack);
     let running = site.start().await;
     send(&running, [lasting(3600, message(1))]).await;
     until("the route fails", || running.failing().is_some()).await;
     site.set_forward(7200);
     running.wait_for_depth(DEAD_LETTERS, 1).await;
     site.set_forward(0);
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     running.shift(DEAD_LETTERS, ORDERS, &[]).await.unwrap();
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(marked(&site), [true]);
@@ -79,7 +79,7 @@ async fn a_message_that_expires_after_a_nack_is_marked_when_it_is_replayed() {
 #[tokio::test]
 async fn a_failing_confirmed_route_expires_messages_to_its_exchange() {
     let site = Site::new("", &[orders("acknowledge = \"confirmed\"", "[on_failure]\nrefused = \"exchange:refused\"")]);
-    treat(&site, Treatment::Nack);
+    treat(&site, PublishResponse::Nack);
     let running = site.start().await;
     let expire = async {
         running.wait_for_depth(ORDERS, 2).await;
@@ -87,7 +87,7 @@ async fn a_failing_confirmed_route_expires_messages_to_its_exchange() {
         running.wait_for_depth(ORDERS, 1).await;
         let refused = Address { exchange: "refused".to_owned(), routing_key: "orders".to_owned() };
         assert_eq!(site.system.take(&refused).len(), 1);
-        treat(&site, Treatment::Accept);
+        treat(&site, PublishResponse::Accept);
     };
     tokio::join!(send(&running, [message(1), lasting(3600, message(2))]), expire);
     assert_eq!(arrived(&site), [1]);

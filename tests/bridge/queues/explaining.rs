@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connector_api::Value;
-use mqbridge::bridge::{Element, Example, ExampleDelivery, Explainer, FIRST_PRIVATE_ID, Origin, Outcome, Verdict};
+use mqbridge::bridge::{
+    Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, FIRST_PRIVATE_ID, NameExplanation, Verdict,
+};
 use mqbridge::directory::file::FileDirectory;
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TransactionHeader, UserKind,
@@ -210,19 +212,19 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
         let what = format!("{text} {example:?}: {element:?}");
         *outcomes.entry(class.to_string()).or_insert(0) += 1;
         match element.example.as_ref().unwrap() {
-            Outcome::Published { .. } => {
+            ExampleOutcome::Published { .. } => {
                 assert_eq!((class, element.verdict), (MessageClass::ACK_REACH_QUEUE, Verdict::Taken), "{what}");
                 let find = || site.system.arrived().into_iter().find(|message| message.message_id == id.to_string());
                 let arrived = eventually("it is published", find).await;
                 compare(&element, &arrived, &what);
             }
-            Outcome::Refused { class: expected, .. } => assert_eq!(&class.to_string(), expected, "{what}"),
-            Outcome::SetAside { .. } => {
+            ExampleOutcome::Refused { class: expected, .. } => assert_eq!(&class.to_string(), expected, "{what}"),
+            ExampleOutcome::SetAside { .. } => {
                 assert_eq!(class, MessageClass::ACK_REACH_QUEUE, "{what}");
                 let set_aside = || running.report().routes.iter().map(|route| route.set_aside_messages).sum::<u64>();
                 until("it is set aside", || set_aside() == 1).await;
             }
-            Outcome::Held { why } => panic!("{what}: {why}"),
+            ExampleOutcome::Held { why } => panic!("{what}: {why}"),
         }
     }
     // The table would prove little if all of it went one way.
@@ -238,8 +240,10 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
     }
 }
 
-fn compare(element: &Element, arrived: &connector_api::Message, what: &str) {
-    let Some(Outcome::Published { exchange, routing_key, properties, headers }) = &element.example else { panic!() };
+fn compare(element: &NameExplanation, arrived: &connector_api::Message, what: &str) {
+    let Some(ExampleOutcome::Published { exchange, routing_key, properties, headers }) = &element.example else {
+        panic!()
+    };
     assert_eq!((exchange, routing_key), (&arrived.address.exchange, &arrived.address.routing_key), "{what}");
     // The real message also says where it wants to be told of.
     let real: Vec<_> = arrived.headers.iter().filter(|(name, _)| *name != "msmq-admin-queue").collect();
@@ -252,7 +256,7 @@ fn compare(element: &Element, arrived: &connector_api::Message, what: &str) {
     assert_eq!(property("priority"), Some(arrived.priority.to_string()), "{what}");
     assert_eq!(property("delivery-mode").as_deref(), Some(if arrived.durable { "2" } else { "1" }), "{what}");
     assert_eq!(property("content-type").as_ref(), Some(&arrived.content_type), "{what}");
-    let unexplained: Vec<&Origin> = headers.iter().filter(|header| header.from == "the message").collect();
+    let unexplained: Vec<&ExplainedProperty> = headers.iter().filter(|header| header.from == "the message").collect();
     assert!(unexplained.is_empty(), "{unexplained:?}");
 }
 

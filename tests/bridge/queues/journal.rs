@@ -1,6 +1,6 @@
 //! Copies of what was forwarded.
 
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use test_support::orders_route::{ORDERS, arrived, between, marked, message, orders, send, treat};
 use test_support::setup::Site;
 
@@ -11,19 +11,19 @@ const JOURNAL: &str = r"private$\orders;journal";
 #[tokio::test]
 async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
     let site = Site::new("", &[orders("journal = true", "")]);
-    treat(&site, Treatment::Nack);
+    treat(&site, PublishResponse::Nack);
     let running = site.start().await;
     send(&running, (1..=100).map(message)).await;
     eventually("the route fails", || running.failing()).await;
     assert_eq!(running.depth(JOURNAL), 0, "nothing is confirmed");
-    treat(&site, Treatment::Accept);
+    treat(&site, PublishResponse::Accept);
     running.wait_for_depth(JOURNAL, 100).await;
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(running.ordinals(JOURNAL), (1..=100).collect::<Vec<_>>());
     assert_eq!(running.peek(JOURNAL)[0].reason, None);
     let before = arrived(&site).len();
     let tally =
-        running.order(mqbridge::bridge::MoveOrder { limit: Some(3), ..between(JOURNAL, ORDERS) }).await.unwrap();
+        running.order(mqbridge::bridge::MoveRequest { limit: Some(3), ..between(JOURNAL, ORDERS) }).await.unwrap();
     assert_eq!(tally.messages, 3);
     until("they arrive again", || arrived(&site)[before..] == [1, 2, 3]).await;
     assert_eq!(marked(&site)[before..], [true; 3], "their consumers have had them");

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use connector_api::memory::Treatment;
-use mqbridge::bridge::{MoveOrder, QueueError};
+use connector_api::memory::PublishResponse;
+use mqbridge::bridge::{MoveRequest, QueueError};
 use mqbridge::mqqb::wire::{Frame, UserMessage};
 use test_support::machine::Machine;
 use test_support::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
@@ -35,7 +35,7 @@ async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
         let mut moved = 0;
         let mut rounds = 0..30_u64;
         while let Some(round) = rounds.next().or((moved == 0).then_some(0)) {
-            let order = MoveOrder { limit: Some(20 + round), ..between(ORDERS, LATER) };
+            let order = MoveRequest { limit: Some(20 + round), ..between(ORDERS, LATER) };
             moved += running.order(order).await.unwrap().messages;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -83,11 +83,11 @@ async fn what_was_published_without_a_confirm_is_marked_after_it_was_moved_away_
 #[tokio::test]
 async fn a_move_takes_what_was_there_when_it_began() {
     let site = Site::new("", &[orders("", "")]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, (1..=300).map(message)).await;
     running.wait_for_depth(FAILED, 300).await;
-    let order = MoveOrder { rate: Some(1000), ..between(FAILED, ORDERS) };
+    let order = MoveRequest { rate: Some(1000), ..between(FAILED, ORDERS) };
     let moved = tokio::time::timeout(super::PATIENCE, running.order(order)).await.unwrap().unwrap();
     assert_eq!(moved.messages, 300);
     running.wait_for_depth(FAILED, 300).await;
@@ -101,13 +101,13 @@ async fn conditions_limits_rates_and_dry_runs() {
     site.system.disconnect("away");
     let running = site.start().await;
     send(&running, (1..=40).map(message)).await;
-    let only = |conditions: &[&str]| MoveOrder {
+    let only = |conditions: &[&str]| MoveRequest {
         conditions: conditions.iter().map(|text| text.parse().unwrap()).collect(),
         ..between(ORDERS, LATER)
     };
-    let dry = running.order(MoveOrder { dry_run: true, ..only(&["label=EVEN"]) }).await.unwrap();
+    let dry = running.order(MoveRequest { dry_run: true, ..only(&["label=EVEN"]) }).await.unwrap();
     assert_eq!((dry.messages, running.depth(LATER), running.depth(ORDERS)), (20, 0, 40));
-    let tally = running.order(MoveOrder { limit: Some(7), ..only(&["label=even"]) }).await.unwrap();
+    let tally = running.order(MoveRequest { limit: Some(7), ..only(&["label=even"]) }).await.unwrap();
     assert_eq!(tally.messages, 7);
     assert_eq!(running.ordinals(LATER), [2, 4, 6, 8, 10, 12, 14]);
     for nothing in ["older_than=1h", "class=NACK_Q_PURGED", "reason=x", "origin=x"] {
@@ -119,7 +119,7 @@ async fn conditions_limits_rates_and_dry_runs() {
     assert_eq!(running.order(only(&[&both[0], "label=even"])).await.unwrap().messages, 0, "all must hold");
     assert_eq!(running.order(only(&[&both[0], &both[1]])).await.unwrap().messages, 1);
     let began = Instant::now();
-    let tally = running.order(MoveOrder { rate: Some(40), ..between(ORDERS, LATER) }).await.unwrap();
+    let tally = running.order(MoveRequest { rate: Some(40), ..between(ORDERS, LATER) }).await.unwrap();
     assert_eq!(tally.messages, 32);
     assert!(began.elapsed() >= Duration::from_millis(700), "{:?}", began.elapsed());
     running.bridge.stop().await.unwrap();
@@ -132,7 +132,7 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
     let running = site.start().await;
     send(&running, (1..=200).map(message)).await;
     let view = running.bridge.view();
-    let mut shift = view.internal().begin_move(MoveOrder { rate: Some(1), ..between(ORDERS, LATER) }).unwrap();
+    let mut shift = view.internal().begin_move(MoveRequest { rate: Some(1), ..between(ORDERS, LATER) }).unwrap();
     let moving = tokio::spawn(async move {
         while shift.step().await? {}
         Ok::<_, QueueError>(())
@@ -151,9 +151,9 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
 async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_for() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
     let site = Site::new("", &[orders("", rest), route("invoices", "", rest)]);
-    treat(&site, Treatment::Refuse);
+    treat(&site, PublishResponse::Refuse);
     let invoices = connector_api::Address { exchange: "invoices".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(invoices, Treatment::Refuse);
+    site.system.treat(invoices, PublishResponse::Refuse);
     let running = site.start().await;
     send(&running, [to("orders", 1), to("invoices", 2), to("orders", 3)]).await;
     running.wait_for_depth(r"system$;deadletter", 3).await;
@@ -308,7 +308,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
         let mut moved = 0;
         let mut rounds = 0..40_u64;
         while rounds.next().is_some() || moved == 0 {
-            match running.order(MoveOrder { limit: Some(10), ..between(&from, DEAD) }).await {
+            match running.order(MoveRequest { limit: Some(10), ..between(&from, DEAD) }).await {
                 Ok(tally) => moved += tally.messages,
                 // Nothing has been sent yet.
                 Err(QueueError::Unknown { .. }) => {}

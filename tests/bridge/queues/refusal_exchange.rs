@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::mqqb::wire::{MessageClass, WideText};
 use test_support::machine::Machine;
@@ -23,7 +23,7 @@ fn site(acknowledge: &str, from: &str, to: &str, routing_key: &str) -> Site {
         &format!("{to}\n[on_failure]\nrefused = \"exchange:refused\"\nunroutable = \"exchange:nowhere\""),
     );
     let site = Site::new("", &[(name, text.replace("\"x\"", &format!("{routing_key:?}")))]);
-    site.system.treat(Address { routing_key: "bad".to_owned(), ..address() }, Treatment::Refuse);
+    site.system.treat(Address { routing_key: "bad".to_owned(), ..address() }, PublishResponse::Refuse);
     site
 }
 
@@ -69,15 +69,15 @@ async fn a_passing_failure_of_the_exchange_is_retried_and_the_sender_is_told_aft
         machine.switch_on().await;
         let site = site(setting, from, "", "x");
         site.know(&[&machine]);
-        treat(&site, Treatment::Refuse);
-        site.system.treat(exchange("refused"), Treatment::Nack);
+        treat(&site, PublishResponse::Refuse);
+        site.system.treat(exchange("refused"), PublishResponse::Nack);
         let running = site.start().await;
         let is_told = || classes(&machine).contains(&MessageClass::NACK_RECEIVE_REJECTED);
         let mend = async {
             until("the route fails", || running.failing().is_some_and(|why| why.contains("\"refused\""))).await;
             assert_eq!((running.depth(ORDERS), is_told()), (1, false), "{setting}");
             site.system.drop_connections("a restart");
-            site.system.treat(exchange("refused"), Treatment::Accept);
+            site.system.treat(exchange("refused"), PublishResponse::Accept);
         };
         tokio::join!(send(&running, [asking(&machine, 1)]), mend);
         until("the sender is told", is_told).await;
@@ -90,10 +90,11 @@ async fn a_passing_failure_of_the_exchange_is_retried_and_the_sender_is_told_aft
 
 #[tokio::test]
 async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reasons() {
-    for (setting, treatment) in SETTINGS.into_iter().zip([Treatment::Refuse, Treatment::Unroutable, Treatment::Refuse])
+    for (setting, treatment) in
+        SETTINGS.into_iter().zip([PublishResponse::Refuse, PublishResponse::Unroutable, PublishResponse::Refuse])
     {
         let site = site(setting, "", "", "x");
-        treat(&site, Treatment::Unroutable);
+        treat(&site, PublishResponse::Unroutable);
         site.system.treat(exchange("nowhere"), treatment);
         let running = site.start().await;
         send(&running, (1..=40).map(message)).await;
@@ -109,7 +110,7 @@ async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reason
 #[tokio::test]
 async fn unroutable_messages_in_a_row_share_their_round_trips() {
     let site = site("safe", "", "", "x");
-    treat(&site, Treatment::Unroutable);
+    treat(&site, PublishResponse::Unroutable);
     site.system.confirm_after(Duration::from_millis(400));
     let running = site.start().await;
     send(&running, (1..=500).map(message)).await;

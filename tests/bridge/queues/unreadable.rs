@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mqbridge::bridge::{BodyForm, Disclosure};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
-use mqbridge::net::{Consignment, Lane, Located};
+use mqbridge::net::{PeerLocation, SendRequest, SessionHandle};
 use test_support::orders_route::{ORDERS, arrived, message, orders};
 use test_support::setup::{Running, Site};
 use test_support::transactional_sender::Sender;
@@ -26,12 +26,12 @@ fn spoilt(message: &UserMessage) -> Bytes {
 /// Sends packets on a session of their own. Gives how many were acknowledged before it ended, or once all are.
 async fn offer(sender: &Sender, running: &Running, packets: &[Bytes]) -> usize {
     let (lanes, _switch) = sender.machine.call(running.address).await;
-    let located = Located { addresses: vec![running.address], server: Guid::NULL };
-    let lane: Lane = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
+    let located = PeerLocation { addresses: vec![running.address], server: Guid::NULL };
+    let lane: SessionHandle = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
     let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
     for (token, packet) in (0..).zip(packets) {
         let (packet, acknowledged) = (packet.clone(), acknowledged.clone());
-        let _ = lane.send(Consignment { token, packet, recoverable: true, alone: false, acknowledged }).await;
+        let _ = lane.send(SendRequest { token, packet, recoverable: true, alone: false, acknowledged }).await;
     }
     drop(acknowledged);
     let mut count = 0;

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::store::Store;
 use test_support::bridge::OPTIONS;
@@ -265,7 +265,7 @@ async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed(
     let mut running = site.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     let last = Address { exchange: "orders".to_owned(), routing_key: "message 8".to_owned() };
-    site.system.treat(last, Treatment::Refuse);
+    site.system.treat(last, PublishResponse::Refuse);
     site.system.block("the test says so");
     send(&mut dialed, "orders", 1..=8).await;
     on_their_way(&running, 8).await;
@@ -300,7 +300,7 @@ async fn a_stop_among_changes_is_harmless() {
             site.route("orders", "orders", "", &format!("max_in_flight = {window}"));
             let config = mqbridge::config::load(&site.path().join("mqbridge.toml"), |_| None).unwrap();
             let (connectors, routes) = (BTreeMap::default(), BTreeSet::default());
-            let renewal = mqbridge::bridge::Renewal { config: &config, connectors, routes, directory: None };
+            let renewal = mqbridge::bridge::ReloadInput { config: &config, connectors, routes, directory: None };
             let Ok(plan) = refit.plan(renewal).await else { break };
             if refit.carry_out(plan).await.is_err() || done.load(Ordering::SeqCst) {
                 stopped.store(true, Ordering::SeqCst);

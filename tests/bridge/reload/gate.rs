@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::memory::MemoryConnector;
-use connector_api::{Connector, Inlet, InletOptions, Outlet, OutletOptions, Place, Status};
+use connector_api::{BrokerEntity, Connector, Inlet, InletOptions, Outlet, OutletOptions, Status};
 use futures_util::future::BoxFuture;
 use tokio::sync::{Barrier, watch};
 
@@ -79,7 +79,11 @@ impl Connector for Gated {
         self.inner.probe(timeout)
     }
 
-    fn missing<'a>(&'a self, wanted: &'a [Place], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
         self.inner.missing(wanted, timeout)
     }
 

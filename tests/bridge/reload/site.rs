@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use connector_api::memory::MemorySystem;
+use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
-use mqbridge::bridge::{Bridge, Changes, Parts, Renewal, RouteStatus};
-use mqbridge::config::{Contents, InForce, Problem};
+use mqbridge::bridge::{Bridge, BridgeParts, ReloadChanges, ReloadInput, RouteStatus};
+use mqbridge::config::{ActiveConfig, FileFingerprints, Problem};
 use mqbridge::mqqb::session::SendToken;
-use mqbridge::net::Dialed;
+use mqbridge::net::OutgoingSession;
 use mqbridge::store::Store;
 use test_support::bridge;
 use test_support::sender;
@@ -20,21 +20,21 @@ use super::gate::{Gate, Gated};
 
 pub(crate) struct Site {
     directory: tempfile::TempDir,
-    pub(crate) system: MemorySystem,
+    pub(crate) system: MemoryBroker,
     pub(crate) gate: Arc<Gate>,
 }
 
 pub(crate) struct Running {
     pub(crate) bridge: Bridge,
     pub(crate) address: SocketAddr,
-    in_force: InForce,
+    in_force: ActiveConfig,
 }
 
 impl Site {
     pub(crate) fn new(process: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("routes")).unwrap();
-        let site = Self { directory, system: MemorySystem::new(), gate: Gate::open() };
+        let site = Self { directory, system: MemoryBroker::new(), gate: Gate::open() };
         site.process(process, "");
         site
     }
@@ -65,10 +65,10 @@ impl Site {
         std::fs::remove_file(self.path().join(format!("routes/{name}.toml"))).unwrap();
     }
 
-    fn read(&self) -> InForce {
+    fn read(&self) -> ActiveConfig {
         let (config, _) = bridge::settings(self.path());
-        let contents = Contents::read(&config);
-        InForce { config, contents }
+        let contents = FileFingerprints::read(&config);
+        ActiveConfig { config, contents }
     }
 
     fn connector(&self, name: &str) -> (String, Arc<dyn Connector>) {
@@ -83,7 +83,7 @@ impl Site {
     pub(crate) async fn start_on(&self, store: Store) -> Running {
         let in_force = self.read();
         let connectors = in_force.config.connectors.keys().map(|name| self.connector(name)).collect();
-        let parts = Parts { connectors, ..bridge::parts(self.path(), &self.system, store) };
+        let parts = BridgeParts { connectors, ..bridge::parts(self.path(), &self.system, store) };
         let bridge::Running { bridge, address } = bridge::start(parts).await;
         Running { bridge, address, in_force }
     }
@@ -101,13 +101,13 @@ pub(crate) fn ordinal(message: &Message) -> u32 {
 
 impl Running {
     /// What the process does when somebody asks for it.
-    pub(crate) async fn reload(&mut self, site: &Site) -> Result<Changes, Vec<Problem>> {
+    pub(crate) async fn reload(&mut self, site: &Site) -> Result<ReloadChanges, Vec<Problem>> {
         let next = site.read();
         let others = self.in_force.other_connectors(&next);
         let connectors: BTreeMap<_, _> = others.into_iter().map(|name| site.connector(name)).collect();
         let routes: BTreeSet<_> = self.in_force.other_routes(&next).into_iter().map(str::to_owned).collect();
         let refit = self.bridge.refit();
-        let renewal = Renewal { config: &next.config, connectors, routes, directory: None };
+        let renewal = ReloadInput { config: &next.config, connectors, routes, directory: None };
         let plan = refit.plan_with(renewal, &bridge::settings(site.path()).1).await?;
         let changes = refit.carry_out(plan).await.unwrap();
         self.in_force.take_over(next);
@@ -126,8 +126,8 @@ impl Running {
 }
 
 /// Sends these numbers to a queue, at most a window at once, and waits until all are acknowledged.
-pub(crate) async fn send(dialed: &mut Dialed, queue: &str, ordinals: impl IntoIterator<Item = u32>) {
-    let acknowledged = async |dialed: &mut Dialed| {
+pub(crate) async fn send(dialed: &mut OutgoingSession, queue: &str, ordinals: impl IntoIterator<Item = u32>) {
+    let acknowledged = async |dialed: &mut OutgoingSession| {
         tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
     };
     for ordinal in ordinals {

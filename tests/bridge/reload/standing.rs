@@ -173,7 +173,7 @@ async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
     let names: Vec<_> = figures.routes.iter().map(|route| route.name.as_str()).collect();
     assert_eq!(names, ["one", "two"]);
     let refused = figures.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
-    assert_eq!(refused.count(), mqbridge::bridge::Terms::ALL.len());
+    assert_eq!(refused.count(), mqbridge::bridge::RefusalCode::ALL.len());
     let second = || view.figures().connectors.into_iter().find(|connector| connector.name == "second").unwrap();
     until("it is connected", || second().is_up).await;
     // Whoever follows the connection has its turn in between.
@@ -220,7 +220,7 @@ async fn an_operator_moves_messages_while_the_route_changes() {
     let mut dialed = sender::connect(running.address).await.unwrap();
     site.system.disconnect("the test says so");
     send(&mut dialed, "orders", 1..=1000).await;
-    let order = mqbridge::bridge::MoveOrder {
+    let order = mqbridge::bridge::MoveRequest {
         from: r"private$\orders".to_owned(),
         to: r"private$\orders;later".to_owned(),
         ..Default::default()

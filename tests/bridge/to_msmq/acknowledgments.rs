@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText,
 };
@@ -59,7 +59,7 @@ async fn reached_its_queue_and_was_received() {
     let (machine, site, bridge) = site("", "").await;
     // The broker takes nothing yet.
     let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(address.clone(), Treatment::Nack);
+    site.system.treat(address.clone(), PublishResponse::Nack);
     let mut express = asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 2);
     express.delivery = DeliveryMode::Express;
     let sent = [asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 1), express];
@@ -77,7 +77,7 @@ async fn reached_its_queue_and_was_received() {
         assert_eq!(acknowledgment.properties.ack_request, AckRequest(0));
         assert_eq!(body(acknowledgment), "", "a positive one has no body");
     }
-    site.system.treat(address, Treatment::Accept);
+    site.system.treat(address, PublishResponse::Accept);
     let received = machine.wait_for(4).await.split_off(2);
     assert_eq!(classes(&received), [MessageClass::ACK_RECEIVE; 2]);
     assert_eq!(MessageId::from_wire(received[0].properties.correlation_id), sent[0].id());

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
 use test_support::machine::Machine;
@@ -80,7 +80,7 @@ async fn limits_in_time_hold_again_when_the_clock_is_right_again() {
     set(1);
     until("both are dead letters", || messages(&bridge, "system$;deadletter") == 2).await;
     set(0);
-    site.system.put("out", Incoming { expiration: Some(1000), ..incoming("2") });
+    site.system.put("out", IncomingMessage { expiration: Some(1000), ..incoming("2") });
     put(&site, 3..4);
     until("only what had a second is given up", || {
         messages(&bridge, "system$;deadletter") == 3 && messages(&bridge, "outgoing:") == 1

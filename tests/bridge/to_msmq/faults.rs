@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use test_support::machine::Machine;
 use test_support::setup::{Site, incoming, route};
@@ -16,8 +16,8 @@ fn first_arrivals(messages: &[UserMessage]) -> Vec<u32> {
     messages.iter().map(|message| body(message).parse().unwrap()).filter(|number| seen.insert(*number)).collect()
 }
 
-fn numbered(numbers: std::ops::Range<u32>) -> impl Iterator<Item = Incoming> {
-    numbers.map(|number| Incoming { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) })
+fn numbered(numbers: std::ops::Range<u32>) -> impl Iterator<Item = IncomingMessage> {
+    numbers.map(|number| IncomingMessage { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) })
 }
 
 #[tokio::test]
@@ -67,12 +67,12 @@ async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_
 #[tokio::test]
 async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
     let (machine, site, bridge) = leading_to("twice", "", "").await;
-    let constant = |body| Incoming { message_id: Some("constant".to_owned()), ..incoming(body) };
+    let constant = |body| IncomingMessage { message_id: Some("constant".to_owned()), ..incoming(body) };
     site.system.put("out", constant("1"));
     site.system.put("out", constant("2"));
     machine.wait_for(2).await;
     // This one is delivered again.
-    site.system.put("out", Incoming { redelivered: true, ..constant("2") });
+    site.system.put("out", IncomingMessage { redelivered: true, ..constant("2") });
     until("the repeat is known", || bridge.report().return_routes[0].duplicates == 1).await;
     assert_eq!(machine.inbox.messages().len(), 2);
     bridge.bridge.stop().await.unwrap();
@@ -185,7 +185,7 @@ async fn an_impostor_gets_nothing() {
     let bridge = site.start().await;
     let _session = impostor.call(bridge.address).await;
     for name in [format!("PRIVATE={}\\0000000a", machine.guid), machine.queue("q")] {
-        site.system.put("out", Incoming { reply_to: Some(name), ..incoming("for the real one") });
+        site.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("for the real one") });
     }
     until("both wait", || bridge.report().outgoing.iter().filter(|queue| queue.state == "failing").count() == 2).await;
     machine.switch_on().await;
@@ -205,7 +205,7 @@ async fn the_directory_says_where_numbered_queues_are() {
     site.know_queue(&machine, "orders", public);
     let bridge = site.start().await;
     for name in [format!("PRIVATE={}\\0000000a", machine.guid), format!("PUBLIC={public}"), machine.queue("direct")] {
-        site.system.put("out", Incoming { reply_to: Some(name), ..incoming("1") });
+        site.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("1") });
     }
     let mut messages = machine.wait_for(3).await;
     messages.sort_by_key(|message| message.id().ordinal);

@@ -1,14 +1,14 @@
 //! What a foreign message is in MSMQ.
 
 use bytes::Bytes;
-use connector_api::{Headers, Incoming, Value};
+use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
 use test_support::machine::Machine;
 use test_support::setup::{Site, incoming, inward, route};
 
 use super::{body, eventually, leading_to, until};
 
-fn with_headers(headers: impl IntoIterator<Item = (&'static str, Value)>) -> Incoming {
+fn with_headers(headers: impl IntoIterator<Item = (&'static str, Value)>) -> IncomingMessage {
     let mut message = incoming("x");
     for (name, value) in headers {
         message.headers.set(name, value);
@@ -32,7 +32,7 @@ async fn everything_that_has_a_place_in_msmq_arrives_there() {
     headers.set("msmq-response-queue", Value::Text(r"DIRECT=OS:win07\private$\answers".to_owned()));
     site.system.put(
         "out",
-        Incoming {
+        IncomingMessage {
             message_id: Some(r"c778ca24-7c5a-4060-80c0-aeee428d53ae\4294967295".to_owned()),
             correlation_id: Some(r"11111111-2222-3333-4444-555555555555\7".to_owned()),
             priority: Some(7),
@@ -67,7 +67,7 @@ async fn everything_that_has_a_place_in_msmq_arrives_there() {
 async fn a_plain_message_gets_what_msmq_has_for_it() {
     let (machine, site, bridge) = leading_to("plain", "", "body_type = \"bytes\"\ntime_to_reach_queue = \"1h\"").await;
     site.system.put("out", incoming("one"));
-    site.system.put("out", Incoming { message_id: Some("not one of MSMQ's".to_owned()), ..incoming("two") });
+    site.system.put("out", IncomingMessage { message_id: Some("not one of MSMQ's".to_owned()), ..incoming("two") });
     let messages = machine.wait_for(2).await;
     assert!(messages.iter().all(|message| message.id().source == site.guid));
     assert_eq!(messages[1].id().ordinal, messages[0].id().ordinal + 1);
@@ -95,8 +95,8 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
         with_headers([("msmq-class", Value::Int(65_536))]),
         with_headers([("msmq-body-type", Value::Bool(true))]),
         with_headers([("msmq-extension", Value::Int(1))]),
-        Incoming { body: Bytes::from(vec![0; 5 << 20]), ..incoming("") },
-        Incoming { body: Bytes::from(vec![0; (4 << 20) - 100]), ..incoming("") },
+        IncomingMessage { body: Bytes::from(vec![0; 5 << 20]), ..incoming("") },
+        IncomingMessage { body: Bytes::from(vec![0; (4 << 20) - 100]), ..incoming("") },
     ];
     let count = bad.len();
     for message in bad {
@@ -107,7 +107,7 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
     nested.set("deep", Value::List(vec![Value::Table(Headers::new()), Value::Null]));
     site.system.put(
         "out",
-        Incoming {
+        IncomingMessage {
             correlation_id: Some("c".repeat(300)),
             reply_to: Some("nonsense".to_owned()),
             content_type: Some("text/xml".to_owned()),
@@ -158,14 +158,16 @@ async fn each_message_can_name_its_destination() {
     let site = Site::new("", &[("back", route("{reply_to}", "", ""))]);
     site.know(&[&first, &second]);
     let bridge = site.start().await;
-    site.system.put("out", Incoming { reply_to: Some(first.queue("a")), ..incoming("1") });
+    site.system.put("out", IncomingMessage { reply_to: Some(first.queue("a")), ..incoming("1") });
     site.system.put("out", with_headers([("msmq-response-queue", Value::Text(second.queue("b")))]));
-    site.system.put("out", Incoming { reply_to: Some("amq.gen-abc".to_owned()), ..incoming("nobody") });
-    site.system
-        .put("out", Incoming { reply_to: Some(r"DIRECT=OS:x\private$\q;journal".to_owned()), ..incoming("nobody") });
+    site.system.put("out", IncomingMessage { reply_to: Some("amq.gen-abc".to_owned()), ..incoming("nobody") });
     site.system.put(
         "out",
-        Incoming { reply_to: Some("DL=c778ca24-7c5a-4060-80c0-aeee428d53ae".to_owned()), ..incoming("nobody") },
+        IncomingMessage { reply_to: Some(r"DIRECT=OS:x\private$\q;journal".to_owned()), ..incoming("nobody") },
+    );
+    site.system.put(
+        "out",
+        IncomingMessage { reply_to: Some("DL=c778ca24-7c5a-4060-80c0-aeee428d53ae".to_owned()), ..incoming("nobody") },
     );
     let message = first.wait_for(1).await.remove(0);
     assert_eq!(message.destination(), first.queue("a").parse::<FormatName>().ok());
@@ -192,11 +194,11 @@ async fn replies_find_their_way_in_both_directions() {
     let arrived = eventually("the request", || site.system.arrived().pop()).await;
     assert_eq!(arrived.reply_to.as_deref(), Some("out"));
     // The responder answers as every responder does.
-    site.system.put("out", Incoming { correlation_id: Some(arrived.message_id), ..incoming("answer") });
+    site.system.put("out", IncomingMessage { correlation_id: Some(arrived.message_id), ..incoming("answer") });
     let answer = machine.wait_for(1).await.remove(0);
     assert_eq!(MessageId::from_wire(answer.properties.correlation_id), request.id());
     // And a request the other way: its reply-to is the address that the route "in" leads to.
-    site.system.put("out", Incoming { reply_to: Some("x".to_owned()), ..incoming("question") });
+    site.system.put("out", IncomingMessage { reply_to: Some("x".to_owned()), ..incoming("question") });
     let question = machine.wait_for(2).await.remove(1);
     assert_eq!(question.response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\requests");
     bridge.bridge.stop().await.unwrap();

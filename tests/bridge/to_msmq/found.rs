@@ -1,6 +1,6 @@
 //! Machines with several addresses, and machines that no directory has.
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::Machine;
 use test_support::relay::relay;
@@ -30,7 +30,7 @@ async fn a_reply_finds_a_machine_that_is_in_no_directory_and_has_no_session() {
     for number in 1..=2 {
         until("it has no session", || bridge.report().sessions.is_empty()).await;
         let reply_to = Some(format!("PRIVATE={}\\0000000a", machine.guid));
-        site.system.put("out", Incoming { reply_to, ..incoming(&number.to_string()) });
+        site.system.put("out", IncomingMessage { reply_to, ..incoming(&number.to_string()) });
         assert_eq!(body(machine.wait_for(number).await.last().unwrap()), number.to_string());
         until("it has left", || bridge.report().outgoing[0].queue_messages == 0).await;
         bridge.crash().await;

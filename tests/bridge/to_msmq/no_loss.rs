@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use connector_api::{Incoming, Value};
+use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::Machine;
 use test_support::setup::{Site, incoming, route};
@@ -13,8 +13,8 @@ use super::{body, leading_away, leading_to, until};
 
 const SENDER: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
-fn from_msmq(ordinal: u32, body: &str) -> Incoming {
-    Incoming { message_id: Some(format!(r"{SENDER}\{ordinal}")), ..incoming(body) }
+fn from_msmq(ordinal: u32, body: &str) -> IncomingMessage {
+    IncomingMessage { message_id: Some(format!(r"{SENDER}\{ordinal}")), ..incoming(body) }
 }
 
 /// Windows drops a message whose id it has seen, whatever the queue (MS-MQQB 3.1.5.8.1).
@@ -73,7 +73,8 @@ async fn the_parts_of_a_split_message_all_arrive() {
 #[tokio::test]
 async fn a_redelivery_with_a_reused_id_and_another_body_is_sent() {
     let (machine, site, bridge) = leading_to("reused", "", "").await;
-    let order = |body, redelivered| Incoming { message_id: Some("order-17".into()), redelivered, ..incoming(body) };
+    let order =
+        |body, redelivered| IncomingMessage { message_id: Some("order-17".into()), redelivered, ..incoming(body) };
     site.system.put("out", order("created", false));
     machine.wait_for(1).await;
     site.system.drop_connections("cut");

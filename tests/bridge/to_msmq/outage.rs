@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use test_support::machine::Machine;
 use test_support::setup::{Site, incoming, route};
 use test_support::thread_log;
@@ -21,7 +21,7 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
     let large = "x".repeat(300 << 10);
     for number in 0..6 {
         let message = incoming(&format!("{number}{large}"));
-        site.system.put("out", Incoming { message_id: Some(format!("id {number}")), ..message });
+        site.system.put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..message });
     }
     // Three are on our disk; the others wait where they were.
     let are_back = || (site.system.unsettled("out") == 0 && site.system.waiting("out") == 3).then_some(());

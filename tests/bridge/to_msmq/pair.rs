@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use connector_api::{Body, Incoming, Message, Value};
+use connector_api::{Body, IncomingMessage, Message, Value};
 use test_support::setup::{Running, Site, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
@@ -78,7 +78,7 @@ impl Pair {
 
     fn put(&self, numbers: std::ops::Range<u32>) {
         for number in numbers {
-            let message = Incoming { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) };
+            let message = IncomingMessage { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) };
             self.sender.system.put("out", message);
         }
     }

@@ -1,6 +1,6 @@
 //! An operator sends dead letters to their destination again.
 
-use mqbridge::bridge::{MoveOrder, Tally};
+use mqbridge::bridge::{MoveRequest, OperationCounts};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::setup::Running;
 
@@ -10,8 +10,8 @@ use super::{body, leading_away, until};
 
 const DEADXACT: &str = "system$;deadxact";
 
-async fn shift(bridge: &Running, from: &str, to: &str, limit: Option<u64>) -> Tally {
-    let order = MoveOrder { from: from.to_owned(), to: to.to_owned(), limit, ..MoveOrder::default() };
+async fn shift(bridge: &Running, from: &str, to: &str, limit: Option<u64>) -> OperationCounts {
+    let order = MoveRequest { from: from.to_owned(), to: to.to_owned(), limit, ..MoveRequest::default() };
     let mut moving = bridge.bridge.view().internal().begin_move(order).unwrap();
     while moving.step().await.unwrap() {}
     moving.tally().clone()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
 use test_support::setup::{Running, Site, incoming, route};
 use test_support::thread_log;
@@ -40,7 +40,7 @@ impl Rig {
 
     fn put(&self, numbers: Range<u32>) {
         for number in numbers {
-            self.site.system.put("out", Incoming { body: number.to_be_bytes().to_vec().into(), ..incoming("") });
+            self.site.system.put("out", IncomingMessage { body: number.to_be_bytes().to_vec().into(), ..incoming("") });
         }
     }
 

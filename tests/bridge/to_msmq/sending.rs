@@ -1,7 +1,8 @@
 //! `mqbridge send --delivery transactional` to a bridge.
 
 use mqbridge::admin::commands::run_send;
-use mqbridge::cli::{self, Command, Exit, Surroundings};
+use mqbridge::cli::{self, Command, Exit};
+use mqbridge::commands::CommandContext;
 use test_support::setup::{Running, Site, inward};
 
 use super::until;
@@ -14,7 +15,8 @@ async fn send(bridge: &Running, queue: &str, arguments: &str) -> (Exit, String) 
     let all = fixed.into_iter().chain(arguments.split_whitespace()).map(Into::into);
     let Ok(Command::Send(args)) = cli::parse(all).map(|cli| cli.command) else { panic!("{arguments}") };
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let mut world = Surroundings { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
+    let mut world =
+        CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
     let exit = run_send(*args, &mut world).await;
     (exit, String::from_utf8([out, err].concat()).unwrap())
 }

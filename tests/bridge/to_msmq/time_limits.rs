@@ -1,6 +1,6 @@
 //! How long a message from RabbitMQ may take to be read in MSMQ.
 
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use test_support::machine::Machine;
 use test_support::setup::{Site, incoming, route};
 
@@ -16,7 +16,7 @@ async fn the_time_begins_when_the_delivery_is_taken() {
     let mut machine = Machine::new("limits-begin");
     let site = Site::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", "dead_letter = true"))]);
     site.know(&[&machine]);
-    let put = |body: &str| site.system.put("out", Incoming { expiration: Some(EXPIRATION), ..incoming(body) });
+    let put = |body: &str| site.system.put("out", IncomingMessage { expiration: Some(EXPIRATION), ..incoming(body) });
     // By the clock of this machine it waits there for a minute.
     put("waited there");
     site.set_forward(60);

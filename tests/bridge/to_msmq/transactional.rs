@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connector_api::Incoming;
+use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
     UserMessage, WideText,
@@ -33,7 +33,8 @@ pub(crate) async fn site(name: &str, process: &str, to: &str) -> (Machine, Site)
 
 pub(crate) fn put(site: &Site, bodies: std::ops::Range<u32>) {
     for number in bodies {
-        site.system.put("out", Incoming { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) });
+        site.system
+            .put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) });
     }
 }
 
@@ -108,8 +109,10 @@ async fn each_message_is_a_transaction_and_names_the_one_before_it() {
         for number in 0..5 {
             let foreign = Guid::from_random([7; 16]);
             let message_id = Some(format!("{foreign}\\{number}"));
-            site.system
-                .put("out", Incoming { message_id, priority: Some(7 - number), ..incoming(&number.to_string()) });
+            site.system.put(
+                "out",
+                IncomingMessage { message_id, priority: Some(7 - number), ..incoming(&number.to_string()) },
+            );
         }
         let messages = machine.wait_for(5).await;
         let mut previous = 0;
@@ -449,7 +452,7 @@ async fn the_gap_of_a_message_that_has_expired_is_bridged() {
     machine.switch_off().await;
     let bridge = site.start().await;
     put(&site, 0..1);
-    let brief = Incoming { expiration: Some(1000), ..incoming("1") };
+    let brief = IncomingMessage { expiration: Some(1000), ..incoming("1") };
     site.system.put("out", brief);
     put(&site, 2..4);
     eventually("it has expired", || (bridge.report().outgoing.first()?.expired_messages == 1).then_some(())).await;

@@ -1,6 +1,6 @@
 //! Identifiers as Windows prints them: .NET with the ordinal as a signed number, COM with braces and in upper case.
 
-use connector_api::{Incoming, Value};
+use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageId, UserMessage};
 use test_support::setup::{Site, incoming, inward};
 
@@ -43,7 +43,7 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
         let id = format!(r"{source}\{printed}");
         site.system.put(
             "out",
-            Incoming {
+            IncomingMessage {
                 message_id: Some(id.clone()),
                 correlation_id: Some(format!(" {id} ")),
                 ..incoming(&ordinal.to_string())
@@ -53,7 +53,7 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
         by_header.headers.set("msmq-correlation-id", Value::Text(id));
         site.system.put("out", by_header);
     }
-    site.system.put("out", Incoming { correlation_id: Some(format!(" {{{SOURCE}}} ")), ..incoming("0") });
+    site.system.put("out", IncomingMessage { correlation_id: Some(format!(" {{{SOURCE}}} ")), ..incoming("0") });
     let messages = machine.wait_for(2 * ORDINALS.len() + 1).await;
     for message in &messages {
         assert_eq!(correlation(message).ordinal.to_string(), body(message));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{
     AckRequest, BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserKind,
     UserMessage,
@@ -37,7 +37,7 @@ struct Situation {
 enum Meanwhile {
     Nothing,
     /// The broker does this with it.
-    Treated(Treatment),
+    Treated(PublishResponse),
     /// The broker is away for longer than the message has.
     Expires,
     /// An operator purges the queue.
@@ -95,7 +95,7 @@ const TABLE: &[Situation] = &[
     },
     Situation {
         rest: "[on_failure]\nunroutable = \"dead-letter\"",
-        meanwhile: Meanwhile::Treated(Treatment::Unroutable),
+        meanwhile: Meanwhile::Treated(PublishResponse::Unroutable),
         ..situation(0x8000, "NACK_BAD_DST_Q", "the broker has no queue for it", Told::HeldBack)
     },
     Situation {
@@ -180,7 +180,7 @@ const TABLE: &[Situation] = &[
     },
     Situation {
         rest: "[on_failure]\nrefused = \"dead-letter\"",
-        meanwhile: Meanwhile::Treated(Treatment::Refuse),
+        meanwhile: Meanwhile::Treated(PublishResponse::Refuse),
         ..situation(0xC004, "NACK_RECEIVE_REJECTED", "the broker has refused it", Told::Both)
     },
     Situation {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mqbridge::bridge::Renewal;
+use mqbridge::bridge::ReloadInput;
 use mqbridge::mqqb::wire::Guid;
 use test_support::setup::{Running, Site};
 use test_support::transactional_sender::Sender;
@@ -16,7 +16,7 @@ async fn rename(site: &Site, bridge: &Running, accept_as: &str) {
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace("accept_as = []", accept_as)).unwrap();
     let (config, options) = mqbridge::config::Settings::load(&path, |_| None).unwrap().split();
-    let renewal = Renewal { config: &config, connectors: BTreeMap::new(), routes: [].into(), directory: None };
+    let renewal = ReloadInput { config: &config, connectors: BTreeMap::new(), routes: [].into(), directory: None };
     let refit = bridge.bridge.refit();
     let plan = refit.plan_with(renewal, &options).await.unwrap();
     refit.carry_out(plan).await.unwrap();

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connector_api::Address;
-use connector_api::memory::Treatment;
-use mqbridge::bridge::{MoveOrder, Renewal};
+use connector_api::memory::PublishResponse;
+use mqbridge::bridge::{MoveRequest, ReloadInput};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use mqbridge::store::Store;
 use test_support::bridge;
@@ -69,7 +69,7 @@ impl Scene {
         let (config, options) =
             mqbridge::config::Settings::load(&self.site.path().join("mqbridge.toml"), |_| None).unwrap().split();
         let renewal =
-            Renewal { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
+            ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
         let refit = self.running.bridge.refit();
         refit.carry_out(refit.plan_with(renewal, &options).await.unwrap()).await.unwrap();
     }
@@ -132,7 +132,7 @@ async fn rule_4_a_sender_goes_on_where_it_is_and_a_later_gap_closes_its_session(
 async fn rule_9_an_operator_gets_no_message_whose_publish_is_open() {
     let scene = Scene::with_head("confirmed", 64).await;
     let (from, to) = (r"private$\orders".to_owned(), r"private$\orders;later".to_owned());
-    let order = MoveOrder { from, to, conditions: Vec::new(), limit: Some(10), rate: None, dry_run: false };
+    let order = MoveRequest { from, to, conditions: Vec::new(), limit: Some(10), rate: None, dry_run: false };
     let mut moving = scene.running.bridge.view().internal().begin_move(order).unwrap();
     let broker = async {
         scene.assert_no_order_ack().await;
@@ -162,7 +162,7 @@ async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
     };
     let mut stuck = Vec::new();
     for queue in ["a", "b"] {
-        site.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, Treatment::Nack);
+        site.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, PublishResponse::Nack);
         // A session holds at most 8 MiB.
         for machine in 0..6 {
             let sender = connect(queue, machine).await;

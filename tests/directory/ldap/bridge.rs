@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::memory::MemorySystem;
-use mqbridge::bridge::{Bridge, Parts};
+use connector_api::memory::MemoryBroker;
+use mqbridge::bridge::{Bridge, BridgeParts};
 use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::mqqb::wire::{
@@ -22,7 +22,7 @@ use super::server::{Answer, FakeServer};
 use super::world::{alice, but, domain, senders};
 
 pub(crate) struct Site {
-    pub(crate) system: MemorySystem,
+    pub(crate) system: MemoryBroker,
     pub(crate) bridge: Bridge,
     address: SocketAddr,
     behind: LdapDirectory,
@@ -42,13 +42,13 @@ impl Site {
         let directory = "[directory]\nkind = \"ldap\"\nuris = [\"ldaps://dc1.corp.example\"]\nbase_dn = \"DC=corp,DC=example\"\n\
                     bind_dn = \"mqbridge@corp.example\"\nbind_password_file = \"password\"\n";
         bridge::configure(home.path(), "win01", 0, directory, &[&[("orders", route(""))], routes].concat());
-        Self::run(server, home, MemorySystem::new()).await
+        Self::run(server, home, MemoryBroker::new()).await
     }
 
-    async fn run(server: &FakeServer, home: tempfile::TempDir, system: MemorySystem) -> Self {
+    async fn run(server: &FakeServer, home: tempfile::TempDir, system: MemoryBroker) -> Self {
         let behind = server.directory();
         let cache = CachedDirectory::new(Arc::new(behind.clone()), Duration::from_mins(20), Clock::start());
-        let parts = Parts {
+        let parts = BridgeParts {
             guid: super::world::win01(),
             directory: Some(Arc::new(cache.clone())),
             ..bridge::parts(home.path(), &system, bridge::store(home.path()).await)

@@ -8,7 +8,8 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::Clock;
 use mqbridge::security::{
-    Certificate, Cipher, HashAlgorithm, PrivateKey, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
+    BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, PrivateKey, Provider, SignatureForm, SignatureVersion,
+    Signer,
 };
 use serde_json::{Value, json};
 
@@ -65,7 +66,7 @@ pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage
     if call["UseEncryption"] == true {
         let cipher = chosen("EncryptionAlgorithm").map_or(Cipher::Rc2, |id| Cipher::from_calg(id).unwrap());
         // System.Messaging asks for 40-bit keys.
-        let sealing = SealingKey::generate(Provider::Base, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
+        let sealing = BodyEncryptionKey::generate(Provider::Base, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
         sealing.unwrap().seal(&mut message).unwrap();
     }
     message

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use mqbridge::mqqb::session::SessionSettings;
 use mqbridge::mqqb::wire::{Guid, MAX_PACKET_SIZE, UserMessage};
 use mqbridge::net::{
-    Arrival, Clock, Consignment, Intake, Lanes, LanesParts, LinkSettings, Listener, Located, Places, Reception,
-    RetrySchedule, Sessions, StopSwitch, Verdict,
+    Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
+    SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
 use test_support::process::PATIENCE;
 use tokio::runtime::Runtime;
@@ -37,23 +37,25 @@ impl Network {
         let (arrived, incoming) = std::sync::mpsc::channel();
         let (outgoing, to_send) = mpsc::unbounded_channel();
         let (switch, stop) = StopSwitch::new();
-        let (clock, sessions, session) = (Clock::start(), Sessions::new(Places::new(100)), SessionSettings::new(own));
+        let (clock, sessions, session) =
+            (Clock::start(), Sessions::new(SessionLimits::new(100)), SessionSettings::new(own));
         let settings = LinkSettings { session, max_packet: MAX_PACKET_SIZE, slow_sender_timeout: PATIENCE };
-        let reception: Arc<dyn Reception> = Arc::new(Desk(arrived));
+        let reception: Arc<dyn SessionHandler> = Arc::new(Desk(arrived));
         runtime.spawn(listener.run(clock, settings, Arc::clone(&reception), sessions.clone(), stop.clone()));
         let schedule = RetrySchedule { first: RETRY, longest: RETRY, connect: PATIENCE };
-        let parts = LanesParts { clock, settings, reception, sessions, schedule, most: 100, ping_port: None, stop };
-        runtime.spawn(deliver(Lanes::new(parts), peer, to_send));
+        let parts =
+            SessionPoolConfig { clock, settings, reception, sessions, schedule, most: 100, ping_port: None, stop };
+        runtime.spawn(deliver(SessionPool::new(parts), peer, to_send));
         Self { address, outgoing, _runtime: runtime, _switch: switch, incoming }
     }
 }
 
-async fn deliver(lanes: Lanes, peer: SocketAddr, mut to_send: mpsc::UnboundedReceiver<UserMessage>) {
+async fn deliver(lanes: SessionPool, peer: SocketAddr, mut to_send: mpsc::UnboundedReceiver<UserMessage>) {
     let mut kept = BTreeMap::<u64, UserMessage>::new();
     let mut count = 0;
     let (acknowledged, mut tokens) = mpsc::unbounded_channel();
     loop {
-        let located = Located { addresses: vec![peer], server: Guid::NULL };
+        let located = PeerLocation { addresses: vec![peer], server: Guid::NULL };
         let Ok(lane) = lanes.open("peer", Guid::NULL, || ready(Ok(located))).await else {
             tokio::time::sleep(RETRY).await;
             continue;
@@ -63,7 +65,7 @@ async fn deliver(lanes: Lanes, peer: SocketAddr, mut to_send: mpsc::UnboundedRec
             for (&token, message) in kept.range(next..) {
                 let (packet, recoverable) = (message.to_packet().unwrap(), message.is_recoverable());
                 let acknowledged = acknowledged.clone();
-                if lane.send(Consignment { token, packet, recoverable, alone: false, acknowledged }).await.is_err() {
+                if lane.send(SendRequest { token, packet, recoverable, alone: false, acknowledged }).await.is_err() {
                     break 'session;
                 }
                 next = token + 1;
@@ -84,8 +86,8 @@ async fn deliver(lanes: Lanes, peer: SocketAddr, mut to_send: mpsc::UnboundedRec
 #[derive(Clone)]
 struct Desk(std::sync::mpsc::Sender<UserMessage>);
 
-impl Reception for Desk {
-    fn begin(&self) -> Box<dyn Intake> {
+impl SessionHandler for Desk {
+    fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
 
@@ -94,8 +96,8 @@ impl Reception for Desk {
     }
 }
 
-impl Intake for Desk {
-    fn receive(&mut self, arrival: Arrival, verdict: Verdict) {
+impl MessageHandler for Desk {
+    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         self.0.send(*arrival.message).unwrap();
         verdict.stored();
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
 
 use bytes::Bytes;
-use mqbridge::mqqb::sequence::{IncomingSequence, Place, Turn};
+use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use mqbridge::mqqb::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, TransactionHeader, TxSequenceId, UserHeader, UserKind,
     UserMessage,
@@ -208,10 +208,10 @@ impl QueueManager {
     /// Takes and acknowledges a transactional message if it is the next one of its sequence.
     fn is_next(&mut self, queue: &str, header: &TransactionHeader) -> bool {
         let sequence = self.incoming.get_mut(queue).unwrap();
-        if !matches!(sequence.turn(Place::of(header)), Turn::Now) {
+        if !matches!(sequence.turn(SequencePosition::of(header)), OrderCheck::Now) {
             return false;
         }
-        *sequence = IncomingSequence::after(Place::of(header));
+        *sequence = IncomingSequence::after(SequencePosition::of(header));
         // Apart from the ordinals of `sent`.
         self.order_acks += 1;
         let id = MessageId { source: self.guid, ordinal: 1_000_000 + self.order_acks };

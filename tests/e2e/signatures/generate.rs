@@ -5,7 +5,7 @@ use mqbridge::mqqb::wire::{
     AckRequest, AddressList, DeliveryMode, DirectField, Guid, ListName, MessageClass, MessageId, MultiQueueHeader,
     QueueField, UserMessage, WideText,
 };
-use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
+use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use test_support::sender::{now, source};
 
 use super::specification::{Form, Signer, Version, fixture};
@@ -30,13 +30,14 @@ pub(super) struct Case {
 
 pub(super) struct Generator {
     state: u64,
-    key: SealingKey,
+    key: BodyEncryptionKey,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
         let reader = PrivateKey::from_pem(str::from_utf8(&fixture("qm-other-1024.pem")).unwrap()).unwrap();
-        let key = SealingKey::generate(Provider::Aes, Cipher::Aes256, reader.public(), &mut rand::rng()).unwrap();
+        let key =
+            BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, reader.public(), &mut rand::rng()).unwrap();
         Self { state: seed, key }
     }
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use mqbridge::config::{
-    Accepts, Aside, Authenticate, ExtensionPolicy, HttpConfig, LogFormat, LogLevel, OnQuota, Placeholder, Privacy,
-    SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
+    Accepts, Authenticate, ExtensionPolicy, FailureDestination, HttpConfig, LogFormat, LogLevel, OnQuota, Placeholder,
+    Privacy, SecurityMode, Senders, Signature, Summary, Unroutable, UriSource,
 };
 use mqbridge::mqqb::wire::QueuePath;
 
@@ -61,7 +61,10 @@ fn a_minimal_configuration_has_the_documented_defaults() {
     assert_eq!((route.to.max_in_flight, route.to.strict_order), (512, false));
     assert_eq!((route.to.extension_limit, route.to.extension_policy), (64 << 10, ExtensionPolicy::Omit));
     assert_eq!((route.mode, route.required), (SecurityMode::NonTransparent, true));
-    assert_eq!((&route.refused, &route.unroutable), (&Aside::SubQueue("failed".to_owned()), &Unroutable::Retry));
+    assert_eq!(
+        (&route.refused, &route.unroutable),
+        (&FailureDestination::SubQueue("failed".to_owned()), &Unroutable::Retry)
+    );
     assert_eq!((route.from.journal, config.store.dead_letter_quota), (None, 1 << 30));
 }
 
@@ -168,8 +171,8 @@ unroutable = \";Later\"
     assert_eq!((route.to.max_in_flight, route.to.strict_order, route.to.extension_limit), (1, true, 0));
     assert_eq!(route.to.extension_policy, ExtensionPolicy::DeadLetter);
     assert_eq!((route.name.as_str(), route.mode, route.required), ("prices", SecurityMode::Transparent, false));
-    let later = Unroutable::SetAside(Aside::SubQueue("later".to_owned()));
-    assert_eq!((&route.refused, &route.unroutable), (&Aside::DeadLetter, &later));
+    let later = Unroutable::SetAside(FailureDestination::SubQueue("later".to_owned()));
+    assert_eq!((&route.refused, &route.unroutable), (&FailureDestination::DeadLetter, &later));
     let (sent, dead) = (config.store.journal_quota, config.store.dead_letter_quota);
     assert_eq!((route.from.journal, sent, dead), (Some(2 << 20), 1 << 20, 1 << 20));
 }

@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::UserMessage;
-use mqbridge::security::{Cipher, PrivateKey, Provider, SealingKey};
+use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
 use test_support::process::{Bridge, status};
 use test_support::sender::{deliver, message};
 
 use super::{done, key, site, state};
 
-fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> SealingKey {
-    SealingKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()
+fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> BodyEncryptionKey {
+    BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()
 }
 
-fn sealed(ordinal: u32, key: &SealingKey) -> UserMessage {
+fn sealed(ordinal: u32, key: &BodyEncryptionKey) -> UserMessage {
     let mut message = message("orders", ordinal);
     message.properties.body = Bytes::from_static(b"for whoever has the key");
     key.seal(&mut message).unwrap();

@@ -1,7 +1,7 @@
 //! Senders with the settings of System.Messaging: each refusal names the setting that allows the message.
 
 use mqbridge::mqqb::wire::UserMessage;
-use mqbridge::security::{Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
 use test_support::vectors::{certificate, key, message, signed};
 use test_support::wait::eventually;
 
@@ -24,7 +24,7 @@ fn advised_line(logged: &str) -> &str {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_line_that_a_refusal_names_admits_the_message() {
     let encrypted = |provider, cipher, receiver: &str| {
-        let key = SealingKey::generate(provider, cipher, key(receiver).public(), &mut rand::rng()).unwrap();
+        let key = BodyEncryptionKey::generate(provider, cipher, key(receiver).public(), &mut rand::rng()).unwrap();
         sealed(message(b"order"), &key)
     };
     let mut md5 = message(b"order");

@@ -1,13 +1,13 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
-use mqbridge::security::{CacheFigures, Cipher};
+use mqbridge::security::{Cipher, KeyCacheStats};
 use test_support::vectors::message;
 
 use super::site::Site;
 use super::{numbered, sealed, sealing_key};
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
-async fn send(site: &Site, each: u32, is_broker_down: bool) -> CacheFigures {
+async fn send(site: &Site, each: u32, is_broker_down: bool) -> KeyCacheStats {
     let keys = [(); 5].map(|()| sealing_key("qm-local-2048", Cipher::Aes256));
     let messages = keys.iter().flat_map(|key| (0..each).map(|_| sealed(message(b"order"), key)));
     let messages: Vec<_> = (1..).zip(messages).map(|(ordinal, message)| numbered(message, ordinal)).collect();

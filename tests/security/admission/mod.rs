@@ -14,7 +14,7 @@ mod unread;
 use bytes::Bytes;
 use connector_api::{Body, Value};
 use mqbridge::mqqb::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
-use mqbridge::security::{Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer};
+use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
 use test_support::flaky_directory::Outage;
 use test_support::vectors;
 use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
@@ -24,11 +24,11 @@ use site::{Site, asking, text};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 
-fn sealing_key(receiver: &str, cipher: Cipher) -> SealingKey {
-    SealingKey::generate(Provider::Aes, cipher, key(receiver).public(), &mut rand::rng()).unwrap()
+fn sealing_key(receiver: &str, cipher: Cipher) -> BodyEncryptionKey {
+    BodyEncryptionKey::generate(Provider::Aes, cipher, key(receiver).public(), &mut rand::rng()).unwrap()
 }
 
-fn sealed(mut message: UserMessage, key: &SealingKey) -> UserMessage {
+fn sealed(mut message: UserMessage, key: &BodyEncryptionKey) -> UserMessage {
     key.seal(&mut message).unwrap();
     message
 }
@@ -219,8 +219,12 @@ async fn what_can_t_be_opened_is_refused_in_one_way() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_says_what_it_takes() {
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
-    let old =
-        SealingKey::generate(Provider::Enhanced, Cipher::Rc4, vectors::key("qm-local-1024").public(), &mut rand::rng());
+    let old = BodyEncryptionKey::generate(
+        Provider::Enhanced,
+        Cipher::Rc4,
+        vectors::key("qm-local-1024").public(),
+        &mut rand::rng(),
+    );
     let old = old.unwrap();
     let plain = || asking(message(b"x"));
     let nobody = || without_sender(plain());

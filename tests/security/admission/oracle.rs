@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
-use mqbridge::security::{Cipher, SealingKey, SignatureForm, SignatureVersion};
+use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate, key, message, sign, sign_with};
 
 use super::site::Site;
 use super::{log, numbered, sealed, sealing_key, without_sender};
 
 /// A message whose body opens well, or does not.
-fn probe(source: Guid, sealing: &SealingKey, opens: bool, sign: impl FnOnce(&mut UserMessage)) -> UserMessage {
+fn probe(source: Guid, sealing: &BodyEncryptionKey, opens: bool, sign: impl FnOnce(&mut UserMessage)) -> UserMessage {
     let mut message = message(b"two blocks with padding");
     message.user.source_queue_manager = source;
     sign(&mut message);

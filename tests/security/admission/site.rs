@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connector_api::memory::MemorySystem;
+use connector_api::memory::MemoryBroker;
 use connector_api::{Message, Value};
-use mqbridge::bridge::{Figures, Parts, Renewal};
+use mqbridge::bridge::{BridgeParts, BridgeSnapshot, ReloadInput};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use mqbridge::net::DialError;
 use test_support::bridge::{self, Running};
@@ -16,7 +16,7 @@ use test_support::machine::Machine;
 
 pub(crate) struct Site {
     home: tempfile::TempDir,
-    pub(crate) system: MemorySystem,
+    pub(crate) system: MemoryBroker,
     pub(crate) machine: Machine,
     pub(crate) directory: Flaky,
     running: Running,
@@ -53,7 +53,7 @@ impl Site {
             machine.address,
         );
         std::fs::write(home.path().join("directory.toml"), people).unwrap();
-        let system = MemorySystem::new();
+        let system = MemoryBroker::new();
         let directory = Flaky::open(&home.path().join("directory.toml"));
         let running = start(&home, &system, &directory).await;
         Self { home, system, machine, directory, running }
@@ -76,7 +76,7 @@ impl Site {
         self.directory.reload();
         let (config, options) =
             mqbridge::config::Settings::load(&self.path().join("mqbridge.toml"), |_| None).unwrap().split();
-        let renewal = Renewal {
+        let renewal = ReloadInput {
             config: &config,
             connectors: BTreeMap::new(),
             routes: BTreeSet::new(),
@@ -109,7 +109,7 @@ impl Site {
         self.running.address.port().to_string()
     }
 
-    pub(crate) fn figures(&self) -> Figures {
+    pub(crate) fn figures(&self) -> BridgeSnapshot {
         self.running.bridge.view().figures()
     }
 
@@ -149,8 +149,8 @@ pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
     message
 }
 
-async fn start(home: &tempfile::TempDir, system: &MemorySystem, directory: &Flaky) -> Running {
-    let parts = Parts {
+async fn start(home: &tempfile::TempDir, system: &MemoryBroker, directory: &Flaky) -> Running {
+    let parts = BridgeParts {
         guid: "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap(),
         keyring: test_support::vectors::keyring(),
         directory: Some(Arc::new(directory.clone())),

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use mqbridge::store::{Position, QueueId, Reader, Store, Writing};
+use mqbridge::store::{Position, QueueId, Reader, Store, WritePolicy};
 use test_support::memory_store::{Disk, NOW, Random, block_on, memory, options};
 
 use super::{Session, TRANSACTIONAL, catch_up, number};
 
 const MESSAGES: u32 = 30;
-const WRITINGS: [Writing; 3] = [Writing::AtOnce, Writing::Late, Writing::Never];
+const WRITINGS: [WritePolicy; 3] = [WritePolicy::AtOnce, WritePolicy::Late, WritePolicy::Never];
 
 struct Sender {
     session: Session,
@@ -56,7 +56,7 @@ impl Sender {
 }
 
 impl World {
-    fn new(seed: u64, writing: Writing) -> Self {
+    fn new(seed: u64, writing: WritePolicy) -> Self {
         let (disk, store, queue) = memory();
         let sender =
             |source| Sender { session: Session::new(source, queue, writing), kept: (1..=MESSAGES).collect(), sent: 0 };
@@ -101,7 +101,7 @@ impl World {
             0 => self.lose_power(),
             1 => self.disk.fail_in(self.random.below(12) as u64),
             2 | 3 => sender.reconnect(&self.store),
-            4 | 5 if sender.session.writing != Writing::Never => drop(self.store.write_head(self.queue)),
+            4 | 5 if sender.session.writing != WritePolicy::Never => drop(self.store.write_head(self.queue)),
             6 => drop(self.store.expire_history(NOW + 100)),
             7..=9 if changes_writing => sender.session.writing = WRITINGS[count % 3],
             10..=22 => sender.send(&self.store, count),

@@ -1,6 +1,6 @@
 //! The contract of all connectors.
 
-use connector_api::conformance::{Arrived, Rig, Source};
+use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::{Address, Connector, conformance_tests};
 use testkit::Proxy;
 
@@ -38,7 +38,7 @@ impl Rabbit {
     }
 }
 
-impl Rig for Rabbit {
+impl TestBroker for Rabbit {
     fn connector(&self) -> Box<dyn Connector> {
         let uri = self.proxy.uri();
         Box::new(if self.freezes { connector_that_listens(&uri) } else { connector(&[&uri]) })
@@ -56,7 +56,7 @@ impl Rig for Rabbit {
         self.peer.full_queue().await
     }
 
-    async fn source(&self) -> Source {
+    async fn source(&self) -> SourceQueue {
         self.peer.source().await
     }
 
@@ -64,7 +64,7 @@ impl Rig for Rabbit {
         self.peer.delete(queue).await;
     }
 
-    async fn arrived(&self, address: &Address) -> Vec<Arrived> {
+    async fn arrived(&self, address: &Address) -> Vec<ArrivedMessage> {
         self.peer.drain(address).await
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use connector_api::conformance::{numbered, numbers};
 use connector_api::{
-    Connector, Delivery, Headers, Inlet, InletError, InletOptions, MAX_DEPTH, MAX_VALUES, Place, Value,
+    BrokerEntity, Connector, Delivery, Headers, Inlet, InletError, InletOptions, MAX_DEPTH, MAX_VALUES, Value,
 };
 use lapin::options::{QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -222,7 +222,8 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     let connector = connector(&[peer.uri()]);
     let burst = (0..TOTAL).map(|number| numbered(&address, number)).collect();
     assert!(deliver(&mut *open(&connector, "outward").await, burst).await.iter().all(Result::is_ok));
-    let number = |delivery: &Delivery| numbers(&[connector_api::conformance::Arrived::from(&delivery.message)])[0];
+    let number =
+        |delivery: &Delivery| numbers(&[connector_api::conformance::ArrivedMessage::from(&delivery.message)])[0];
 
     // Whoever ends it may drop what it has before or after, and wait for the end or not.
     for round in 0..12 {
@@ -267,7 +268,7 @@ async fn a_queue_that_is_not_for_this_connection_is_told_in_the_brokers_words() 
     let connector = connector(&[peer.uri()]);
     let error = expect_error(&mut *open_inlet(&connector, &name).await).await;
     assert!(error.reason.contains("405") && error.reason.contains("RESOURCE_LOCKED"), "{error}");
-    let sentences = connector.missing(&[Place::Queue(name.clone())], PATIENCE).await.unwrap();
+    let sentences = connector.missing(&[BrokerEntity::Queue(name.clone())], PATIENCE).await.unwrap();
     assert!(sentences[0].contains(&name) && sentences[0].contains("RESOURCE_LOCKED"), "{sentences:?}");
 
     let error = expect_error(&mut *open_inlet(&connector, &"x".repeat(256)).await).await;
@@ -294,7 +295,11 @@ async fn a_stream_is_refused_with_a_sentence() {
     assert!(unfit.len() == 1 && unfit[0].contains(&stream) && unfit[0].contains("stream"), "{unfit:?}");
     let error = expect_error(&mut *open_inlet(&connector, &stream).await).await;
     assert_eq!(error.reason, unfit[0]);
-    assert_eq!(connector.missing(&[Place::Queue(stream.clone())], PATIENCE).await, Ok(vec![]), "one may send there");
+    assert_eq!(
+        connector.missing(&[BrokerEntity::Queue(stream.clone())], PATIENCE).await,
+        Ok(vec![]),
+        "one may send there"
+    );
     connector.close().await;
     peer.delete(&stream).await;
 }
@@ -306,7 +311,8 @@ async fn exchanges_are_looked_for_too() {
     let (there, nowhere) = (fresh_name(), fresh_name());
     peer.exchange(&there, &queue).await;
     let connector = connector(&[peer.uri()]);
-    let wanted = [Place::Exchange(nowhere.clone()), Place::Exchange(there), Place::Queue("y".repeat(300))];
+    let wanted =
+        [BrokerEntity::Exchange(nowhere.clone()), BrokerEntity::Exchange(there), BrokerEntity::Queue("y".repeat(300))];
     let sentences = connector.missing(&wanted, PATIENCE).await.unwrap();
     assert_eq!(sentences.len(), 2, "{sentences:?}");
     assert!(sentences[0].contains("404") && sentences[0].contains(&nowhere), "{sentences:?}");
@@ -330,7 +336,7 @@ async fn a_user_without_the_right_to_read_is_told_so() {
     let error = expect_error(&mut *open_inlet(&connector, &address.routing_key).await).await;
     assert!(error.reason.contains("403") && error.reason.contains(&address.routing_key), "{error}");
     assert!(deliver(&mut *open(&connector, "outward").await, vec![numbered(&address, 0)]).await[0].is_ok());
-    let there = [Place::Queue(address.routing_key)];
+    let there = [BrokerEntity::Queue(address.routing_key)];
     assert_eq!(connector.missing(&there, PATIENCE).await, Ok(vec![]), "looking needs no right");
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "writer"]).unwrap())).await;
@@ -361,7 +367,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
     let mut inlet = open_inlet(&connector, &address.routing_key).await;
     for number in 0..3 {
         let delivery = receive(&mut *inlet).await;
-        let arrived = connector_api::conformance::Arrived::from(&delivery.message);
+        let arrived = connector_api::conformance::ArrivedMessage::from(&delivery.message);
         assert_eq!(numbers(&[arrived]), [number]);
         delivery.accept();
     }

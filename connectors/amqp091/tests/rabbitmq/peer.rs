@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use connector_amqp091::Amqp091Connector;
-use connector_api::conformance::{Arrived, ArrivedValue, Source};
+use connector_api::conformance::{ArrivedMessage, ArrivedValue, SourceQueue};
 use connector_api::{
     Address, BrokerConfig, BrokerUri, Connector, DeliveryError, Message, Outlet, OutletOptions, Settlement, Status,
 };
@@ -118,13 +118,13 @@ impl Peer {
     }
 
     /// A fresh queue with another one for its dead letters.
-    pub(crate) async fn source(&self) -> Source {
+    pub(crate) async fn source(&self) -> SourceQueue {
         let dead_letters = self.queue(&[]).await;
         let key = AMQPValue::LongString(dead_letters.routing_key.as_str().into());
         let exchange = AMQPValue::LongString("".into());
         let arguments = [("x-dead-letter-exchange", exchange), ("x-dead-letter-routing-key", key)];
         let entrance = self.queue(&arguments).await;
-        Source { queue: entrance.routing_key.clone(), entrance, dead_letters }
+        SourceQueue { queue: entrance.routing_key.clone(), entrance, dead_letters }
     }
 
     pub(crate) async fn delete(&self, queue: &str) {
@@ -149,7 +149,7 @@ impl Peer {
     }
 
     /// Takes out everything.
-    pub(crate) async fn drain(&self, address: &Address) -> Vec<Arrived> {
+    pub(crate) async fn drain(&self, address: &Address) -> Vec<ArrivedMessage> {
         let (_connection, channel) = self.channel().await;
         let mut arrived = Vec::new();
         let take = BasicGetOptions { no_ack: true };
@@ -221,11 +221,11 @@ pub(crate) async fn await_status(connector: &dyn Connector, wanted: impl Fn(&Sta
     found.unwrap_or_else(|| panic!("the status stays {:?}", *connector.status().borrow())).unwrap().clone()
 }
 
-fn read(message: BasicGetMessage) -> Arrived {
+fn read(message: BasicGetMessage) -> ArrivedMessage {
     let BasicGetMessage { delivery, .. } = message;
     let properties: &BasicProperties = &delivery.properties;
     let text = |value: &Option<lapin::types::ShortString>| value.as_ref().map(ToString::to_string);
-    Arrived {
+    ArrivedMessage {
         message_id: text(properties.message_id()),
         correlation_id: text(properties.correlation_id()),
         reply_to: text(properties.reply_to()),

@@ -1,6 +1,6 @@
 //! What only releases do that can't be had here.
 
-use connector_api::{Connector, InletOptions, Place};
+use connector_api::{BrokerEntity, Connector, InletOptions};
 use testkit::{Call, ScriptedBroker};
 use tokio::time::timeout;
 
@@ -69,7 +69,7 @@ async fn a_queue_that_one_may_not_look_at_can_be_taken_from() {
     let delivery = timeout(PATIENCE, inlet.receive()).await.unwrap().unwrap();
     assert_eq!(delivery.message.body, "body");
     delivery.accept();
-    let sentences = connector.missing(&[Place::Queue("queue".to_owned())], PATIENCE).await.unwrap();
+    let sentences = connector.missing(&[BrokerEntity::Queue("queue".to_owned())], PATIENCE).await.unwrap();
     assert!(sentences[0].contains("403") && sentences[0].contains("4.2.6"), "{sentences:?}");
     assert!(!sentences[0].contains("reader"), "the login stays out of every sentence: {sentences:?}");
     connector.close().await;

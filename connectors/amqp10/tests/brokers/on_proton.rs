@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use connector_api::conformance::numbered;
-use connector_api::{Body, BrokerConfig, Connector, Message, Place, Value, conformance_tests};
+use connector_api::{Body, BrokerConfig, BrokerEntity, Connector, Message, Value, conformance_tests};
 use serde_json::json;
 use test_support::inlet_load::{TIMEOUT, expect, publish, subscribe};
 use testkit::ProtonBroker;
@@ -91,7 +91,7 @@ async fn logins_and_rights_are_checked() {
         broker.order(&json!({ "queue": name, "rights": name })).unwrap();
     }
     let unwritable = connector.unwritable(&names, PATIENCE).await.unwrap();
-    let unreadable = connector.missing(&names.map(Place::Queue), PATIENCE).await.unwrap();
+    let unreadable = connector.missing(&names.map(BrokerEntity::Queue), PATIENCE).await.unwrap();
     assert_eq!((unwritable.len(), unreadable.len()), (1, 1));
     assert_says(&unwritable, &["listen", "unauthorized-access"]);
     assert_says(&unreadable, &["send", "unauthorized-access"]);

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use connector_api::conformance::{Arrived, numbered, numbers};
-use connector_api::{BrokerConfig, ClientCertificate, Connector, Message, Place, TlsFiles, conformance_tests};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers};
+use connector_api::{BrokerConfig, BrokerEntity, ClientCertificate, Connector, Message, TlsFiles, conformance_tests};
 use lapin::options::{QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties};
@@ -125,7 +125,7 @@ async fn what_is_dropped_after_closing_keeps_its_place() {
     let mut second = inlet(&connector, &queue).await;
     for number in 0..50 {
         let delivery = receive(&mut *second).await;
-        assert_eq!(numbers(&[Arrived::from(&delivery.message)]), [number]);
+        assert_eq!(numbers(&[ArrivedMessage::from(&delivery.message)]), [number]);
         delivery.accept();
     }
 }
@@ -139,7 +139,7 @@ async fn missing_exchanges_and_virtual_hosts_and_streams_are_named() {
         &deliver(&connector, vec![numbered(&at("/exchanges/none/key"), 0)]).await,
         &["Retry", "no exchange 'none'"],
     );
-    let exchanges = ["amq.topic", "none"].map(|name| Place::Exchange(name.to_owned()));
+    let exchanges = ["amq.topic", "none"].map(|name| BrokerEntity::Exchange(name.to_owned()));
     assert_says(&connector.missing(&exchanges, PATIENCE).await.unwrap()[0], &["no exchange 'none'"]);
     rabbit.queue(&stream, "stream", &[]).await;
     let unfit = connector.unfit(&[rabbit.bound_queue().await, fresh_name(), stream.clone()], PATIENCE).await.unwrap();

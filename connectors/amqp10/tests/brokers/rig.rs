@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::conformance::{Arrived, Rig, Source, numbered};
+use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker, numbered};
 use connector_api::{Address, BrokerConfig, Connector, Message};
 use testkit::Proxy;
 
@@ -36,7 +36,7 @@ impl<B: Broker> Proxied<B> {
     }
 }
 
-impl<B: Broker> Rig for Proxied<B> {
+impl<B: Broker> TestBroker for Proxied<B> {
     fn connector(&self) -> Box<dyn Connector> {
         let (heartbeat, connect) = if self.freezes { (2, 5_000) } else { (60, 60_000) };
         let config = config(&format!("{}?connection_timeout={connect}", self.proxy.uri()));
@@ -55,9 +55,9 @@ impl<B: Broker> Rig for Proxied<B> {
         self.queue(true).await
     }
 
-    async fn source(&self) -> Source {
+    async fn source(&self) -> SourceQueue {
         let queue = fresh_name();
-        Source { dead_letters: at(self.broker.declare_source(&queue).await), entrance: at(&queue), queue }
+        SourceQueue { dead_letters: at(self.broker.declare_source(&queue).await), entrance: at(&queue), queue }
     }
 
     async fn delete(&self, queue: &str) {
@@ -65,16 +65,16 @@ impl<B: Broker> Rig for Proxied<B> {
     }
 
     /// Reads with the connector, up to a mark. The end-to-end tests read the form with other clients.
-    async fn arrived(&self, address: &Address) -> Vec<Arrived> {
+    async fn arrived(&self, address: &Address) -> Vec<ArrivedMessage> {
         let (reader, mark) = (connector(&self.broker.uri()), fresh_name());
         assert_eq!(
             deliver(&reader, vec![Message { message_id: mark.clone(), ..numbered(address, 0) }]).await,
             [Ok(())]
         );
-        let (mut inlet, mut arrived) = (inlet(&reader, &address.routing_key).await, Vec::<Arrived>::new());
+        let (mut inlet, mut arrived) = (inlet(&reader, &address.routing_key).await, Vec::<ArrivedMessage>::new());
         while arrived.pop_if(|last| last.message_id.as_ref() == Some(&mark)).is_none() {
             let delivery = receive(&mut *inlet).await;
-            arrived.push(Arrived::from(&delivery.message));
+            arrived.push(ArrivedMessage::from(&delivery.message));
             delivery.accept();
         }
         inlet.close().await;

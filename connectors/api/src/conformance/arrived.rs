@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::{Headers, Incoming, Message, Value};
+use crate::{Headers, IncomingMessage, Message, Value};
 
 /// A message as it arrived in the broker.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Arrived {
+pub struct ArrivedMessage {
     /// See [`Message::message_id`].
     pub message_id: Option<String>,
     /// See [`Message::correlation_id`].
@@ -61,7 +61,7 @@ pub enum ArrivedValue {
     List(Vec<ArrivedValue>),
 }
 
-impl From<&Message> for Arrived {
+impl From<&Message> for ArrivedMessage {
     fn from(message: &Message) -> Self {
         Self {
             message_id: Some(message.message_id.clone()),
@@ -78,8 +78,8 @@ impl From<&Message> for Arrived {
     }
 }
 
-impl From<&Incoming> for Arrived {
-    fn from(message: &Incoming) -> Self {
+impl From<&IncomingMessage> for ArrivedMessage {
+    fn from(message: &IncomingMessage) -> Self {
         Self {
             message_id: message.message_id.clone(),
             correlation_id: message.correlation_id.clone(),

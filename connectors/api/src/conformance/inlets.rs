@@ -8,14 +8,14 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    Arrived, GLANCE, PATIENCE, Rig, assorted, await_any_status, check_silence, close, collect, numbered, numbers, open,
-    settle,
+    ArrivedMessage, QUIET_PERIOD, TIMEOUT, TestBroker, assert_no_secrets, assorted, await_any_status, close, collect,
+    numbered, numbers, open, settle,
 };
-use crate::{Address, Connector, Delivery, Inlet, InletError, InletOptions, Message, Place, Status};
+use crate::{Address, BrokerEntity, Connector, Delivery, Inlet, InletError, InletOptions, Message, Status};
 
 /// A new queue for an inlet to consume from, with its related addresses.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct SourceQueue {
     /// The queue, for [`InletOptions::address`].
     pub queue: String,
     /// The address that an outlet publishes to in order to reach the queue.
@@ -26,7 +26,7 @@ pub struct Source {
 
 /// Checks that all properties, all header types, and bodies from empty to larger than one frame are received unchanged
 /// and in queue order.
-pub async fn brings_in_every_property_unchanged<R: Rig>(rig: &R) {
+pub async fn brings_in_every_property_unchanged<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     let messages = assorted(&source.entrance);
     send(&*connector, messages.clone()).await;
@@ -35,9 +35,9 @@ pub async fn brings_in_every_property_unchanged<R: Rig>(rig: &R) {
         let Delivery { message, receipt } = receive(&mut *inlet).await;
         assert_eq!(message.address, sent.address);
         assert!(!message.redelivered, "{message:?} has not been delivered before");
-        let (arrived, expected) = (Arrived::from(&message), Arrived::from(&sent));
+        let (arrived, expected) = (ArrivedMessage::from(&message), ArrivedMessage::from(&sent));
         assert!(arrived.body == expected.body, "body of {:?} differs", expected.message_id);
-        let strip = |one: &Arrived| Arrived { body: Bytes::new(), ..one.clone() };
+        let strip = |one: &ArrivedMessage| ArrivedMessage { body: Bytes::new(), ..one.clone() };
         assert_eq!(strip(&arrived), strip(&expected));
         receipt.accept();
     }
@@ -45,7 +45,7 @@ pub async fn brings_in_every_property_unchanged<R: Rig>(rig: &R) {
 
 /// Checks that accepted messages are removed, also when they are settled all at once, in any order, and from a thread
 /// without a runtime.
-pub async fn forgets_what_was_accepted<R: Rig>(rig: &R) {
+pub async fn forgets_what_was_accepted<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..60).await;
     let mut inlet = open_inlet(&*connector, &source, 20).await;
@@ -71,7 +71,7 @@ pub async fn forgets_what_was_accepted<R: Rig>(rig: &R) {
 }
 
 /// Checks that the prefetch limits unsettled deliveries, and that each accept or refusal admits one more.
-pub async fn keeps_within_the_prefetch<R: Rig>(rig: &R) {
+pub async fn keeps_within_the_prefetch<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..10).await;
     let mut inlet = open_inlet(&*connector, &source, 3).await;
@@ -90,7 +90,7 @@ pub async fn keeps_within_the_prefetch<R: Rig>(rig: &R) {
 }
 
 /// Checks that a requeued or dropped delivery is redelivered and marked as such.
-pub async fn delivers_again_what_was_put_back<R: Rig>(rig: &R) {
+pub async fn delivers_again_what_was_put_back<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..2).await;
     let mut inlet = open_inlet(&*connector, &source, 1).await;
@@ -113,7 +113,7 @@ pub async fn delivers_again_what_was_put_back<R: Rig>(rig: &R) {
 
 /// Checks that the next inlet first receives the closed inlet's prefetched and requeued messages, in order, and that
 /// unsettled deliveries can still be settled.
-pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
+pub async fn leaves_what_it_had_to_the_next_inlet<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..9).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -121,7 +121,7 @@ pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
     let open_one = receive(&mut *inlet).await;
     let put_back = receive(&mut *inlet).await;
     drop(put_back);
-    timeout(PATIENCE, inlet.close()).await.expect("the inlet closes in time");
+    timeout(TIMEOUT, inlet.close()).await.expect("the inlet closes in time");
     let mut next = open_inlet(&*connector, &source, 20).await;
     for expected in 2..9 {
         let delivery = receive(&mut *next).await;
@@ -136,7 +136,7 @@ pub async fn leaves_what_it_had_to_the_next_inlet<R: Rig>(rig: &R) {
 }
 
 /// Checks that refused messages are dead-lettered and not redelivered.
-pub async fn sends_refused_ones_to_the_dead_letters<R: Rig>(rig: &R) {
+pub async fn sends_refused_ones_to_the_dead_letters<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..6).await;
     let mut inlet = open_inlet(&*connector, &source, 10).await;
@@ -152,7 +152,7 @@ pub async fn sends_refused_ones_to_the_dead_letters<R: Rig>(rig: &R) {
 
 /// Checks that unsettled deliveries are redelivered to the next inlet after a broken connection, and that the old
 /// receipts have no effect.
-pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig: &R) {
+pub async fn delivers_again_what_was_open_when_the_connection_broke<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..8).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -164,7 +164,7 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig:
     }
     rig.disconnect().await;
     let error = expect_error(&mut *inlet).await;
-    check_silence(rig, &format!("{error:?} {error}"));
+    assert_no_secrets(rig, &format!("{error:?} {error}"));
     assert!(!error.reason.is_empty());
     assert_eq!(expect_error(&mut *inlet).await, error, "every later call returns the same error");
 
@@ -197,7 +197,7 @@ pub async fn delivers_again_what_was_open_when_the_connection_broke<R: Rig>(rig:
 }
 
 /// Checks that an inlet fails when the broker stops answering without closing the connection.
-pub async fn notices_when_the_system_freezes_under_an_inlet<R: Rig>(rig: &R) {
+pub async fn notices_when_the_system_freezes_under_an_inlet<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..1).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -215,20 +215,20 @@ pub async fn notices_when_the_system_freezes_under_an_inlet<R: Rig>(rig: &R) {
 }
 
 /// Checks that an unreachable broker is reported as a status, not an error, and that inlets wait for it.
-pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
+pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: TestBroker>(rig: &R) {
     let source = rig.source().await;
     rig.disconnect().await;
     let connector = rig.connector();
     let down = |status: &Status| matches!(status, Status::Connecting { reason: Some(_), .. });
     let status = await_any_status(connector.inlet_status(), down).await;
-    check_silence(rig, &format!("{status:?} {connector:?}"));
+    assert_no_secrets(rig, &format!("{status:?} {connector:?}"));
     for _ in 0..3 {
-        let waiting = timeout(GLANCE, connector.inlet(options(&source, 5))).await;
+        let waiting = timeout(QUIET_PERIOD, connector.inlet(options(&source, 5))).await;
         assert!(waiting.is_err(), "no inlet opens without a broker, and cancelling the wait is harmless");
     }
     let waiting = connector.inlet(options(&source, 5));
     rig.reconnect().await;
-    let mut inlet = timeout(PATIENCE, waiting).await.expect("an inlet opens once the broker is reachable");
+    let mut inlet = timeout(TIMEOUT, waiting).await.expect("an inlet opens once the broker is reachable");
     await_any_status(connector.inlet_status(), |status| matches!(status, Status::Up { .. })).await;
     send_numbered(&*connector, &source, 0..1).await;
     receive(&mut *inlet).await.accept();
@@ -236,9 +236,9 @@ pub async fn waits_with_inlets_for_a_system_that_is_not_there<R: Rig>(rig: &R) {
 
 /// Checks that a missing queue fails the first `receive` with an error that names it, and that reopening the inlet
 /// backs off.
-pub async fn tells_that_a_queue_is_missing<R: Rig>(rig: &R) {
+pub async fn tells_that_a_queue_is_missing<R: TestBroker>(rig: &R) {
     let connector = rig.connector();
-    let source = Source { queue: "no-such-queue".to_owned(), ..rig.source().await };
+    let source = SourceQueue { queue: "no-such-queue".to_owned(), ..rig.source().await };
     let started = Instant::now();
     for _ in 0..4 {
         let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -247,12 +247,12 @@ pub async fn tells_that_a_queue_is_missing<R: Rig>(rig: &R) {
         assert_eq!(expect_error(&mut *inlet).await, error);
     }
     // Delays of 100, 200 and 400 ms, each reduced by up to half.
-    assert!(started.elapsed() >= GLANCE, "four failures took only {:?}", started.elapsed());
+    assert!(started.elapsed() >= QUIET_PERIOD, "four failures took only {:?}", started.elapsed());
     await_any_status(connector.inlet_status(), |status| matches!(status, Status::Up { .. })).await;
 }
 
 /// Checks that an inlet fails, rather than hangs, when its queue is deleted.
-pub async fn fails_when_its_queue_is_deleted<R: Rig>(rig: &R) {
+pub async fn fails_when_its_queue_is_deleted<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..1).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -264,7 +264,7 @@ pub async fn fails_when_its_queue_is_deleted<R: Rig>(rig: &R) {
 }
 
 /// Checks that cancelling `receive` loses no delivery.
-pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
+pub async fn loses_no_delivery_when_receiving_is_given_up<R: TestBroker>(rig: &R) {
     const TOTAL: usize = 200;
     let (connector, source) = (rig.connector(), rig.source().await);
     let mut inlet = open_inlet(&*connector, &source, 7).await;
@@ -272,7 +272,7 @@ pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
     let mut outlet = open(&*connector).await;
     for start in (0..TOTAL).step_by(20) {
         let sent = outlet.deliver((start..start + 20).map(|n| numbered(&source.entrance, n)).collect()).await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while taken.len() < start + 20 {
             assert!(Instant::now() < deadline, "only {} deliveries arrived", taken.len());
             // Cancel one call after a single poll, and another after a short wait.
@@ -292,7 +292,7 @@ pub async fn loses_no_delivery_when_receiving_is_given_up<R: Rig>(rig: &R) {
 
 /// Checks that dropping an inlet requeues its prefetched messages, and that its unsettled deliveries can still be
 /// settled.
-pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: Rig>(rig: &R) {
+pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..10).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -316,9 +316,9 @@ pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: Rig>(rig: &R) {
 }
 
 /// Checks that a failing inlet does not affect other inlets.
-pub async fn opens_inlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
+pub async fn opens_inlets_that_do_not_disturb_each_other<R: TestBroker>(rig: &R) {
     let (connector, left, right) = (rig.connector(), rig.source().await, rig.source().await);
-    let nowhere = Source { queue: "no-such-queue".to_owned(), ..left.clone() };
+    let nowhere = SourceQueue { queue: "no-such-queue".to_owned(), ..left.clone() };
     let mut inlets = [open_inlet(&*connector, &left, 5).await, open_inlet(&*connector, &right, 5).await];
     let mut lost = open_inlet(&*connector, &nowhere, 5).await;
     send_numbered(&*connector, &left, 0..20).await;
@@ -334,7 +334,7 @@ pub async fn opens_inlets_that_do_not_disturb_each_other<R: Rig>(rig: &R) {
 }
 
 /// Checks that inlets keep receiving while the broker blocks publishing.
-pub async fn goes_on_receiving_while_sending_is_blocked<R: Rig>(rig: &R) {
+pub async fn goes_on_receiving_while_sending_is_blocked<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..20).await;
     let mut inlet = open_inlet(&*connector, &source, 2).await;
@@ -355,7 +355,7 @@ pub async fn goes_on_receiving_while_sending_is_blocked<R: Rig>(rig: &R) {
 }
 
 /// Checks that closing the connector fails its inlets, prevents new ones, and requeues unsettled deliveries.
-pub async fn closes_its_inlets<R: Rig>(rig: &R) {
+pub async fn closes_its_inlets<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     send_numbered(&*connector, &source, 0..3).await;
     let mut inlet = open_inlet(&*connector, &source, 5).await;
@@ -364,13 +364,13 @@ pub async fn closes_its_inlets<R: Rig>(rig: &R) {
     assert_eq!(*connector.inlet_status().borrow(), Status::Closed);
     expect_error(&mut *inlet).await;
     open_one.accept();
-    assert!(timeout(GLANCE, connector.inlet(options(&source, 5))).await.is_err(), "no inlet after closing");
+    assert!(timeout(QUIET_PERIOD, connector.inlet(options(&source, 5))).await.is_err(), "no inlet after closing");
     drop(inlet);
     assert_eq!(numbers(&collect(rig, &source_of(&source), 3).await), [0, 1, 2]);
 }
 
 /// Checks that closing finishes in time and fails the inlets even if the broker does not answer.
-pub async fn closes_its_inlets_when_the_system_is_frozen<R: Rig>(rig: &R) {
+pub async fn closes_its_inlets_when_the_system_is_frozen<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
     let mut inlet = open_inlet(&*connector, &source, 5).await;
     rig.freeze().await;
@@ -380,45 +380,46 @@ pub async fn closes_its_inlets_when_the_system_is_frozen<R: Rig>(rig: &R) {
 }
 
 /// Checks that missing exchanges and queues are reported, and not created.
-pub async fn says_which_places_are_missing<R: Rig>(rig: &R) {
+pub async fn says_which_places_are_missing<R: TestBroker>(rig: &R) {
     let (connector, source) = (rig.connector(), rig.source().await);
-    let there = [Place::Queue(source.queue.clone()), Place::Exchange(source.entrance.exchange.clone())];
-    assert_eq!(connector.missing(&there, PATIENCE).await, Ok(vec![]));
+    let there = [BrokerEntity::Queue(source.queue.clone()), BrokerEntity::Exchange(source.entrance.exchange.clone())];
+    assert_eq!(connector.missing(&there, TIMEOUT).await, Ok(vec![]));
     let [queue, exchange] = there;
-    let wanted = [Place::Queue("no-such-queue".to_owned()), queue, Place::Queue("neither".to_owned()), exchange];
+    let wanted =
+        [BrokerEntity::Queue("no-such-queue".to_owned()), queue, BrokerEntity::Queue("neither".to_owned()), exchange];
     for _ in 0..2 {
-        let missing = connector.missing(&wanted, PATIENCE).await.expect("the broker is reachable");
+        let missing = connector.missing(&wanted, TIMEOUT).await.expect("the broker is reachable");
         assert_eq!(missing.len(), 2, "checking must not create anything: {missing:?}");
         assert!(missing[0].contains("no-such-queue") && missing[1].contains("neither"), "{missing:?}");
         assert!(missing.iter().all(|one| one.len() > 10 && !one.contains('\n')), "{missing:?}");
     }
     rig.disconnect().await;
-    let sentence = connector.missing(&wanted, PATIENCE).await.expect_err("the broker is unreachable");
-    check_silence(rig, &sentence);
+    let sentence = connector.missing(&wanted, TIMEOUT).await.expect_err("the broker is unreachable");
+    assert_no_secrets(rig, &sentence);
     rig.reconnect().await;
 }
 
-fn options(source: &Source, prefetch: u16) -> InletOptions {
+fn options(source: &SourceQueue, prefetch: u16) -> InletOptions {
     InletOptions { route: format!("conformance of {}", source.queue), address: source.queue.clone(), prefetch }
 }
 
 /// Returns the address by which to inspect the source's queue.
-fn source_of(source: &Source) -> Address {
+fn source_of(source: &SourceQueue) -> Address {
     source.entrance.clone()
 }
 
-async fn open_inlet(connector: &dyn Connector, source: &Source, prefetch: u16) -> Box<dyn Inlet> {
-    timeout(PATIENCE, connector.inlet(options(source, prefetch))).await.expect("an inlet opens")
+async fn open_inlet(connector: &dyn Connector, source: &SourceQueue, prefetch: u16) -> Box<dyn Inlet> {
+    timeout(TIMEOUT, connector.inlet(options(source, prefetch))).await.expect("an inlet opens")
 }
 
 async fn receive(inlet: &mut dyn Inlet) -> Delivery {
-    timeout(PATIENCE, inlet.receive()).await.expect("a delivery arrives").expect("the inlet works")
+    timeout(TIMEOUT, inlet.receive()).await.expect("a delivery arrives").expect("the inlet works")
 }
 
 async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let received = timeout(PATIENCE, inlet.receive()).await.expect("receive returns in time");
+        let received = timeout(TIMEOUT, inlet.receive()).await.expect("receive returns in time");
         match received {
             Err(error) => return error,
             // A delivery that was already in transit.
@@ -428,12 +429,12 @@ async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
 }
 
 async fn assert_nothing_more(inlet: &mut dyn Inlet) {
-    if let Ok(outcome) = timeout(GLANCE, inlet.receive()).await {
+    if let Ok(outcome) = timeout(QUIET_PERIOD, inlet.receive()).await {
         panic!("expected no further delivery, got {outcome:?}");
     }
 }
 
-async fn send_numbered(connector: &dyn Connector, source: &Source, which: std::ops::Range<usize>) {
+async fn send_numbered(connector: &dyn Connector, source: &SourceQueue, which: std::ops::Range<usize>) {
     send(connector, which.map(|number| numbered(&source.entrance, number)).collect()).await;
 }
 
@@ -443,5 +444,5 @@ async fn send(connector: &dyn Connector, messages: Vec<Message>) {
 }
 
 fn number(delivery: &Delivery) -> usize {
-    numbers(&[Arrived::from(&delivery.message)])[0]
+    numbers(&[ArrivedMessage::from(&delivery.message)])[0]
 }

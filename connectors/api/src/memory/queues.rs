@@ -8,10 +8,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::{MemorySystem, PEER, Shared};
-use crate::{Address, Body, Delivery, Disposition, Incoming, Inlet, InletError, InletOptions, Message, Receipt};
+use super::{MemoryBroker, PEER, SharedBroker};
+use crate::{Address, Body, Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Message, Receipt};
 
-impl MemorySystem {
+impl MemoryBroker {
     /// Creates a queue unless it exists. From then on, messages to the default exchange with its name as routing key go
     /// to the queue instead of [`arrived`](Self::arrived).
     pub fn declare(&self, queue: impl Into<String>) {
@@ -47,7 +47,7 @@ impl MemorySystem {
         self.0.wake_inlets();
     }
 
-    /// While set, no delivery has [`Incoming::redelivered`], and [`Inlet::marks_redeliveries`] is `false`.
+    /// While set, no delivery has [`IncomingMessage::redelivered`], and [`Inlet::marks_redeliveries`] is `false`.
     pub fn hide_redeliveries(&self, hide: bool) {
         self.0.state().queues.hides_redeliveries = hide;
     }
@@ -65,7 +65,7 @@ impl MemorySystem {
     }
 
     /// Adds a message to a queue, creating the queue if necessary.
-    pub fn put(&self, queue: impl Into<String>, message: Incoming) {
+    pub fn put(&self, queue: impl Into<String>, message: IncomingMessage) {
         self.0.state().queues.by_name.entry(queue.into()).or_default().push(message);
         self.0.wake_inlets();
     }
@@ -82,14 +82,14 @@ impl MemorySystem {
     }
 
     /// Removes and returns the ready messages of a queue.
-    pub fn drain(&self, queue: &str) -> Vec<Incoming> {
+    pub fn drain(&self, queue: &str) -> Vec<IncomingMessage> {
         let mut state = self.0.state();
         let found = state.queues.by_name.get_mut(queue);
         found.map(|queue| std::mem::take(&mut queue.ready).into_values().collect()).unwrap_or_default()
     }
 
     /// Removes and returns the dead letters of a queue, in the order they were refused.
-    pub fn refused(&self, queue: &str) -> Vec<Incoming> {
+    pub fn refused(&self, queue: &str) -> Vec<IncomingMessage> {
         let mut state = self.0.state();
         state.queues.by_name.get_mut(queue).map(|queue| std::mem::take(&mut queue.refused)).unwrap_or_default()
     }
@@ -109,16 +109,16 @@ pub(super) struct Queues {
 #[derive(Debug, Default)]
 struct Queue {
     /// Ready messages by position. A requeued message keeps its position.
-    ready: BTreeMap<u64, Incoming>,
+    ready: BTreeMap<u64, IncomingMessage>,
     next_place: u64,
-    refused: Vec<Incoming>,
+    refused: Vec<IncomingMessage>,
     /// The reason why consuming is forbidden, if it is.
     forbidden: Option<String>,
     single_active: bool,
 }
 
 impl Queue {
-    fn push(&mut self, message: Incoming) {
+    fn push(&mut self, message: IncomingMessage) {
         self.ready.insert(self.next_place, message);
         self.next_place += 1;
     }
@@ -132,7 +132,7 @@ struct Consumer {
     queue: String,
     prefetch: usize,
     /// Unsettled deliveries, by position.
-    open: BTreeMap<u64, Incoming>,
+    open: BTreeMap<u64, IncomingMessage>,
     /// The number of unsettled deliveries whose accept was ignored.
     lost_accepts: usize,
     /// The reason why the consumer ended; `None` while it is active.
@@ -149,7 +149,7 @@ impl Queues {
     pub(super) fn route(&mut self, message: &Message) -> bool {
         let Address { exchange, routing_key } = &message.address;
         let queue = if exchange.is_empty() { self.by_name.get_mut(routing_key) } else { None };
-        queue.map(|queue| queue.push(Incoming::from(message))).is_some()
+        queue.map(|queue| queue.push(IncomingMessage::from(message))).is_some()
     }
 
     /// Removes the consumers of the connectors that lost their connection, and requeues their unsettled deliveries.
@@ -205,7 +205,7 @@ impl Queues {
     }
 
     /// Returns the consumer's next message, if one is ready and the consumer is active and within its prefetch.
-    fn deliver(&mut self, consumer: u64) -> Result<Option<(u64, Incoming)>, String> {
+    fn deliver(&mut self, consumer: u64) -> Result<Option<(u64, IncomingMessage)>, String> {
         let is_active = !self.is_standby(consumer);
         let Some(found) = self.consumers.get_mut(&consumer) else { return Err("cancelled".to_owned()) };
         if let Some(reason) = &found.ended {
@@ -260,7 +260,7 @@ impl Queues {
 #[derive(Debug)]
 pub(super) struct MemoryInlet {
     pub(super) route: String,
-    pub(super) system: Arc<Shared>,
+    pub(super) system: Arc<SharedBroker>,
     /// The connector's number.
     pub(super) line: u64,
     pub(super) link: watch::Receiver<Option<u64>>,
@@ -341,7 +341,7 @@ impl Drop for MemoryInlet {
 }
 
 /// Converts a published message to the form in which a consumer receives it.
-impl From<&Message> for Incoming {
+impl From<&Message> for IncomingMessage {
     fn from(message: &Message) -> Self {
         let body = match &message.body {
             Body::Clear(bytes) | Body::Sealed { ciphertext: bytes, .. } => bytes.clone(),

@@ -3,11 +3,11 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use connector_api::conformance::{self, Arrived, Rig, Source};
+use connector_api::conformance::{self, ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::memory::MemoryConnector;
 use connector_api::{
-    Address, Connector, Delivery, Disposition, Headers, Inlet, InletError, InletOptions, Message, Outlet,
-    OutletOptions, Place, Receipt, Settlement, Status,
+    Address, BrokerEntity, Connector, Delivery, Disposition, Headers, Inlet, InletError, InletOptions, Message, Outlet,
+    OutletOptions, Receipt, Settlement, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -161,7 +161,7 @@ struct Crooked {
     crime: Crime,
 }
 
-impl Rig for Crooked {
+impl TestBroker for Crooked {
     fn connector(&self) -> Box<dyn Connector> {
         let connector = CrookedConnector {
             honest: self.honest.system.connector("crooked"),
@@ -183,7 +183,7 @@ impl Rig for Crooked {
         self.honest.refusing().await
     }
 
-    async fn source(&self) -> Source {
+    async fn source(&self) -> SourceQueue {
         self.honest.source().await
     }
 
@@ -191,7 +191,7 @@ impl Rig for Crooked {
         self.honest.delete(queue).await;
     }
 
-    async fn arrived(&self, address: &Address) -> Vec<Arrived> {
+    async fn arrived(&self, address: &Address) -> Vec<ArrivedMessage> {
         self.honest.arrived(address).await
     }
 
@@ -264,7 +264,11 @@ impl Connector for CrookedConnector {
         self.honest.probe(timeout)
     }
 
-    fn missing<'a>(&'a self, wanted: &'a [Place], timeout: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn missing<'a>(
+        &'a self,
+        wanted: &'a [BrokerEntity],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
         let wanted = if matches!(self.crime, Crime::FindsEverything) { &[] } else { wanted };
         self.honest.missing(wanted, timeout)
     }

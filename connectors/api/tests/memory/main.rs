@@ -6,9 +6,9 @@ mod crooked;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use connector_api::conformance::{Arrived, Rig, Source};
-use connector_api::memory::{MemorySystem, Treatment};
-use connector_api::{Address, Connector, Incoming, InletOptions, conformance_tests};
+use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker};
+use connector_api::memory::{MemoryBroker, PublishResponse};
+use connector_api::{Address, Connector, IncomingMessage, InletOptions, conformance_tests};
 
 /// Stands for the place where a queue's refused messages are.
 const DEAD_LETTERS: &str = "dead-letters";
@@ -21,12 +21,12 @@ async fn memory(_check: &str) -> Memory {
 
 #[derive(Default)]
 struct Memory {
-    system: MemorySystem,
+    system: MemoryBroker,
     addresses: AtomicUsize,
 }
 
 impl Memory {
-    fn address(&self, treatment: Treatment) -> Address {
+    fn address(&self, treatment: PublishResponse) -> Address {
         let routing_key = format!("queue-{}", self.addresses.fetch_add(1, Ordering::Relaxed));
         let address = Address { exchange: String::new(), routing_key };
         self.system.treat(address.clone(), treatment);
@@ -34,42 +34,42 @@ impl Memory {
     }
 }
 
-impl Rig for Memory {
+impl TestBroker for Memory {
     fn connector(&self) -> Box<dyn Connector> {
         Box::new(self.system.connector("memory"))
     }
 
     async fn destination(&self) -> Address {
-        self.address(Treatment::Accept)
+        self.address(PublishResponse::Accept)
     }
 
     async fn unroutable(&self) -> Address {
-        self.address(Treatment::Unroutable)
+        self.address(PublishResponse::Unroutable)
     }
 
     async fn refusing(&self) -> Address {
-        self.address(Treatment::Nack)
+        self.address(PublishResponse::Nack)
     }
 
-    async fn source(&self) -> Source {
-        let entrance = self.address(Treatment::Accept);
+    async fn source(&self) -> SourceQueue {
+        let entrance = self.address(PublishResponse::Accept);
         let queue = entrance.routing_key.clone();
         self.system.declare(queue.clone());
         let dead_letters = Address { exchange: DEAD_LETTERS.to_owned(), routing_key: queue.clone() };
-        Source { queue, entrance, dead_letters }
+        SourceQueue { queue, entrance, dead_letters }
     }
 
     async fn delete(&self, queue: &str) {
         self.system.delete(queue);
     }
 
-    async fn arrived(&self, address: &Address) -> Vec<Arrived> {
+    async fn arrived(&self, address: &Address) -> Vec<ArrivedMessage> {
         if address.exchange == DEAD_LETTERS {
-            return self.system.refused(&address.routing_key).iter().map(Arrived::from).collect();
+            return self.system.refused(&address.routing_key).iter().map(ArrivedMessage::from).collect();
         }
         let waiting = self.system.drain(&address.routing_key);
         let arrived = self.system.take(address);
-        waiting.iter().map(Arrived::from).chain(arrived.iter().map(Arrived::from)).collect()
+        waiting.iter().map(ArrivedMessage::from).chain(arrived.iter().map(ArrivedMessage::from)).collect()
     }
 
     async fn disconnect(&self) {
@@ -93,14 +93,14 @@ impl Rig for Memory {
     }
 }
 
-fn message(number: u8) -> Incoming {
+fn message(number: u8) -> IncomingMessage {
     let address = Address { exchange: "shop".to_owned(), routing_key: "order".to_owned() };
-    Incoming::new(address, Bytes::copy_from_slice(&[number]))
+    IncomingMessage::new(address, Bytes::copy_from_slice(&[number]))
 }
 
 #[tokio::test(start_paused = true)]
 async fn faults_of_a_queue_come_on_demand() {
-    let system = MemorySystem::new();
+    let system = MemoryBroker::new();
     let connector = system.connector("memory");
     let open = || connector.inlet(InletOptions { route: "inward".to_owned(), address: "in".to_owned(), prefetch: 2 });
     for number in 0..3 {
@@ -122,12 +122,12 @@ async fn faults_of_a_queue_come_on_demand() {
     assert_eq!(open().await.receive().await.unwrap_err().reason, "403 ACCESS_REFUSED");
     system.forbid("in", None);
     assert_eq!(open().await.receive().await.unwrap().message, message(2));
-    assert_eq!(system.drain("in"), [Incoming { redelivered: true, ..message(2) }], "a dropped delivery is back");
+    assert_eq!(system.drain("in"), [IncomingMessage { redelivered: true, ..message(2) }], "a dropped delivery is back");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_standby_gets_a_lost_accept_again_without_a_flag() {
-    let system = MemorySystem::new();
+    let system = MemoryBroker::new();
     let connector = system.connector("memory");
     let open = || connector.inlet(InletOptions { route: "inward".to_owned(), address: "in".to_owned(), prefetch: 2 });
     system.single_active_consumer("in");
@@ -148,7 +148,7 @@ async fn a_standby_gets_a_lost_accept_again_without_a_flag() {
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "the time is virtual")]
 async fn inlets_that_keep_failing_open_later_each_time() {
-    let system = MemorySystem::new();
+    let system = MemoryBroker::new();
     let connector = system.connector("memory");
     let started = tokio::time::Instant::now();
     let mut pauses = Vec::new();

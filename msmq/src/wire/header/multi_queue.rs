@@ -3,7 +3,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::wire::padding::padding_to_4;
 use crate::wire::reader::Reader;
 use crate::wire::writer::{Write, size_field};
-use crate::wire::{Guid, Malformed, Padding, Reason, WideText};
+use crate::wire::{Guid, Malformed, MalformedReason, Padding, WideText};
 
 /// The header that lists all queues a message was sent to (MS-MQMQ 2.2.20.1). Every sub-header is always present
 ///
@@ -147,8 +147,8 @@ impl AddressList {
         }
         let list = reader.split(list_size, SIZE)?;
         // public queue names are aligned like the others, but some senders may omit the alignment.
-        let elements = match Elements::decode(count, true, start, list.clone()) {
-            Err(aligned) => Elements::decode(count, false, start, list.clone()).map_err(|_| aligned)?,
+        let elements = match DecodedElements::decode(count, true, start, list.clone()) {
+            Err(aligned) => DecodedElements::decode(count, false, start, list.clone()).map_err(|_| aligned)?,
             Ok(elements) => elements,
         };
         let mut list = list;
@@ -177,12 +177,12 @@ impl AddressList {
 }
 
 /// The elements of a list and their size.
-struct Elements {
+struct DecodedElements {
     names: Vec<ListElement>,
     size: usize,
 }
 
-impl Elements {
+impl DecodedElements {
     /// Reads `count` elements, which must fill `list` except for its padding.
     fn decode(count: u32, public_aligned: bool, start: usize, mut list: Reader<'_>) -> Result<Self, Malformed> {
         const COUNT: &str = "MQFAddressHeader.ElementCount";
@@ -217,7 +217,7 @@ impl ListElement {
             3 => {
                 const DIRECT: &str = "MQFDirectQueueFormatName";
                 let nul = list.rest().as_chunks().0.iter().position(|unit| *unit == [0, 0]);
-                let units = nul.ok_or(Malformed { field: DIRECT, reason: Reason::NoNul })? as u64;
+                let units = nul.ok_or(Malformed { field: DIRECT, reason: MalformedReason::NoNul })? as u64;
                 ListName::Direct(list.text(units * 2 + 2 /* NUL */, DIRECT, DIRECT)?)
             }
             6 => ListName::DistributionList(list.guid(NAME)?),

@@ -85,7 +85,7 @@ impl QueueField {
 /// Describes one of the three queue fields of the `UserHeader`: its names for errors, its flag position and its legal
 /// type codes.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::wire) struct QueuePlace {
+pub(in crate::wire) struct QueueFieldLayout {
     /// The field's name, such as `UserHeader.AdminQueue`.
     field: &'static str,
     /// The name of its length field, such as `UserHeader.AdminQueue.Count`.
@@ -98,7 +98,7 @@ pub(in crate::wire) struct QueuePlace {
     codes: u8,
 }
 
-impl QueuePlace {
+impl QueueFieldLayout {
     pub(super) const DESTINATION: Self = Self {
         field: "UserHeader.DestinationQueue",
         count: "UserHeader.DestinationQueue.Count",
@@ -159,7 +159,7 @@ impl QueueField {
 
     /// Reads the field that the flags announce at `place`, in a header that begins at `start`.
     pub(super) fn decode(
-        place: QueuePlace,
+        place: QueueFieldLayout,
         flags: u32,
         start: usize,
         reader: &mut Reader<'_>,
@@ -181,7 +181,7 @@ impl QueueField {
     }
 
     /// Appends the field to a header that begins at `start`.
-    pub(super) fn encode(&self, place: QueuePlace, start: usize, out: &mut BytesMut) -> Result<(), Malformed> {
+    pub(super) fn encode(&self, place: QueueFieldLayout, start: usize, out: &mut BytesMut) -> Result<(), Malformed> {
         place.code(u32::from(self.type_code()) << place.shift)?;
         if let Self::Direct(direct) = self {
             let _: u16 = size_field(direct.count(), u16::MAX.into(), place.count)?;

@@ -1,6 +1,6 @@
 use bytes::{BufMut, BytesMut};
 
-use super::queue_field::QueuePlace;
+use super::queue_field::QueueFieldLayout;
 use crate::wire::reader::Reader;
 use crate::wire::writer::Write;
 use crate::wire::{Guid, Malformed, QueueField};
@@ -116,9 +116,9 @@ impl UserHeader {
         let sent_time = reader.u32("UserHeader.SentTime")?;
         let message_id = reader.u32("UserHeader.MessageID")?;
         let flags = reader.u32("UserHeader.Flags")?;
-        let destination = QueueField::decode(QueuePlace::DESTINATION, flags, start, reader)?;
-        let admin = QueueField::decode(QueuePlace::ADMIN, flags, start, reader)?;
-        let response = QueueField::decode(QueuePlace::RESPONSE, flags, start, reader)?;
+        let destination = QueueField::decode(QueueFieldLayout::DESTINATION, flags, start, reader)?;
+        let admin = QueueField::decode(QueueFieldLayout::ADMIN, flags, start, reader)?;
+        let response = QueueField::decode(QueueFieldLayout::RESPONSE, flags, start, reader)?;
         let connector_type = match flags & Self::CONNECTOR_TYPE {
             0 => None,
             _ => Some(reader.guid("UserHeader.ConnectorType")?),
@@ -165,11 +165,11 @@ impl UserHeader {
         Ok(())
     }
 
-    const fn queues(&self) -> [(QueuePlace, &QueueField); 3] {
+    const fn queues(&self) -> [(QueueFieldLayout, &QueueField); 3] {
         [
-            (QueuePlace::DESTINATION, &self.destination),
-            (QueuePlace::ADMIN, &self.admin),
-            (QueuePlace::RESPONSE, &self.response),
+            (QueueFieldLayout::DESTINATION, &self.destination),
+            (QueueFieldLayout::ADMIN, &self.admin),
+            (QueueFieldLayout::RESPONSE, &self.response),
         ]
     }
 }

@@ -194,15 +194,15 @@ impl fmt::Display for FormatName {
             Self::Direct(name) => write!(f, "DIRECT={name}"),
             Self::Public { queue, suffix } => {
                 write!(f, "PUBLIC={queue:X}")?;
-                QueueSuffix::write(suffix.as_ref(), Case::Upper, f)
+                QueueSuffix::write(suffix.as_ref(), KeywordCase::Upper, f)
             }
             Self::Private { machine, id, suffix } => {
                 write!(f, "PRIVATE={machine:X}\\{id:08X}")?;
-                QueueSuffix::write(suffix.as_ref(), Case::Upper, f)
+                QueueSuffix::write(suffix.as_ref(), KeywordCase::Upper, f)
             }
             Self::DistributionList { list, domain: None } => write!(f, "DL={list:X}"),
             Self::DistributionList { list, domain: Some(domain) } => write!(f, "DL={list:X}@{domain}"),
-            Self::Machine { machine, queue } => write!(f, "MACHINE={machine:X};{}", queue.keyword(Case::Upper)),
+            Self::Machine { machine, queue } => write!(f, "MACHINE={machine:X};{}", queue.keyword(KeywordCase::Upper)),
             Self::Connector { site, transactional: false } => write!(f, "CONNECTOR={site:X}"),
             Self::Connector { site, transactional: true } => write!(f, "CONNECTOR={site:X};XACTONLY"),
             Self::Multicast { address, port } => write!(f, "MULTICAST={address}:{port}"),
@@ -237,7 +237,7 @@ impl DirectName {
         f.write_str(colon)?;
         f.write_str(&self.address)?;
         f.write_char(separator)?;
-        self.queue.write(separator, Case::Upper, f)
+        self.queue.write(separator, KeywordCase::Upper, f)
     }
 }
 
@@ -276,19 +276,19 @@ impl FromStr for QueuePath {
 /// Prints `private$\name`, `name` or `system$;…`.
 impl fmt::Display for QueuePath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write('\\', Case::Lower, f)
+        self.write('\\', KeywordCase::Lower, f)
     }
 }
 
 /// The letter case of keywords: upper in format names, lower in queue paths shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
+enum KeywordCase {
     Lower,
     Upper,
 }
 
 impl QueuePath {
-    fn write(&self, separator: char, keywords: Case, f: &mut impl fmt::Write) -> fmt::Result {
+    fn write(&self, separator: char, keywords: KeywordCase, f: &mut impl fmt::Write) -> fmt::Result {
         let (name, suffix) = match self {
             Self::Private { name, suffix } => {
                 f.write_str("private$")?;
@@ -308,7 +308,7 @@ impl QueueSuffix {
         matches!(suffix, Some(Self::Journal))
     }
 
-    fn write(suffix: Option<&Self>, keywords: Case, f: &mut impl fmt::Write) -> fmt::Result {
+    fn write(suffix: Option<&Self>, keywords: KeywordCase, f: &mut impl fmt::Write) -> fmt::Result {
         match suffix {
             None => Ok(()),
             Some(Self::Journal) => write!(f, ";{}", SystemQueue::Journal.keyword(keywords)),
@@ -320,14 +320,14 @@ impl QueueSuffix {
 impl SystemQueue {
     const ALL: [Self; 3] = [Self::Journal, Self::DeadLetter, Self::TransactionalDeadLetter];
 
-    const fn keyword(self, case: Case) -> &'static str {
+    const fn keyword(self, case: KeywordCase) -> &'static str {
         match (self, case) {
-            (Self::Journal, Case::Upper) => "JOURNAL",
-            (Self::Journal, Case::Lower) => "journal",
-            (Self::DeadLetter, Case::Upper) => "DEADLETTER",
-            (Self::DeadLetter, Case::Lower) => "deadletter",
-            (Self::TransactionalDeadLetter, Case::Upper) => "DEADXACT",
-            (Self::TransactionalDeadLetter, Case::Lower) => "deadxact",
+            (Self::Journal, KeywordCase::Upper) => "JOURNAL",
+            (Self::Journal, KeywordCase::Lower) => "journal",
+            (Self::DeadLetter, KeywordCase::Upper) => "DEADLETTER",
+            (Self::DeadLetter, KeywordCase::Lower) => "deadletter",
+            (Self::TransactionalDeadLetter, KeywordCase::Upper) => "DEADXACT",
+            (Self::TransactionalDeadLetter, KeywordCase::Lower) => "deadxact",
         }
     }
 }

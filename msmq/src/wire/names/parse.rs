@@ -2,10 +2,12 @@
 
 use std::net::Ipv4Addr;
 
-use super::{Case, DirectName, FormatName, FormatNameError, Guid, Protocol, QueuePath, QueueSuffix, SystemQueue};
+use super::{
+    DirectName, FormatName, FormatNameError, Guid, KeywordCase, Protocol, QueuePath, QueueSuffix, SystemQueue,
+};
 
 /// A parse error: the problem and what was expected.
-type Why = &'static str;
+type ParseProblem = &'static str;
 
 /// The maximum length of a sub-queue name (MS-MQMQ 2.1.1).
 const MAX_SUB_QUEUE_CHARACTERS: usize = 32;
@@ -24,8 +26,8 @@ pub(super) fn list(text: &str) -> Result<Vec<FormatName>, FormatNameError> {
     Ok(names)
 }
 
-pub(super) fn format_name(text: &str) -> Result<FormatName, Why> {
-    const WANTED: Why = "DIRECT=, PUBLIC=, PRIVATE=, DL=, MACHINE=, CONNECTOR= or MULTICAST= is expected at its start, \
+pub(super) fn format_name(text: &str) -> Result<FormatName, ParseProblem> {
+    const WANTED: ParseProblem = "DIRECT=, PUBLIC=, PRIVATE=, DL=, MACHINE=, CONNECTOR= or MULTICAST= is expected at its start, \
                          such as DIRECT=OS:host\\private$\\orders";
     let (kind, rest) = text.split_once('=').ok_or(WANTED)?;
     let is = |keyword: &str| kind.trim_ascii_start().eq_ignore_ascii_case(keyword);
@@ -50,8 +52,8 @@ pub(super) fn format_name(text: &str) -> Result<FormatName, Why> {
     }
 }
 
-pub(super) fn direct(text: &str) -> Result<DirectName, Why> {
-    const WANTED: Why = "OS:, TCP:, HTTP: or HTTPS: is expected, such as OS:host\\private$\\orders";
+pub(super) fn direct(text: &str) -> Result<DirectName, ParseProblem> {
+    const WANTED: ParseProblem = "OS:, TCP:, HTTP: or HTTPS: is expected, such as OS:host\\private$\\orders";
     let (protocol, rest) = text.split_once(':').ok_or(WANTED)?;
     let protocol = [Protocol::Os, Protocol::Tcp, Protocol::Http, Protocol::Https, Protocol::Ipx, Protocol::Spx]
         .into_iter()
@@ -65,15 +67,15 @@ pub(super) fn direct(text: &str) -> Result<DirectName, Why> {
 }
 
 /// Splits `host\queue`. Everything after the first backslash is the queue, including further backslashes and slashes.
-fn machine_and_queue(text: &str) -> Result<(&str, &str), Why> {
+fn machine_and_queue(text: &str) -> Result<(&str, &str), ParseProblem> {
     text.split_once('\\')
         .ok_or("a backslash and a queue are expected after the machine, such as host\\private$\\orders")
 }
 
 /// Splits `//host:port/msmq/queue`. The queue follows a slash or, in the grammar of MS-MQMQ 2.1.2, a backslash. The
 /// virtual directory belongs to the address.
-fn url(text: &str) -> Result<(&str, &str), Why> {
-    const WANTED: Why = "a URL is expected, such as //host/msmq/private$/orders";
+fn url(text: &str) -> Result<(&str, &str), ParseProblem> {
+    const WANTED: ParseProblem = "a URL is expected, such as //host/msmq/private$/orders";
     let text = text.strip_prefix("//").ok_or(WANTED)?;
     let directory = text.find('/').ok_or(WANTED)? + 1;
     if directory == 1 {
@@ -86,7 +88,7 @@ fn url(text: &str) -> Result<(&str, &str), Why> {
 }
 
 /// Parses `private$\name`, `name` or `system$;…`; in a URL also `private$/name`.
-pub(super) fn queue_path(text: &str, in_url: bool) -> Result<QueuePath, Why> {
+pub(super) fn queue_path(text: &str, in_url: bool) -> Result<QueuePath, ParseProblem> {
     if let Some(queue) = strip_prefix(text, "system$;") {
         return system_queue(queue).map(QueuePath::System);
     }
@@ -103,8 +105,8 @@ pub(super) fn queue_path(text: &str, in_url: bool) -> Result<QueuePath, Why> {
     })
 }
 
-fn private(text: &str) -> Result<FormatName, Why> {
-    const WANTED: Why = "a GUID, a backslash and one to eight hexadecimal digits are expected after PRIVATE=";
+fn private(text: &str) -> Result<FormatName, ParseProblem> {
+    const WANTED: ParseProblem = "a GUID, a backslash and one to eight hexadecimal digits are expected after PRIVATE=";
     let (text, suffix) = suffix(text)?;
     let (machine, id) = text.split_once('\\').ok_or(WANTED)?;
     if id.is_empty() || id.len() > 8 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -114,7 +116,7 @@ fn private(text: &str) -> Result<FormatName, Why> {
     Ok(FormatName::Private { machine: guid(machine)?, id, suffix })
 }
 
-fn distribution_list(text: &str) -> Result<FormatName, Why> {
+fn distribution_list(text: &str) -> Result<FormatName, ParseProblem> {
     let (list, domain) = match text.split_once('@') {
         Some((_, "")) => return Err("a domain is expected after the @"),
         Some((list, domain)) => (list, Some(domain.to_owned())),
@@ -123,7 +125,7 @@ fn distribution_list(text: &str) -> Result<FormatName, Why> {
     Ok(FormatName::DistributionList { list: guid(list)?, domain })
 }
 
-fn connector(text: &str) -> Result<FormatName, Why> {
+fn connector(text: &str) -> Result<FormatName, ParseProblem> {
     let (site, transactional) = match text.split_once(';') {
         Some((site, suffix)) if suffix.eq_ignore_ascii_case("XACTONLY") => (site, true),
         Some(_) => return Err("only XACTONLY can follow the semicolon"),
@@ -132,8 +134,8 @@ fn connector(text: &str) -> Result<FormatName, Why> {
     Ok(FormatName::Connector { site: guid(site)?, transactional })
 }
 
-fn multicast(text: &str) -> Result<FormatName, Why> {
-    const WANTED: Why = "an address from 224.0.0.0 to 239.255.255.255, a colon and a port are expected";
+fn multicast(text: &str) -> Result<FormatName, ParseProblem> {
+    const WANTED: ParseProblem = "an address from 224.0.0.0 to 239.255.255.255, a colon and a port are expected";
     let (address, port) = text.split_once(':').ok_or(WANTED)?;
     let address = address.parse::<Ipv4Addr>().ok().filter(Ipv4Addr::is_multicast).ok_or(WANTED)?;
     // Parsing a `u16` would also accept a plus sign.
@@ -142,7 +144,7 @@ fn multicast(text: &str) -> Result<FormatName, Why> {
 }
 
 /// Splits off a trailing `;JOURNAL` or sub-queue name.
-fn suffix(text: &str) -> Result<(&str, Option<QueueSuffix>), Why> {
+fn suffix(text: &str) -> Result<(&str, Option<QueueSuffix>), ParseProblem> {
     match text.split_once(';') {
         None => Ok((text, None)),
         Some((_, "")) => Err("JOURNAL or the name of a sub-queue is expected after the semicolon"),
@@ -154,14 +156,14 @@ fn suffix(text: &str) -> Result<(&str, Option<QueueSuffix>), Why> {
     }
 }
 
-const SYSTEM_QUEUE_WANTED: Why = "JOURNAL, DEADLETTER or DEADXACT is expected after the semicolon";
+const SYSTEM_QUEUE_WANTED: ParseProblem = "JOURNAL, DEADLETTER or DEADXACT is expected after the semicolon";
 
-fn system_queue(text: &str) -> Result<SystemQueue, Why> {
+fn system_queue(text: &str) -> Result<SystemQueue, ParseProblem> {
     let mut all = SystemQueue::ALL.into_iter();
-    all.find(|queue| text.eq_ignore_ascii_case(queue.keyword(Case::Upper))).ok_or(SYSTEM_QUEUE_WANTED)
+    all.find(|queue| text.eq_ignore_ascii_case(queue.keyword(KeywordCase::Upper))).ok_or(SYSTEM_QUEUE_WANTED)
 }
 
-fn guid(text: &str) -> Result<Guid, Why> {
+fn guid(text: &str) -> Result<Guid, ParseProblem> {
     text.parse().map_err(|_| "a GUID is expected: 8-4-4-4-12 hexadecimal digits")
 }
 

@@ -1,13 +1,13 @@
 //! The metric families of `/metrics`, with their help texts.
 
-use super::text::Text;
-use crate::bridge::{Figures, RouteFigures, Terms};
+use super::text::PrometheusWriter;
+use crate::bridge::{BridgeSnapshot, RefusalCode, RouteStats};
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
 /// Renders all metrics in the Prometheus text format.
-pub(super) fn write(figures: &Figures, dropped: &[(String, u64)], stalled: &[(String, u64)]) -> String {
-    let mut text = Text::default();
+pub(super) fn write(figures: &BridgeSnapshot, dropped: &[(String, u64)], stalled: &[(String, u64)]) -> String {
+    let mut text = PrometheusWriter::default();
     process(&mut text, figures);
     routes(&mut text, figures);
     messages_in(&mut text, figures);
@@ -16,12 +16,12 @@ pub(super) fn write(figures: &Figures, dropped: &[(String, u64)], stalled: &[(St
     outward(&mut text, figures, stalled);
     sessions(&mut text, figures);
     security(&mut text, figures);
-    surroundings(&mut text, figures);
+    connectors_and_directory(&mut text, figures);
     store(&mut text, figures);
     text.finish()
 }
 
-fn process(text: &mut Text, figures: &Figures) {
+fn process(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let (taken, faulty) = figures.reloads;
     text.family("mqbridge_build_info", "The version and commit of this build. Always 1.")
         .sample(&[("version", RELEASE), ("commit", COMMIT)], 1);
@@ -32,12 +32,12 @@ fn process(text: &mut Text, figures: &Figures) {
         .by("result", [("ok", taken), ("failed", faulty)]);
 }
 
-fn all_routes(figures: &Figures) -> impl Iterator<Item = &RouteFigures> + Clone {
+fn all_routes(figures: &BridgeSnapshot) -> impl Iterator<Item = &RouteStats> + Clone {
     figures.routes.iter().chain(&figures.return_routes)
 }
 
 /// Writes the given counters for each route, labelled with the route name.
-fn counted<'a>(text: &mut Text, counters: &[RouteCounter], routes: impl Iterator<Item = &'a RouteFigures>) {
+fn counted<'a>(text: &mut PrometheusWriter, counters: &[RouteCounter], routes: impl Iterator<Item = &'a RouteStats>) {
     let routes: Vec<_> = routes.collect();
     for family in counters.chunk_by(|one, next| one.metric().name == next.metric().name) {
         let Metric { name, help, .. } = family[0].metric();
@@ -51,7 +51,7 @@ fn counted<'a>(text: &mut Text, counters: &[RouteCounter], routes: impl Iterator
     }
 }
 
-fn routes(text: &mut Text, figures: &Figures) {
+fn routes(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let mut info = text.family("mqbridge_route_info", "The configured routes. Always 1.");
     let from = figures.routes.iter().map(|route| (route, "from-msmq"));
     for (route, direction) in from.chain(figures.return_routes.iter().map(|route| (route, "to-msmq"))) {
@@ -69,7 +69,7 @@ fn routes(text: &mut Text, figures: &Figures) {
         .by("route", all_routes(figures).map(|route| (&route.name, u8::from(route.is_ready))));
 }
 
-fn messages_in(text: &mut Text, figures: &Figures) {
+fn messages_in(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     use RouteCounter::{Duplicates, Express, Held, ReceivedBytes, Recoverable, Transactional, UnreadBodies};
     counted(text, &[Express, Recoverable, Transactional, ReceivedBytes, Held, UnreadBodies], all_routes(figures));
     let help = "Messages that were refused. The route label is empty if they matched no route.";
@@ -86,7 +86,7 @@ fn messages_in(text: &mut Text, figures: &Figures) {
 }
 
 /// Writes the metrics of forwarding from MSMQ to the broker.
-fn messages_on(text: &mut Text, routes: &[RouteFigures], dropped: &[(String, u64)]) {
+fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStats], dropped: &[(String, u64)]) {
     use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
     counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
     text.family("mqbridge_dropped_messages_total", "Unroutable messages that a route dropped, as configured.")
@@ -103,7 +103,7 @@ fn messages_on(text: &mut Text, routes: &[RouteFigures], dropped: &[(String, u64
     }
 }
 
-fn queues(text: &mut Text, figures: &Figures) {
+fn queues(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let queues = &figures.queues;
     text.family("mqbridge_queue_messages", "Messages currently in a queue.")
         .by("queue", queues.iter().map(|queue| (&queue.name, queue.messages)));
@@ -117,7 +117,7 @@ fn queues(text: &mut Text, figures: &Figures) {
 }
 
 /// Writes the metrics of sending to other MSMQ machines.
-fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
+fn outward(text: &mut PrometheusWriter, figures: &BridgeSnapshot, stalled: &[(String, u64)]) {
     let outward = &figures.outward;
     text.family("mqbridge_destinations", "Outgoing queues, by connection state.")
         .by("state", figures.destinations.iter().map(|(state, count)| (*state, *count)));
@@ -126,7 +126,7 @@ fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
         .by("queue", stalled.iter().map(|(queue, seconds)| (queue, seconds)));
     text.counter(OutwardCounter::Sent.metric(), outward.sent);
     text.counter(OutwardCounter::Resent.metric(), outward.resent);
-    let late = figures.refusals.iter().filter(|(refusal, _)| refusal.reason == Terms::EXPIRED.reason);
+    let late = figures.refusals.iter().filter(|(refusal, _)| refusal.reason == RefusalCode::EXPIRED.reason);
     let late: u64 = late.map(|(_, count)| count).sum();
     let waited: u64 = figures.routes.iter().map(|route| route.reading.expired).sum();
     text.counter(OutwardCounter::Expired.metric(), late + waited + outward.expired);
@@ -139,7 +139,7 @@ fn outward(text: &mut Text, figures: &Figures, stalled: &[(String, u64)]) {
     text.counter(OutwardCounter::OrderAcks.metric(), outward.order_acks);
 }
 
-fn sessions(text: &mut Text, figures: &Figures) {
+fn sessions(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let sessions = &figures.sessions;
     text.family("mqbridge_sessions", "Open sessions: acceptor if the peer connected, initiator if the bridge did.")
         .by("role", sessions.open.iter().copied());
@@ -161,7 +161,7 @@ fn sessions(text: &mut Text, figures: &Figures) {
         .by("direction", [("ahead", figures.skew.ahead), ("behind", figures.skew.behind)]);
 }
 
-fn security(text: &mut Text, figures: &Figures) {
+fn security(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     text.family("mqbridge_signature_checks_total", "Signature checks, by result.")
         .by("result", figures.signatures.iter().copied());
     let help = "Attempts to decrypt the body of a message from another machine, by result.";
@@ -184,7 +184,7 @@ fn security(text: &mut Text, figures: &Figures) {
         .one(figures.opener.rsa_time.as_secs_f64());
 }
 
-fn surroundings(text: &mut Text, figures: &Figures) {
+fn connectors_and_directory(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let connectors = &figures.connectors;
     text.family("mqbridge_connector_up", "1 while all connections of a connector are up.")
         .by("connector", connectors.iter().map(|connector| (&connector.name, u8::from(connector.is_up))));
@@ -203,7 +203,7 @@ fn surroundings(text: &mut Text, figures: &Figures) {
         .maybe(cache.map(|cache| cache.lookups));
 }
 
-fn store(text: &mut Text, figures: &Figures) {
+fn store(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let store = &figures.store;
     text.family("mqbridge_store_bytes", "Total size of the messages in all queues.").one(store.used);
     text.family("mqbridge_store_quota_bytes", "Limit on the total size of the messages in the store.").one(store.quota);

@@ -11,28 +11,30 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, StatusCode};
 use axum::routing::get;
 
-use crate::admin::turn::Turn;
-use crate::bridge::View;
-use text::Text;
+use crate::admin::read_gate::BlockingReadGate;
+use crate::bridge::BridgeView;
+use text::PrometheusWriter;
 
 /// The shared state of `/metrics`: the bridge, and a gate that runs one scrape at a time, since each reads the store.
 #[derive(Clone)]
-struct Scrape {
-    view: Arc<View>,
-    turn: Turn,
+struct MetricsState {
+    view: Arc<BridgeView>,
+    turn: BlockingReadGate,
 }
 
-pub(super) fn router(view: Arc<View>) -> Router {
-    Router::new().route("/metrics", get(metrics)).with_state(Scrape { view, turn: Turn::new() })
+pub(super) fn router(view: Arc<BridgeView>) -> Router {
+    Router::new().route("/metrics", get(metrics)).with_state(MetricsState { view, turn: BlockingReadGate::new() })
 }
 
-async fn metrics(State(Scrape { view, turn }): State<Scrape>) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
+async fn metrics(
+    State(MetricsState { view, turn }): State<MetricsState>,
+) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
     let write = move || {
         let figures = view.figures();
         families::write(&figures, &view.dropped(), &view.stalled_seconds(&figures.queues))
     };
     if let Ok(text) = turn.read(write).await {
-        return (StatusCode::OK, [(CONTENT_TYPE, Text::MEDIA_TYPE)], text);
+        return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);
     }
     let why = "cannot collect the metrics; this is a bug, please report it\n".to_owned();
     (StatusCode::INTERNAL_SERVER_ERROR, [(CONTENT_TYPE, "text/plain; charset=utf-8")], why)

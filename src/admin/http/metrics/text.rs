@@ -6,10 +6,10 @@ use crate::telemetry::Metric;
 
 /// A writer for the Prometheus text format, version 0.0.4.
 #[derive(Debug, Default)]
-pub(super) struct Text(String);
+pub(super) struct PrometheusWriter(String);
 
 /// A writer for the samples of one metric family.
-pub(super) struct Family<'a> {
+pub(super) struct MetricFamily<'a> {
     text: &'a mut String,
     name: &'static str,
 }
@@ -17,18 +17,18 @@ pub(super) struct Family<'a> {
 /// Names and values of labels.
 pub(super) type Labels<'a> = [(&'static str, &'a str)];
 
-impl Text {
+impl PrometheusWriter {
     /// The `Content-Type` of the format.
     pub(super) const MEDIA_TYPE: &'static str = "text/plain; version=0.0.4; charset=utf-8";
 
     /// Begins a metric family: a counter if the name ends in `_total`, otherwise a gauge. Write all its samples before
     /// beginning the next.
-    pub(super) fn family(&mut self, name: &'static str, help: &str) -> Family<'_> {
+    pub(super) fn family(&mut self, name: &'static str, help: &str) -> MetricFamily<'_> {
         self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help)
     }
 
     /// Begins a histogram family.
-    pub(super) fn histogram(&mut self, name: &'static str, help: &str) -> Family<'_> {
+    pub(super) fn histogram(&mut self, name: &'static str, help: &str) -> MetricFamily<'_> {
         self.begin(name, "histogram", help)
     }
 
@@ -37,10 +37,10 @@ impl Text {
         self.family(name, help).one(count);
     }
 
-    fn begin(&mut self, name: &'static str, kind: &str, help: &str) -> Family<'_> {
+    fn begin(&mut self, name: &'static str, kind: &str, help: &str) -> MetricFamily<'_> {
         let help = help.replace('\\', r"\\").replace('\n', r"\n");
         put(&mut self.0, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-        Family { text: &mut self.0, name }
+        MetricFamily { text: &mut self.0, name }
     }
 
     /// Returns the rendered text.
@@ -49,7 +49,7 @@ impl Text {
     }
 }
 
-impl Family<'_> {
+impl MetricFamily<'_> {
     /// Writes the family's only sample.
     pub(super) fn one(mut self, value: impl Display) {
         self.sample(&[], value);
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn names_of_queues_and_everything_else_are_as_the_format_wants_them() {
-        let mut text = Text::default();
+        let mut text = PrometheusWriter::default();
         let mut family = text.family("a_total", "Of \\ and\nmore.");
         family.sample(&[], 1).sample(&[("queue", "private$\\a\"b\nc"), ("x", "")], 0.5);
         text.histogram("b_seconds", "B.").distribution(&[("r", "1")], &[0.005, 86_400.0], &[1, 1, 3], 2.25);

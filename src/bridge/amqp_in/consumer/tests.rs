@@ -3,7 +3,7 @@ use connector_api::{Address, Receipt};
 
 use super::*;
 use crate::bridge::deliveries::ledger;
-use crate::bridge::deliveries::ledger::{Clearance, Outcome};
+use crate::bridge::deliveries::ledger::{Outcome, SendPermission};
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
@@ -36,15 +36,21 @@ impl Rig {
     fn deliver(&mut self, bytes: usize) -> Option<Action<()>> {
         assert!(self.consumer.wants_delivery());
         let address = Address { exchange: String::new(), routing_key: String::new() };
-        let message = Incoming { expiration: Some(100_000), ..Incoming::new(address, Bytes::from(vec![0; bytes])) };
-        let identity =
-            Identity { fingerprint: [0; 16], priority: 0, has_id: false, redelivered: Some(false), republished: false };
+        let message =
+            IncomingMessage { expiration: Some(100_000), ..IncomingMessage::new(address, Bytes::from(vec![0; bytes])) };
+        let identity = DeliveryIdentity {
+            fingerprint: [0; 16],
+            priority: 0,
+            has_id: false,
+            redelivered: Some(false),
+            republished: false,
+        };
         self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
     }
 
-    fn submit(&mut self, bytes: usize) -> Parcel<()> {
+    fn submit(&mut self, bytes: usize) -> PreparedMessage<()> {
         let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
-        let parcel = Parcel { number: job.number, queue: QUEUE, bytes, content: () };
+        let parcel = PreparedMessage { number: job.number, queue: QUEUE, bytes, content: () };
         let Some(Action::Store(parcel)) = self.after(Event::Prepared(parcel)) else { panic!("not stored") };
         parcel
     }
@@ -78,7 +84,7 @@ fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
         assert_eq!(job.message.expiration, Some(100_000 - rig.now.since_start().as_millis() as u64));
         action = rig.after(Event::Deferred(job)).or_else(|| rig.at_deadline());
     }
-    assert!(matches!(action, Some(Action::Close(End::Blocked(Obstacle::Deferred(_))))));
+    assert!(matches!(action, Some(Action::Close(CloseReason::Blocked(BlockReason::Deferred(_))))));
     assert!((60..=70).contains(&rig.now.since_start().as_secs()));
 }
 
@@ -106,7 +112,7 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
     assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
     rig.ledger.on_removed(QUEUE, &[position], Outcome::Delivered, rig.now);
-    let Some(Action::Close(End::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
+    let Some(Action::Close(CloseReason::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
         panic!("not closed")
     };
     assert_eq!((shortfall.queue, shortfall.count, shortfall.bytes >> 20), (Some(QUEUE), 33, 33));
@@ -118,7 +124,7 @@ fn a_lost_channel_closes_after_the_disk_has_answered() {
     rig.submit(1);
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
     assert_eq!(rig.consumer.deadline(&rig.ledger), None);
-    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Lost(_)))));
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(CloseReason::Lost(_)))));
 }
 
 #[test]
@@ -134,8 +140,8 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     };
     assert!(rig.after(Event::Stored { bytes: 1 }).is_none());
     assert_eq!(removals(&mut rig.ledger), []);
-    assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), Clearance::Pending);
+    assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), SendPermission::Pending);
     rig.ledger.on_stored(second.number, rows[1]);
-    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(End::Stopped))));
+    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
     assert_eq!(removals(&mut rig.ledger), rows);
 }

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use connector_api::{DeliveryError, Message};
 
-use super::{Driver, MANY};
-use crate::bridge::amqp_out::in_flight::{Delivered, Settled, Ticket};
-use crate::bridge::amqp_out::machine::{Action, Event, Outcome, Queued};
-use crate::bridge::amqp_out::preparation::{Preparation, Unprepared, expired};
-use crate::bridge::amqp_out::reading::Decoded;
-use crate::bridge::amqp_out::refusal_exchange::Diverted;
-use crate::bridge::amqp_out::set_aside::Misfit;
-use crate::bridge::routes::pace::Pace;
+use super::{ForwarderDriver, MANY};
+use crate::bridge::amqp_out::in_flight::{PublishResult, PublishTicket, SettledBatch};
+use crate::bridge::amqp_out::machine::{Action, Event, QueuedMessage, SetAsideOutcome};
+use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expired};
+use crate::bridge::amqp_out::reading::DecodedMessage;
+use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
+use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
+use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tap;
-use crate::config::{Aside, Unroutable};
+use crate::config::{FailureDestination, Unroutable};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};
 use crate::telemetry::millis;
 
-impl<'a> Driver<'a> {
+impl<'a> ForwarderDriver<'a> {
     /// Returns `Some` for [`Action::Exit`].
-    pub(super) async fn perform(&mut self, action: Action<Decoded, Ticket>) -> Option<bool> {
-        let (config, ground) = (&self.route.config, self.ground);
+    pub(super) async fn perform(&mut self, action: Action<DecodedMessage, PublishTicket>) -> Option<bool> {
+        let (config, services) = (&self.route.config, self.services);
         match action {
             Action::OpenOutlet => {
                 self.outlet = None;
@@ -51,28 +51,28 @@ impl<'a> Driver<'a> {
             Action::Remove(tickets) => self.remove(&tickets),
             Action::Drop(tickets) => self.drop_unroutable(&tickets),
             Action::SetAside(refused) => {
-                let misfits = refused.into_iter().map(|(ticket, error)| self.refusal(ticket, &error)).collect();
-                self.set_aside(misfits).await;
+                let undeliverables = refused.into_iter().map(|(ticket, error)| self.refusal(ticket, &error)).collect();
+                self.set_aside(undeliverables).await;
             }
             Action::Expire(messages) => {
-                let now = ground.clock.unix_now();
-                let misfits =
+                let now = services.clock.unix_now();
+                let undeliverables =
                     messages.into_iter().map(|it| (expired(it.message, now), config.dead_letters())).collect();
-                self.set_aside(misfits).await;
+                self.set_aside(undeliverables).await;
             }
             Action::ReportRetry(ticket, error) => {
                 self.route.counters.retried();
                 tracing::debug!(
                     event = "message_retried", route = %config.name, queue = %self.route.queue_name,
                     source_machine = %ticket.id.source, message_id = %ticket.id,
-                    elapsed_ms = millis(ground.clock.now() - ticket.handed_over), reason = %error,
+                    elapsed_ms = millis(services.clock.now() - ticket.handed_over), reason = %error,
                     "the broker did not accept a message; it will be published again"
                 );
             }
-            Action::ReportWaiting => ground.states.set(&config.name, RouteState::Waiting),
-            Action::ReportForwarding => ground.states.set(&config.name, RouteState::Forwarding),
+            Action::ReportWaiting => services.states.set(&config.name, RouteState::Waiting),
+            Action::ReportForwarding => services.states.set(&config.name, RouteState::Forwarding),
             Action::ReportFailing(reason) => {
-                ground.states.set(&config.name, RouteState::Failing { reason, since: ground.clock.unix_now() });
+                services.states.set(&config.name, RouteState::Failing { reason, since: services.clock.unix_now() });
             }
             Action::Exit { is_settled } => return Some(is_settled),
         }
@@ -88,12 +88,12 @@ impl<'a> Driver<'a> {
     }
 
     /// If a message can be neither published nor set aside, it stays in the queue with those behind it.
-    async fn publish(&mut self, messages: Vec<Queued<Decoded>>) {
-        let (route, ground) = (self.route, self.ground);
+    async fn publish(&mut self, messages: Vec<QueuedMessage<DecodedMessage>>) {
+        let (route, services) = (self.route, self.services);
         let mut preparation =
-            Preparation::begin(route, ground.clock, &ground.processors).await.map_err(|why| why.to_string());
+            PublishPreparer::begin(route, services.clock, &services.cpu_pool).await.map_err(|why| why.to_string());
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
-        for Queued { position, is_repeat, message, .. } in messages {
+        for QueuedMessage { position, is_repeat, message, .. } in messages {
             let prepared = match &preparation {
                 Ok(preparation) => preparation.prepare(message, is_repeat).await,
                 Err(reason) => {
@@ -109,16 +109,16 @@ impl<'a> Driver<'a> {
                         "message published to the broker"
                     );
                     let describe = || tap::published(&message, &ticket.packet, is_repeat);
-                    ground.counters.taps.offer(&route.config.name, describe);
+                    services.counters.taps.offer(&route.config.name, describe);
                     burst.push(message);
                     tickets.push(ticket);
                 }
-                Err(Unprepared::Misfit(misfit, place)) => {
-                    if let Some(reason) = self.set_aside(vec![(misfit, place)]).await {
+                Err(PrepareError::Misfit(undeliverable, place)) => {
+                    if let Some(reason) = self.set_aside(vec![(undeliverable, place)]).await {
                         preparation = Err(reason);
                     }
                 }
-                Err(Unprepared::NotResealed(why)) => {
+                Err(PrepareError::NotResealed(why)) => {
                     self.fail(position, why.to_string());
                     preparation = Err(why.to_string());
                 }
@@ -127,7 +127,7 @@ impl<'a> Driver<'a> {
         self.deliver(burst, tickets).await;
     }
 
-    async fn deliver(&mut self, burst: Vec<Message>, tickets: Vec<Ticket>) {
+    async fn deliver(&mut self, burst: Vec<Message>, tickets: Vec<PublishTicket>) {
         let mut settlements = match &mut self.outlet {
             Some(outlet) => outlet.deliver(burst).await.into_iter(),
             None => Vec::new().into_iter(),
@@ -141,11 +141,11 @@ impl<'a> Driver<'a> {
         }
     }
 
-    pub(super) async fn on_settled(&mut self, Settled { delivered, diverted }: Settled) {
+    pub(super) async fn on_settled(&mut self, SettledBatch { delivered, diverted }: SettledBatch) {
         if !diverted.is_empty() {
             self.on_diverted(diverted).await;
         }
-        let answer = |Delivered { ticket, outcome }| {
+        let answer = |PublishResult { ticket, outcome }| {
             if let Err(DeliveryError::Unroutable { .. }) = outcome {
                 self.route.counters.returned();
             }
@@ -156,38 +156,38 @@ impl<'a> Driver<'a> {
     }
 
     /// Removes the messages that a refusal exchange confirmed, and sets aside on disk those it permanently refused.
-    async fn on_diverted(&mut self, diverted: Vec<Diverted>) {
-        let siding = self.siding;
+    async fn on_diverted(&mut self, diverted: Vec<DivertedMessage>) {
+        let set_aside_handler = self.set_aside_handler;
         let (mut confirmed, mut answers, mut untaken) = (Vec::new(), Vec::new(), Vec::new());
-        for Diverted { mut misfit, exchange, outcome } in diverted {
-            let position = misfit.position;
+        for DivertedMessage { mut undeliverable, exchange, outcome } in diverted {
+            let position = undeliverable.position;
             match outcome {
                 Ok(()) => {
                     confirmed.push(position);
-                    answers.extend(siding.answers(misfit.message.as_deref(), misfit.class));
-                    siding.note_dead_letter(&misfit, &format!("exchange:{exchange}"));
-                    self.handle(Event::Finished(position, Outcome::Diverted));
+                    answers.extend(set_aside_handler.answers(undeliverable.message.as_deref(), undeliverable.class));
+                    set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"));
+                    self.handle(Event::Finished(position, SetAsideOutcome::Diverted));
                 }
                 Err(DeliveryError::Retry { reason }) => {
                     self.route.counters.retried();
                     self.fail(position, format!("exchange {exchange:?} did not accept a refused message: {reason}"));
                 }
                 Err(error) => {
-                    siding.note_untaken(&mut misfit, &exchange, &error);
-                    untaken.push((misfit, Some(Aside::FAILED)));
+                    set_aside_handler.note_exchange_refusal(&mut undeliverable, &exchange, &error);
+                    untaken.push((undeliverable, Some(FailureDestination::FAILED)));
                 }
             }
         }
         if !confirmed.is_empty() {
             self.removals.start_without_copies(confirmed, answers);
         }
-        self.on_moved(siding.move_all(untaken).await);
+        self.on_moved(set_aside_handler.move_all(untaken).await);
     }
 
     /// Removes confirmed messages and acknowledges them to their senders.
-    fn remove(&mut self, tickets: &[Ticket]) {
-        let (route, now, unix_now) = (self.route, self.ground.clock.now(), self.ground.clock.unix_now());
-        let age = |ticket: &Ticket| unix_now.saturating_sub(ticket.received_at);
+    fn remove(&mut self, tickets: &[PublishTicket]) {
+        let (route, now, unix_now) = (self.route, self.services.clock.now(), self.services.clock.unix_now());
+        let age = |ticket: &PublishTicket| unix_now.saturating_sub(ticket.received_at);
         let mut answers = Vec::new();
         for ticket in tickets {
             tracing::debug!(
@@ -196,16 +196,16 @@ impl<'a> Driver<'a> {
                 elapsed_ms = millis(now - ticket.handed_over), age_s = age(ticket),
                 "message confirmed by the broker"
             );
-            answers.extend(self.siding.answers(ticket.asks.as_deref(), MessageClass::ACK_RECEIVE));
+            answers.extend(self.set_aside_handler.answers(ticket.asks.as_deref(), MessageClass::ACK_RECEIVE));
         }
         route.counters.confirmed(tickets.len() as u64);
         let ages = tickets.iter().map(|ticket| (ticket.position.arrival(), Duration::from_secs(age(ticket))));
         route.counters.latency.confirmed(ages, now);
 
         let confirmed: Vec<_> = tickets.iter().map(|ticket| ticket.position).collect();
-        let is_awaited = self.ground.store.is_any_in_head(route.queue, &confirmed);
+        let is_awaited = self.services.store.is_any_in_head(route.queue, &confirmed);
         let waited = |last: &Position| route.counters.latency.at_least(last.arrival(), now);
-        if is_awaited || confirmed.last().and_then(waited).is_some_and(|waited| waited < Pace::SOON) {
+        if is_awaited || confirmed.last().and_then(waited).is_some_and(|waited| waited < ConfirmPace::SOON) {
             route.pace.prefer_broker();
         }
         if is_awaited {
@@ -216,13 +216,13 @@ impl<'a> Driver<'a> {
         } else if self.machine.pending() >= MANY {
             // A busy session acknowledges final acknowledgments at once, so they need not be stored. A single one may take
             // half a second.
-            self.removals.start_after(confirmed, self.siding.acknowledger.clone().tell(answers));
+            self.removals.start_after(confirmed, self.set_aside_handler.acknowledger.clone().send_direct(answers));
         } else {
             self.removals.start(confirmed, answers);
         }
     }
 
-    fn drop_unroutable(&self, tickets: &[Ticket]) {
+    fn drop_unroutable(&self, tickets: &[PublishTicket]) {
         let mut answers = Vec::new();
         for ticket in tickets {
             self.route.counters.dropped();
@@ -230,33 +230,36 @@ impl<'a> Driver<'a> {
                 event = "unroutable_dropped", route = %self.route.config.name, queue = %self.route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id, "an unroutable message was dropped"
             );
-            answers.extend(self.siding.answers(ticket.asks.as_deref(), MessageClass::NACK_BAD_DST_Q));
+            answers.extend(self.set_aside_handler.answers(ticket.asks.as_deref(), MessageClass::NACK_BAD_DST_Q));
         }
         self.removals.start_without_copies(tickets.iter().map(|ticket| ticket.position).collect(), answers);
     }
 
-    fn refusal(&self, ticket: Ticket, error: &DeliveryError) -> (Misfit, &'a Aside) {
+    fn refusal(&self, ticket: PublishTicket, error: &DeliveryError) -> (UndeliverableMessage, &'a FailureDestination) {
         let (class, place) = match (error, &self.route.config.unroutable) {
             (DeliveryError::Unroutable { .. }, Unroutable::SetAside(place)) => (MessageClass::NACK_BAD_DST_Q, place),
             _ => (MessageClass::NACK_RECEIVE_REJECTED, &self.route.config.refused),
         };
-        (ticket.misfit(class, error.to_string()), place)
+        (ticket.undeliverable(class, error.to_string()), place)
     }
 
     /// Moves messages to their set-aside queue or exchange. Returns the first failure.
-    async fn set_aside(&mut self, misfits: Vec<(Misfit, &'a Aside)>) -> Option<String> {
+    async fn set_aside(
+        &mut self,
+        undeliverables: Vec<(UndeliverableMessage, &'a FailureDestination)>,
+    ) -> Option<String> {
         let mut moves = Vec::new();
-        for (mut misfit, place) in misfits {
-            misfit.is_repeat = self.machine.is_in_doubt(misfit.position);
-            let describe = || tap::set_aside(&misfit.packet, &misfit.reason);
-            self.ground.counters.taps.offer(&self.route.config.name, describe);
+        for (mut undeliverable, place) in undeliverables {
+            undeliverable.is_repeat = self.machine.is_in_doubt(undeliverable.position);
+            let describe = || tap::set_aside(&undeliverable.packet, &undeliverable.reason);
+            self.services.counters.taps.offer(&self.route.config.name, describe);
             match place {
-                Aside::DeadLetter => moves.push((misfit, None)),
-                Aside::SubQueue(name) => moves.push((misfit, Some(name.as_str()))),
-                Aside::Exchange(name) => self.in_flight.divert(misfit, name),
+                FailureDestination::DeadLetter => moves.push((undeliverable, None)),
+                FailureDestination::SubQueue(name) => moves.push((undeliverable, Some(name.as_str()))),
+                FailureDestination::Exchange(name) => self.in_flight.divert(undeliverable, name),
             }
         }
-        let results = self.siding.move_all(moves).await;
+        let results = self.set_aside_handler.move_all(moves).await;
         let failure = results.iter().find_map(|(_, result)| result.clone().err());
         self.on_moved(results);
         failure
@@ -264,11 +267,14 @@ impl<'a> Driver<'a> {
 
     fn on_moved(&mut self, results: Vec<(Position, Result<(), String>)>) {
         for (position, result) in results {
-            self.handle(Event::Finished(position, result.map_or_else(Outcome::Failed, |()| Outcome::Moved)));
+            self.handle(Event::Finished(
+                position,
+                result.map_or_else(SetAsideOutcome::Failed, |()| SetAsideOutcome::Moved),
+            ));
         }
     }
 
     fn fail(&mut self, position: Position, reason: String) {
-        self.handle(Event::Finished(position, Outcome::Failed(reason)));
+        self.handle(Event::Finished(position, SetAsideOutcome::Failed(reason)));
     }
 }

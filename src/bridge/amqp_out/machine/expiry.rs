@@ -18,7 +18,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const CLOCK_TOLERANCE: u64 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Expiry {
+pub(super) struct ExpiryTracker {
     /// Sizes by deadline. May contain messages that have left the queue.
     deadlines: BTreeMap<(Moment, Position), usize>,
     capacity: usize,
@@ -39,7 +39,7 @@ pub(super) struct Expiry {
     clock_offset: Option<u64>,
 }
 
-impl Expiry {
+impl ExpiryTracker {
     pub(super) fn new(capacity: usize) -> Self {
         Self { capacity, ..Self::default() }
     }

@@ -41,7 +41,7 @@ pub(crate) enum OnExpiry {
 
 /// State of the connection to the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Link {
+pub(crate) enum BrokerLink {
     Down,
     Up,
     Blocked,
@@ -49,7 +49,7 @@ pub(crate) enum Link {
 
 /// A message read from the route's queue.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Queued<M> {
+pub(crate) struct QueuedMessage<M> {
     pub(crate) position: Position,
     pub(crate) size: usize,
     /// The sending machine; `None` unless transactional.
@@ -63,7 +63,7 @@ pub(crate) struct Queued<M> {
 
 /// Result for a message that left the window without the broker's answer to its publish.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum SetAsideOutcome {
     /// The message was moved to another queue of the store.
     Moved,
     /// A refusal exchange confirmed the message, and its removal has started.
@@ -74,7 +74,7 @@ pub(crate) enum Outcome {
 
 #[derive(Debug)]
 pub(crate) enum Event<M, T> {
-    Link(Link),
+    Link(BrokerLink),
     OutletOpened,
     /// The queue's lock is held. Carries the messages published without a confirm under earlier holders.
     Locked(Published),
@@ -84,19 +84,19 @@ pub(crate) enum Event<M, T> {
     Readable,
     /// The expiry cursor may have more messages.
     Scannable,
-    Read(Result<Vec<Queued<M>>, String>),
+    Read(Result<Vec<QueuedMessage<M>>, String>),
     Scanned {
-        messages: Vec<Queued<M>>,
+        messages: Vec<QueuedMessage<M>>,
         is_end: bool,
     },
     /// The requested messages that are still in the queue.
-    Loaded(Vec<Queued<M>>),
+    Loaded(Vec<QueuedMessage<M>>),
     /// An [`Action::Scan`] or [`Action::Load`] failed.
     ScanFailed,
     /// A message was published. Carries its size after conversion.
     Published(Position, usize),
     Answered(Vec<(Position, T, Result<(), DeliveryError>)>),
-    Finished(Position, Outcome),
+    Finished(Position, SetAsideOutcome),
     Removed(Vec<Position>),
     /// No removal is pending any more.
     RemovalsEnded,
@@ -128,7 +128,7 @@ pub(crate) enum Action<M, T> {
     },
     Load(Vec<Position>),
     /// Each message is answered by [`Event::Published`] or [`Event::Finished`].
-    Publish(Vec<Queued<M>>),
+    Publish(Vec<QueuedMessage<M>>),
     /// Removes confirmed messages.
     Remove(Vec<T>),
     /// Removes unroutable messages.
@@ -136,7 +136,7 @@ pub(crate) enum Action<M, T> {
     /// Each message is answered by [`Event::Finished`].
     SetAside(Vec<(T, DeliveryError)>),
     /// Each message is answered by [`Event::Finished`].
-    Expire(Vec<Queued<M>>),
+    Expire(Vec<QueuedMessage<M>>),
     ReportRetry(T, DeliveryError),
     ReportWaiting,
     ReportForwarding,

@@ -6,15 +6,15 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
-use super::Queued;
+use super::QueuedMessage;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 #[derive(Debug)]
 pub(super) struct Lookahead<M> {
-    ready: VecDeque<Queued<M>>,
+    ready: VecDeque<QueuedMessage<M>>,
     /// For each sender with a message ready or in flight, the messages behind it.
-    held: HashMap<Guid, VecDeque<Queued<M>>>,
+    held: HashMap<Guid, VecDeque<QueuedMessage<M>>>,
     len: usize,
     bytes: usize,
 }
@@ -42,7 +42,7 @@ impl<M> Lookahead<M> {
         self.ready.iter().chain(self.held.values().flatten()).map(|message| message.position)
     }
 
-    pub(super) fn push(&mut self, message: Queued<M>) {
+    pub(super) fn push(&mut self, message: QueuedMessage<M>) {
         self.len += 1;
         self.bytes += message.size;
         match message.sender.map(|sender| self.held.entry(sender)) {
@@ -56,7 +56,7 @@ impl<M> Lookahead<M> {
     }
 
     /// Takes ready messages up to the first one that is not allowed.
-    pub(super) fn take_while(&mut self, is_allowed: impl Fn(&Queued<M>) -> bool) -> Vec<Queued<M>> {
+    pub(super) fn take_while(&mut self, is_allowed: impl Fn(&QueuedMessage<M>) -> bool) -> Vec<QueuedMessage<M>> {
         let count = self.ready.iter().take_while(|message| is_allowed(message)).count();
         self.len -= count;
         self.ready.drain(..count).inspect(|message| self.bytes -= message.size).collect()

@@ -1,6 +1,6 @@
 //! The forwarder's decisions, without I/O or clock.
 //!
-//! The driver passes events to [`Machine::handle`] and performs the actions from [`Machine::poll`] until there is none.
+//! The driver passes events to [`ForwarderMachine::handle`] and performs the actions from [`ForwarderMachine::poll`] until there is none.
 
 mod expiry;
 mod interface;
@@ -15,8 +15,10 @@ use std::time::Duration;
 
 use connector_api::DeliveryError;
 
-use self::expiry::Expiry;
-pub(crate) use self::interface::{Action, Event, Link, OnExpiry, OnUnroutable, Outcome, Queued, Settings};
+use self::expiry::ExpiryTracker;
+pub(crate) use self::interface::{
+    Action, BrokerLink, Event, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
+};
 use self::lookahead::Lookahead;
 use self::positions::{PositionMap, PositionSet};
 use self::window::Window;
@@ -34,24 +36,24 @@ pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
 const EXPIRY_BATCH: usize = 256;
 
 #[derive(Debug)]
-pub(crate) struct Machine<M, T> {
+pub(crate) struct ForwarderMachine<M, T> {
     settings: Settings,
     phase: Phase,
-    link: Link,
-    lock: Lock,
+    link: BrokerLink,
+    lock: ReaderLockState,
     cursor: Cursor,
     is_failing: bool,
     window: Window,
     backoff: Backoff,
     lookahead: Lookahead<M>,
     /// Messages that are being published or set aside.
-    active: PositionMap<Active>,
+    active: PositionMap<ActiveMessage>,
     active_bytes: usize,
     /// Finished messages that the store still has. They must be neither published nor expired.
     removing: PositionSet,
     /// Messages whose publish failed, and which the broker may have nevertheless.
     in_doubt: Published,
-    expiry: Expiry,
+    expiry: ExpiryTracker,
     actions: VecDeque<Action<M, T>>,
 }
 
@@ -68,7 +70,7 @@ enum Phase {
 
 /// The lock that keeps operators from moving messages that are in flight.
 #[derive(Debug, Default)]
-struct Lock {
+struct ReaderLockState {
     is_held: bool,
     is_wanted: bool,
 }
@@ -80,26 +82,26 @@ struct Cursor {
 }
 
 #[derive(Debug)]
-struct Active {
+struct ActiveMessage {
     size: usize,
     sender: Option<Guid>,
-    stage: Stage,
+    stage: MessageStage,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum MessageStage {
     Preparing,
     Published,
     Expiring,
 }
 
-impl<M, T> Machine<M, T> {
-    pub(crate) fn new(settings: Settings, link: Link) -> Self {
+impl<M, T> ForwarderMachine<M, T> {
+    pub(crate) fn new(settings: Settings, link: BrokerLink) -> Self {
         let mut machine = Self {
             settings,
             phase: Phase::Opening,
             link,
-            lock: Lock::default(),
+            lock: ReaderLockState::default(),
             cursor: Cursor::default(),
             is_failing: false,
             window: Window::new(settings.max_in_flight),
@@ -109,7 +111,7 @@ impl<M, T> Machine<M, T> {
             active_bytes: 0,
             removing: PositionSet::default(),
             in_doubt: Published::new(),
-            expiry: Expiry::new(settings.max_deadlines),
+            expiry: ExpiryTracker::new(settings.max_deadlines),
             actions: VecDeque::new(),
         };
         machine.open();
@@ -138,13 +140,13 @@ impl<M, T> Machine<M, T> {
             Event::Published(position, size) => {
                 if let Some(active) = self.active.get_mut(&position) {
                     self.active_bytes = self.active_bytes - active.size + size;
-                    (active.size, active.stage) = (size, Stage::Published);
+                    (active.size, active.stage) = (size, MessageStage::Published);
                 }
             }
             Event::Answered(answers) => self.on_answered(now, answers),
-            Event::Finished(position, Outcome::Moved) => self.complete(now, position),
-            Event::Finished(position, Outcome::Diverted) => self.start_removal(now, position),
-            Event::Finished(position, Outcome::Failed(reason)) => self.retry(now, position, reason),
+            Event::Finished(position, SetAsideOutcome::Moved) => self.complete(now, position),
+            Event::Finished(position, SetAsideOutcome::Diverted) => self.start_removal(now, position),
+            Event::Finished(position, SetAsideOutcome::Failed(reason)) => self.retry(now, position, reason),
             Event::Removed(positions) => {
                 for position in &positions {
                     self.removing.remove(position);
@@ -166,7 +168,9 @@ impl<M, T> Machine<M, T> {
             let is_done = self.removing.is_empty() && (is_settled || deadline.is_none());
             return is_done.then_some(Action::Exit { is_settled });
         }
-        if is_settled && (self.phase == Phase::Draining || self.phase == Phase::Forwarding && self.link == Link::Down) {
+        if is_settled
+            && (self.phase == Phase::Draining || self.phase == Phase::Forwarding && self.link == BrokerLink::Down)
+        {
             self.discard_lookahead();
             self.phase = Phase::BackingOff(now + self.backoff.step((self.settings.chance)()));
         }
@@ -208,7 +212,7 @@ impl<M, T> Machine<M, T> {
     }
 
     pub(crate) fn is_forwarding(&self) -> bool {
-        self.phase == Phase::Forwarding && self.link != Link::Down && self.owns_queue()
+        self.phase == Phase::Forwarding && self.link != BrokerLink::Down && self.owns_queue()
     }
 
     pub(crate) const fn is_stopping(&self) -> bool {
@@ -226,7 +230,7 @@ impl<M, T> Machine<M, T> {
 
     /// Returns the messages that the lock's next holder must mark as redelivered.
     pub(crate) fn into_unconfirmed(mut self) -> Published {
-        let in_flight = self.active.into_iter().filter(|(_, active)| active.stage == Stage::Published);
+        let in_flight = self.active.into_iter().filter(|(_, active)| active.stage == MessageStage::Published);
         self.in_doubt.extend(in_flight.map(|(position, _)| position));
         self.in_doubt
     }
@@ -259,7 +263,7 @@ impl<M, T> Machine<M, T> {
     }
 
     fn report_if_waiting(&mut self) {
-        if self.phase == Phase::Opening && self.link == Link::Down {
+        if self.phase == Phase::Opening && self.link == BrokerLink::Down {
             self.is_failing = false;
             self.actions.push_back(Action::ReportWaiting);
         }
@@ -280,7 +284,7 @@ impl<M, T> Machine<M, T> {
         Some(Action::Read { rewind, limit: messages.min(self.settings.max_read), bytes: bytes.min(READ_BYTES) })
     }
 
-    fn on_read(&mut self, messages: Vec<Queued<M>>) {
+    fn on_read(&mut self, messages: Vec<QueuedMessage<M>>) {
         if messages.is_empty() && self.pending() == 0 {
             // The message that failed has left the queue.
             self.report_recovery();
@@ -301,10 +305,10 @@ impl<M, T> Machine<M, T> {
             return None;
         }
         // Hold back messages that can expire: once written to a blocked connection they cannot be withdrawn.
-        let mut burst = self.lookahead.take_while(|message| self.link == Link::Up || message.time_left.is_none());
+        let mut burst = self.lookahead.take_while(|message| self.link == BrokerLink::Up || message.time_left.is_none());
         for message in &mut burst {
             message.is_repeat |= self.is_in_doubt(message.position);
-            self.activate(message, message.sender, Stage::Preparing);
+            self.activate(message, message.sender, MessageStage::Preparing);
         }
         (!burst.is_empty()).then_some(Action::Publish(burst))
     }
@@ -343,12 +347,12 @@ impl<M, T> Machine<M, T> {
         self.cursor.is_readable = true;
     }
 
-    fn activate(&mut self, message: &Queued<M>, sender: Option<Guid>, stage: Stage) {
+    fn activate(&mut self, message: &QueuedMessage<M>, sender: Option<Guid>, stage: MessageStage) {
         self.active_bytes += message.size;
-        self.active.insert(message.position, Active { size: message.size, sender, stage });
+        self.active.insert(message.position, ActiveMessage { size: message.size, sender, stage });
     }
 
-    fn deactivate(&mut self, position: Position) -> Option<Active> {
+    fn deactivate(&mut self, position: Position) -> Option<ActiveMessage> {
         let active = self.active.remove(&position)?;
         self.active_bytes -= active.size;
         if let Some(sender) = active.sender {
@@ -367,19 +371,19 @@ impl<M, T> Machine<M, T> {
             self.in_doubt.remove(&position);
         }
         match self.deactivate(position).map(|active| active.stage) {
-            Some(Stage::Published) if self.phase == Phase::Forwarding => {
+            Some(MessageStage::Published) if self.phase == Phase::Forwarding => {
                 self.window.confirmed();
                 self.backoff.reset();
                 self.expiry.forwarded();
                 self.report_recovery();
             }
-            Some(Stage::Expiring) => self.expiry.resume(now),
+            Some(MessageStage::Expiring) => self.expiry.resume(now),
             _ => {}
         }
     }
 
     fn retry(&mut self, now: Moment, position: Position, reason: String) {
-        if let Some(Active { stage: Stage::Expiring, size, .. }) = self.deactivate(position) {
+        if let Some(ActiveMessage { stage: MessageStage::Expiring, size, .. }) = self.deactivate(position) {
             self.expiry.insert(now, Duration::ZERO, position, size);
             self.expiry.pause(now);
         }
@@ -428,14 +432,16 @@ impl<M, T> Machine<M, T> {
     fn expiry_limit(&self) -> usize {
         match self.settings.expiry {
             OnExpiry::ToDisk if self.owns_queue() => EXPIRY_BATCH,
-            OnExpiry::ToExchange if self.owns_queue() && self.link == Link::Up && self.active_bytes < MAX_BYTES => {
+            OnExpiry::ToExchange
+                if self.owns_queue() && self.link == BrokerLink::Up && self.active_bytes < MAX_BYTES =>
+            {
                 EXPIRY_BATCH.min(self.settings.max_in_flight.saturating_sub(self.active.len()))
             }
             _ => 0,
         }
     }
 
-    fn note_deadlines(&mut self, now: Moment, messages: &[Queued<M>]) {
+    fn note_deadlines(&mut self, now: Moment, messages: &[QueuedMessage<M>]) {
         for message in messages {
             if let Some(time_left) = message.time_left {
                 self.expiry.insert(now, time_left, message.position, message.size);
@@ -443,12 +449,12 @@ impl<M, T> Machine<M, T> {
         }
     }
 
-    fn on_loaded(&mut self, now: Moment, messages: Vec<Queued<M>>) {
+    fn on_loaded(&mut self, now: Moment, messages: Vec<QueuedMessage<M>>) {
         // The wall clock may have been set back since the scan.
         let (expired, valid): (Vec<_>, _) = messages.into_iter().partition(|it| it.time_left == Some(Duration::ZERO));
         self.note_deadlines(now, &valid);
         for message in &expired {
-            self.activate(message, None, Stage::Expiring);
+            self.activate(message, None, MessageStage::Expiring);
         }
         if self.lookahead.positions().any(|position| self.active.contains_key(&position)) {
             self.discard_lookahead();

@@ -13,7 +13,7 @@ const SETTINGS: Settings = Settings {
 type Actions = Vec<Action<(), u64>>;
 
 struct Fixture {
-    machine: Machine<(), u64>,
+    machine: ForwarderMachine<(), u64>,
     now: Moment,
     clock_offset: u64,
 }
@@ -22,16 +22,16 @@ fn at(number: u64) -> Position {
     Position::of_lowest_priority(number)
 }
 
-fn plain(number: u64) -> Queued<()> {
-    Queued { position: at(number), size: 100, sender: None, time_left: None, is_repeat: false, message: () }
+fn plain(number: u64) -> QueuedMessage<()> {
+    QueuedMessage { position: at(number), size: 100, sender: None, time_left: None, is_repeat: false, message: () }
 }
 
-fn from(sender: u8, number: u64) -> Queued<()> {
-    Queued { sender: Some(Guid::from_random([sender; 16])), ..plain(number) }
+fn from(sender: u8, number: u64) -> QueuedMessage<()> {
+    QueuedMessage { sender: Some(Guid::from_random([sender; 16])), ..plain(number) }
 }
 
-fn lasting(seconds: u64, number: u64) -> Queued<()> {
-    Queued { time_left: Some(Duration::from_secs(seconds)), ..plain(number) }
+fn lasting(seconds: u64, number: u64) -> QueuedMessage<()> {
+    QueuedMessage { time_left: Some(Duration::from_secs(seconds)), ..plain(number) }
 }
 
 fn read(rewind: bool, limit: usize) -> Action<(), u64> {
@@ -40,7 +40,8 @@ fn read(rewind: bool, limit: usize) -> Action<(), u64> {
 
 impl Fixture {
     fn forwarding(settings: Settings) -> Self {
-        let mut it = Self { machine: Machine::new(settings, Link::Up), now: Moment::default(), clock_offset: 0 };
+        let mut it =
+            Self { machine: ForwarderMachine::new(settings, BrokerLink::Up), now: Moment::default(), clock_offset: 0 };
         assert_eq!(it.on(Event::Locked(Published::new())), [Action::OpenOutlet]);
         assert_eq!(it.on(Event::OutletOpened), [Action::ReportForwarding, read(false, 8)]);
         it
@@ -62,7 +63,7 @@ impl Fixture {
         actions
     }
 
-    fn read(&mut self, messages: impl IntoIterator<Item = Queued<()>>) -> Actions {
+    fn read(&mut self, messages: impl IntoIterator<Item = QueuedMessage<()>>) -> Actions {
         self.on(Event::Read(Ok(messages.into_iter().collect())))
     }
 
@@ -75,7 +76,7 @@ impl Fixture {
         self.on(Event::Timer { depth, unix_now: self.now.since_start().as_secs() + self.clock_offset })
     }
 
-    fn scan(&mut self, message: Queued<()>) {
+    fn scan(&mut self, message: QueuedMessage<()>) {
         self.on(Event::Scannable);
         assert_eq!(self.next_timer(1), [Action::Scan { rewind: false }]);
         self.on(Event::Scanned { messages: vec![message], is_end: true });
@@ -99,7 +100,7 @@ fn after_a_nack_the_window_drains_and_reopens_from_one_message() {
     assert_eq!(it.answer(2, Ok(())), [Action::Remove(vec![2])]);
     assert_eq!(it.next_timer(2), [Action::OpenOutlet]);
     assert_eq!(it.on(Event::OutletOpened), [read(true, 1)]);
-    assert_eq!(it.read([plain(1)]), [Action::Publish(vec![Queued { is_repeat: true, ..plain(1) }])]);
+    assert_eq!(it.read([plain(1)]), [Action::Publish(vec![QueuedMessage { is_repeat: true, ..plain(1) }])]);
     assert_eq!(it.answer(1, Ok(())), [Action::ReportForwarding, Action::Remove(vec![1]), read(false, 1)]);
     assert_eq!(it.read([plain(2)]), [read(false, 1)], "confirmed, though not removed yet");
     for (number, limit) in [(3, 1), (4, 1), (5, 2)] {
@@ -126,7 +127,7 @@ fn an_unroutable_message_is_handled_as_configured() {
 #[test]
 fn waiting_messages_count_towards_the_byte_limit() {
     let mut it = Fixture::forwarding(SETTINGS);
-    it.read([from(1, 1), Queued { size: MAX_BYTES, ..from(1, 2) }]);
+    it.read([from(1, 1), QueuedMessage { size: MAX_BYTES, ..from(1, 2) }]);
     assert_eq!(it.on(Event::Readable), []);
 }
 

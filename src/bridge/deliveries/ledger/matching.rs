@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::Receipt;
 
-use super::{Channel, ChannelId, Entry, Ledger, Number, Row};
-use crate::bridge::deliveries::Identity;
+use super::{Channel, ChannelId, Entry, Ledger, Number, RowState};
+use crate::bridge::deliveries::DeliveryIdentity;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;
 
 /// The progress of a channel's redeliveries, per priority.
 #[derive(Debug, Default)]
-pub(super) struct Replay(BTreeMap<u8, Option<Number>>);
+pub(super) struct RedeliveryProgress(BTreeMap<u8, Option<Number>>);
 
-impl Replay {
+impl RedeliveryProgress {
     /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
     fn next(&self, priority: u8) -> Option<Number> {
         self.0.get(&priority).copied().unwrap_or(Some(0))
@@ -31,9 +31,15 @@ impl Replay {
 
 impl Ledger {
     /// Records a delivery. Returns the number of a new message, which the caller must store, or `None` for a duplicate.
-    pub(crate) fn admit(&mut self, id: ChannelId, identity: Identity, receipt: Receipt, now: Moment) -> Option<Number> {
+    pub(crate) fn admit(
+        &mut self,
+        id: ChannelId,
+        identity: DeliveryIdentity,
+        receipt: Receipt,
+        now: Moment,
+    ) -> Option<Number> {
         let channel = self.channels.get(&id)?;
-        let Identity { fingerprint, priority, has_id, redelivered, .. } = identity;
+        let DeliveryIdentity { fingerprint, priority, has_id, redelivered, .. } = identity;
         let (source, is_draining) = (channel.options.source, channel.is_draining);
         // Identical messages are interchangeable, so matching returned ones in order, one each, keeps their count.
         let returned = numbers(&self.returned, fingerprint).next();
@@ -53,7 +59,7 @@ impl Ledger {
         }
         let number = self.next_number;
         let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
-        self.insert(Entry { came_redelivered: redelivered, priority, ..Entry::new(record, Row::Preparing, now) });
+        self.insert(Entry { came_redelivered: redelivered, priority, ..Entry::new(record, RowState::Preparing, now) });
         self.attach(number, id, receipt, now);
         if is_draining {
             self.end_replay(number);
@@ -97,9 +103,9 @@ impl Ledger {
         if !entry.record.has(DeliveryRecord::NOT_UNIQUE) {
             channel.replay.advance(priority, number);
         }
-        if entry.is_settled || entry.row == Row::Gone {
+        if entry.is_settled || entry.row == RowState::Gone {
             self.settle(number, now);
-        } else if let Row::Recovered(_) = entry.row {
+        } else if let RowState::Recovered(_) = entry.row {
             self.touch(entry.record.source, now);
             self.wake();
         }
@@ -119,7 +125,7 @@ impl Ledger {
 }
 
 /// Whether a delivery is a duplicate of an open or settled entry with the same fingerprint.
-fn is_repeat(delivery: Identity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
+fn is_repeat(delivery: DeliveryIdentity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
     // A message that was republished after a failed delivery must be sent again.
     if delivery.has_id && delivery.republished && !entry.record.has(DeliveryRecord::UNDELIVERED) {
         return true;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ChannelId, Entry, Ledger, Number, Row};
+use super::{ChannelId, Entry, Ledger, Number, RowState};
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
@@ -27,7 +27,7 @@ impl Ledger {
             self.remove_if(|ledger, entry| {
                 let is_history = is_finished(entry) && entry.record.has(DeliveryRecord::HAS_ID);
                 let is_unused =
-                    is_finished(entry) || matches!(entry.row, Row::Recovered(_)) && entry.receipts.is_empty();
+                    is_finished(entry) || matches!(entry.row, RowState::Recovered(_)) && entry.receipts.is_empty();
                 is_unused && !is_history && !ledger.may_be_redelivered(entry, now)
             });
             self.sources.retain(|_, source| source.entries + source.routes + source.channels > 0);
@@ -65,5 +65,5 @@ impl Ledger {
 
 /// Whether an entry is kept only to detect duplicates.
 fn is_finished(entry: &Entry) -> bool {
-    entry.receipts.is_empty() && (entry.row == Row::Gone || entry.is_owned())
+    entry.receipts.is_empty() && (entry.row == RowState::Gone || entry.is_owned())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Entry, Ledger, Row};
+use super::{Action, Entry, Ledger, RowState};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
@@ -12,7 +12,7 @@ pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a row may be sent. After `Pending` and `Suspended`, [`Action::Wake`] signals when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Clearance {
+pub(crate) enum SendPermission {
     Send,
     Discarded,
     /// The row's commit has not been reported yet, or the row is about to be discarded.
@@ -31,15 +31,15 @@ pub(crate) enum Outcome {
 }
 
 impl Ledger {
-    pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> Clearance {
+    pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> SendPermission {
         let clearance = match self.entry_at(row) {
-            Some(entry) if self.is_suspended(entry) => Clearance::Suspended,
-            Some(entry) if entry.is_discardable() && !self.is_consuming(entry.channel) => Clearance::Pending,
-            None if self.discarded.contains_key(&row) => Clearance::Discarded,
-            None if self.storing.contains_key(&(row.0, id)) => Clearance::Pending,
-            _ => Clearance::Send,
+            Some(entry) if self.is_suspended(entry) => SendPermission::Suspended,
+            Some(entry) if entry.is_discardable() && !self.is_consuming(entry.channel) => SendPermission::Pending,
+            None if self.discarded.contains_key(&row) => SendPermission::Discarded,
+            None if self.storing.contains_key(&(row.0, id)) => SendPermission::Pending,
+            _ => SendPermission::Send,
         };
-        self.has_waiters |= matches!(clearance, Clearance::Pending | Clearance::Suspended);
+        self.has_waiters |= matches!(clearance, SendPermission::Pending | SendPermission::Suspended);
         clearance
     }
 
@@ -72,7 +72,7 @@ impl Ledger {
     pub(super) fn resume_restored_rows(&mut self, source: u64) {
         let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
         let restored = returned.filter(|entry| entry.record.source == source).filter_map(|entry| match entry.row {
-            Row::Recovered(row) if row.1.arrival() < self.restored_below => Some(row),
+            RowState::Recovered(row) if row.1.arrival() < self.restored_below => Some(row),
             _ => None,
         });
         for row in restored.collect::<Vec<_>>() {
@@ -83,7 +83,7 @@ impl Ledger {
 
     pub(crate) fn on_sent(&mut self, row: RowKey) {
         if let Some(entry) = self.by_row.get(&row).and_then(|number| self.entries.get_mut(number)) {
-            entry.row = Row::Sent(row);
+            entry.row = RowState::Sent(row);
         }
     }
 
@@ -97,11 +97,11 @@ impl Ledger {
         for position in positions {
             let Some(number) = self.by_row.remove(&(queue, *position)) else { continue };
             let Some(entry) = self.entries.get_mut(&number) else { continue };
-            if !matches!(entry.row, Row::Sent(_)) {
+            if !matches!(entry.row, RowState::Sent(_)) {
                 // The sender may still hold the row, for example after a final acknowledgment from before a restart.
                 self.discarded.insert((queue, *position), true);
             }
-            (entry.row, entry.outcome) = (Row::Gone, outcome);
+            (entry.row, entry.outcome) = (RowState::Gone, outcome);
             if outcome != Outcome::Delivered {
                 self.set_flag(number, DeliveryRecord::UNDELIVERED);
             }
@@ -128,7 +128,7 @@ impl Ledger {
     }
 
     fn is_suspended(&self, entry: &Entry) -> bool {
-        matches!(entry.row, Row::Recovered(_)) && !entry.is_owned() && !self.is_consuming(entry.channel)
+        matches!(entry.row, RowState::Recovered(_)) && !entry.is_owned() && !self.is_consuming(entry.channel)
     }
 
     fn entry_at(&self, row: RowKey) -> Option<&Entry> {

@@ -1,7 +1,7 @@
 use super::retention::{HISTORY, REDELIVERY_HORIZON};
 use super::sending::REDELIVERY_TIMEOUT;
 use super::*;
-use crate::bridge::deliveries::Identity;
+use crate::bridge::deliveries::DeliveryIdentity;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
@@ -21,8 +21,8 @@ fn reconnect(ledger: &mut Ledger, channel: ChannelId) -> ChannelId {
     open(ledger, 1)
 }
 
-const fn first(content: u128) -> Identity {
-    Identity {
+const fn first(content: u128) -> DeliveryIdentity {
+    DeliveryIdentity {
         fingerprint: content.to_be_bytes(),
         priority: 0,
         has_id: false,
@@ -31,22 +31,22 @@ const fn first(content: u128) -> Identity {
     }
 }
 
-const fn again(content: u128) -> Identity {
-    Identity { redelivered: Some(true), ..first(content) }
+const fn again(content: u128) -> DeliveryIdentity {
+    DeliveryIdentity { redelivered: Some(true), ..first(content) }
 }
 
 /// Stores a delivery and returns its row, or `None` for a duplicate.
-fn store(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> Option<RowKey> {
+fn store(ledger: &mut Ledger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
     let number = ledger.admit(channel, identity, Receipt::new(drop), START)?;
     let row = (QUEUE, Position::of_lowest_priority(number));
     ledger.on_storing(number, QUEUE, ID);
-    assert_eq!(ledger.clearance(row, ID), Clearance::Pending);
+    assert_eq!(ledger.clearance(row, ID), SendPermission::Pending);
     ledger.on_stored(number, row);
     Some(row)
 }
 
 /// Returns whether the message was new.
-fn deliver(ledger: &mut Ledger, channel: ChannelId, identity: Identity) -> bool {
+fn deliver(ledger: &mut Ledger, channel: ChannelId, identity: DeliveryIdentity) -> bool {
     let Some(row) = store(ledger, channel, identity) else { return false };
     ledger.on_sent(row);
     ledger.on_removed(QUEUE, &[row.1], Outcome::Delivered, START);
@@ -75,7 +75,7 @@ fn the_timer_settles_only_after_ownership_is_committed() {
     ledger.on_committed(update, START + MINUTE);
     assert!(matches!(actions(ledger)[..], [Action::Accept(_)]));
     reconnect(ledger, channel);
-    assert_eq!(ledger.clearance(row, ID), Clearance::Send);
+    assert_eq!(ledger.clearance(row, ID), SendPermission::Send);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn without_an_id_a_settled_message_matches_only_in_its_place_among_redeliveries(
 #[test]
 fn a_priority_queue_redelivers_in_another_order() {
     let ledger = &mut Ledger::default();
-    let urgent = |identity| Identity { priority: 5, ..identity };
+    let urgent = |identity| DeliveryIdentity { priority: 5, ..identity };
     let channel = open(ledger, 1);
     assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, urgent(first(2))));
     let channel = reconnect(ledger, channel);
@@ -109,7 +109,7 @@ fn a_priority_queue_redelivers_in_another_order() {
 
 #[test]
 fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
-    let message = Identity { has_id: true, republished: true, ..first(1) };
+    let message = DeliveryIdentity { has_id: true, republished: true, ..first(1) };
     for outcome in [Outcome::Delivered, Outcome::DeadLetter, Outcome::Removed] {
         let ledger = &mut Ledger::default();
         let channel = open(ledger, 1);
@@ -139,9 +139,10 @@ fn an_identical_message_is_new_once_the_first_cannot_be_meant() {
 
 #[test]
 fn a_suspended_row_is_discarded_only_if_the_broker_could_have_redelivered_it() {
-    for (is_connected, after_timeout, after_horizon) in
-        [(true, Clearance::Discarded, Clearance::Discarded), (false, Clearance::Send, Clearance::Suspended)]
-    {
+    for (is_connected, after_timeout, after_horizon) in [
+        (true, SendPermission::Discarded, SendPermission::Discarded),
+        (false, SendPermission::Send, SendPermission::Suspended),
+    ] {
         let [(mut delaying, row), (mut alone, _)] = [with_suspended_row(), with_suspended_row()];
         if is_connected {
             open(&mut delaying, 1);
@@ -149,7 +150,7 @@ fn a_suspended_row_is_discarded_only_if_the_broker_could_have_redelivered_it() {
         }
         assert!(delaying.delays_others(QUEUE, 2) && !alone.delays_others(QUEUE, 1));
         delaying.end_suspension(row, START, START + REDELIVERY_TIMEOUT / 2);
-        assert_eq!(delaying.clearance(row, ID), Clearance::Suspended);
+        assert_eq!(delaying.clearance(row, ID), SendPermission::Suspended);
         delaying.end_suspension(row, START, START + REDELIVERY_TIMEOUT);
         alone.on_tick(START + REDELIVERY_HORIZON);
         assert_eq!((delaying.clearance(row, ID), alone.clearance(row, ID)), (after_timeout, after_horizon));

@@ -1,5 +1,5 @@
 use super::*;
-use crate::mqqb::sequence::{Lives, Numbering};
+use crate::mqqb::sequence::{Epochs, SequenceNumbering};
 use crate::mqqb::wire::{DeliveryMode, Guid, QueueField, TransactionHeader, TxSequenceId};
 
 struct Rig {
@@ -13,7 +13,7 @@ impl Rig {
     /// An open session, and one row for each flag: whether it is transactional.
     fn new(rows: &[bool]) -> Self {
         let (mut transmitter, now) = (Transmitter::new(QueueId(1), 0), Moment::default());
-        let mut sequence = OutgoingSequence::new(Numbering::new(Lives::new([(0, 1)]), 1));
+        let mut sequence = OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(0, 1)]), 1));
         transmitter.on_session_opened(&mut sequence, now);
         Self { transmitter, sequence, rows: (1..).zip(rows).map(|(number, flag)| row(number, *flag)).collect(), now }
     }
@@ -94,7 +94,7 @@ fn the_timer_resends_only_transactional_messages() {
 fn a_sequence_is_not_used_before_its_time_stamp_unless_the_clock_was_set_back() {
     for (stamp, wait) in [(1, 0), (3, 2), (1000, 0)] {
         let mut rig = Rig::new(&[true]);
-        rig.sequence = OutgoingSequence::new(Numbering::new(Lives::new([(0, stamp)]), 1));
+        rig.sequence = OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(0, stamp)]), 1));
         while rig.sent().is_empty() {
             rig.now = rig.transmitter.deadline(&rig.sequence).unwrap();
         }
@@ -121,7 +121,7 @@ fn only_a_restored_row_is_in_doubt_after_two_unanswered_resends() {
 fn an_idle_session_ends_without_a_resend() {
     let mut rig = Rig::new(&[true]);
     rig.sent();
-    assert_eq!(rig.transmitter.on_acknowledged(1).unwrap().disposal, Disposal::AwaitOrderAck);
+    assert_eq!(rig.transmitter.on_acknowledged(1).unwrap().disposal, AfterAck::AwaitOrderAck);
     assert!(!rig.transmitter.on_session_closed(true, &mut rig.sequence));
     assert!(rig.sent().is_empty());
     rig.now = rig.transmitter.deadline(&rig.sequence).unwrap();

@@ -4,7 +4,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use super::queue::OutgoingQueue;
 use crate::mqqb::wire::{FinalAckBody, MessageClass, OrderAckBody, TxSequenceId, UserKind, UserMessage};
-use crate::net::{Peer, Verdict};
+use crate::net::{Peer, SettlementHandle};
 
 /// An acknowledgment of transactional messages that the bridge sent.
 #[derive(Clone, Copy, Debug)]
@@ -38,11 +38,11 @@ impl Acknowledgment {
 }
 
 /// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
-pub(crate) type Inbox = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
+pub(crate) type PendingAcks = Option<Vec<(Acknowledgment, Peer, SettlementHandle)>>;
 
 impl OutgoingQueue {
     /// Returns whether the caller has to process the inbox.
-    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
+    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: SettlementHandle) -> bool {
         let mut inbox = self.inbox();
         let was_idle = inbox.is_none();
         inbox.get_or_insert_default().push((acknowledgment, peer, verdict));
@@ -50,12 +50,12 @@ impl OutgoingQueue {
     }
 
     /// Takes all waiting acknowledgments. Returns `None`, and marks the inbox as idle, if there are none.
-    pub(crate) fn next_batch(&self) -> Inbox {
+    pub(crate) fn next_batch(&self) -> PendingAcks {
         let mut inbox = self.inbox();
         inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
     }
 
-    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+    fn inbox(&self) -> MutexGuard<'_, PendingAcks> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

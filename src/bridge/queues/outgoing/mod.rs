@@ -1,6 +1,6 @@
 //! The table of outgoing queues: one durable, ordered queue for each remote destination. `msmq_out` sends from them.
 
-mod askers;
+mod ack_requesters;
 pub(crate) mod inbox;
 pub(crate) mod queue;
 mod replay;
@@ -17,23 +17,23 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use self::askers::Askers;
-use self::queue::{InUse, OutgoingQueue};
-use crate::bridge::ids::rollback::LivesWatch;
+use self::ack_requesters::AckRequesters;
+use self::queue::{OutgoingQueue, OutgoingQueueGuard};
+use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::routes::admission::Admission;
-use crate::bridge::services::Ground;
+use crate::bridge::services::Services;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
-use crate::bridge::services::reader_lock::Taken;
+use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::config::check_sendable;
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::Numbering;
+use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Clock;
 use crate::store::{QueueId, Store};
 use crate::telemetry::Counters;
 
-/// How often [`Outgoing::wait_for_progress`] checks its queue.
+/// How often [`OutgoingQueues::wait_for_progress`] checks its queue.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Yields each outgoing queue once, when it needs a sender task.
@@ -41,37 +41,37 @@ pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
 
 /// All outgoing queues. Cheap to clone.
 #[derive(Clone)]
-pub struct Outgoing(Arc<Table>);
+pub struct OutgoingQueues(Arc<OutgoingTable>);
 
-struct Table {
+struct OutgoingTable {
     /// Identifies the queues that are local to this machine.
     admission: Arc<Admission>,
     store: Store,
     clock: Clock,
     counters: Arc<Counters>,
-    lives: LivesWatch,
-    queues: Mutex<Queues>,
-    askers: Askers,
+    lives: EpochWatch,
+    queues: Mutex<QueueIndex>,
+    askers: AckRequesters,
     opened: mpsc::UnboundedSender<Arc<OutgoingQueue>>,
 }
 
 #[derive(Default)]
-struct Queues {
-    by_name: BTreeMap<Identity, Arc<OutgoingQueue>>,
+struct QueueIndex {
+    by_name: BTreeMap<DestinationKey, Arc<OutgoingQueue>>,
     by_number: HashMap<u32, Arc<OutgoingQueue>>,
 }
 
 /// The most outgoing queues in total. Messages can name their own destination, so the number needs a limit.
-const MOST_QUEUES: usize = 10_000;
+const MAX_QUEUES: usize = 10_000;
 /// The limit on queues for acknowledgments, whose destinations peers choose. It leaves the rest to routes.
-const MOST_ASKED_FOR: usize = 1_000;
+const MAX_ACK_QUEUES: usize = 1_000;
 
 /// The limit on queues for order acknowledgments to machines that send transactional messages.
-const MOST_WITH_SENDERS: usize = 9_000;
+const MAX_ORDER_QUEUES: usize = 9_000;
 
 /// Why an outgoing queue is requested, which selects the limit that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum QueuePurpose {
     /// Messages that a route sends.
     Messages,
     /// Acknowledgments that a sender requested.
@@ -84,7 +84,7 @@ pub(crate) enum Purpose {
 
 /// Why an outgoing queue cannot be created for a destination.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NoQueue {
+pub(crate) enum OutgoingQueueError {
     /// A permanent failure.
     #[error("{0}")]
     Never(String),
@@ -93,18 +93,18 @@ pub(crate) enum NoQueue {
     NotNow(String),
 }
 
-impl Outgoing {
+impl OutgoingQueues {
     /// Loads the outgoing queues that are in the store.
-    pub(crate) fn open(ground: &Ground, admission: Arc<Admission>, lives: LivesWatch) -> (Self, OpenedQueues) {
+    pub(crate) fn open(services: &Services, admission: Arc<Admission>, lives: EpochWatch) -> (Self, OpenedQueues) {
         let (opened, queues) = mpsc::unbounded_channel();
-        let outgoing = Self(Arc::new(Table {
+        let outgoing = Self(Arc::new(OutgoingTable {
             admission,
-            store: ground.store.clone(),
-            clock: ground.clock,
-            counters: Arc::clone(&ground.counters),
+            store: services.store.clone(),
+            clock: services.clock,
+            counters: Arc::clone(&services.counters),
             lives,
             queues: Mutex::default(),
-            askers: Askers::new(),
+            askers: AckRequesters::new(),
             opened,
         }));
         outgoing.load();
@@ -131,57 +131,60 @@ impl Outgoing {
     ///
     /// # Errors
     /// Fails if the destination is invalid or local, a limit is reached, or the store fails.
-    pub(crate) fn queue(&self, name: &FormatName, purpose: Purpose) -> Result<QueueId, NoQueue> {
-        if let Some(queue) = self.locked().by_name.get(&Identity::of(name)) {
+    pub(crate) fn queue(&self, name: &FormatName, purpose: QueuePurpose) -> Result<QueueId, OutgoingQueueError> {
+        if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name)) {
             queue.note_use(self.0.clock.now());
             return Ok(queue.id);
         }
         // The order queue of a foreign computer has a suffix, which no other destination may have.
-        if !matches!(purpose, Purpose::OrderAcknowledgments | Purpose::Refusals) {
-            check_sendable(name).map_err(NoQueue::Never)?;
+        if !matches!(purpose, QueuePurpose::OrderAcknowledgments | QueuePurpose::Refusals) {
+            check_sendable(name).map_err(OutgoingQueueError::Never)?;
         }
         // Sending to ourselves would make messages loop.
         if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
             let why = format!("{name} is a queue of this machine; the destination must be on another machine");
-            return Err(NoQueue::Never(why));
+            return Err(OutgoingQueueError::Never(why));
         }
-        let asker = self.place(name, purpose)?;
+        let requester = self.place(name, purpose)?;
         // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
         let id = self.0.store.open_queue(&format!("{PREFIX}{name}"));
-        let id = id.map_err(|error| NoQueue::NotNow(error.to_string()))?;
-        if id.number() >= Numbering::QUEUES {
-            return Err(NoQueue::Never(format!("the store has run out of queue numbers after {} queues", id.number())));
+        let id = id.map_err(|error| OutgoingQueueError::NotNow(error.to_string()))?;
+        if id.number() >= SequenceNumbering::QUEUES {
+            return Err(OutgoingQueueError::Never(format!(
+                "the store has run out of queue numbers after {} queues",
+                id.number()
+            )));
         }
-        self.enter(name.clone(), id, None, asker);
+        self.enter(name.clone(), id, None, requester);
         Ok(id)
     }
 
     /// Checks the limits for a new queue, and returns the peer that it counts against, if any. A peer may not hold more
     /// queues than remain free, so that other peers can always get one.
-    fn place(&self, name: &FormatName, purpose: Purpose) -> Result<Option<IpAddr>, NoQueue> {
+    fn place(&self, name: &FormatName, purpose: QueuePurpose) -> Result<Option<IpAddr>, OutgoingQueueError> {
         let queues = self.locked();
         let alike = || queues.by_name.values().filter(|queue| is_order_queue(&queue.name) == is_order_queue(name));
         let (there_are, most) = match purpose {
-            Purpose::Messages => (queues.by_name.len(), MOST_QUEUES),
-            Purpose::OrderAcknowledgments => (alike().count(), MOST_WITH_SENDERS),
-            Purpose::Acknowledgments | Purpose::Refusals => (alike().count(), MOST_ASKED_FOR),
+            QueuePurpose::Messages => (queues.by_name.len(), MAX_QUEUES),
+            QueuePurpose::OrderAcknowledgments => (alike().count(), MAX_ORDER_QUEUES),
+            QueuePurpose::Acknowledgments | QueuePurpose::Refusals => (alike().count(), MAX_ACK_QUEUES),
         };
         let free = most.saturating_sub(there_are);
         if free == 0 {
-            return Err(NoQueue::NotNow(format!("the limit of {most} destinations is reached")));
+            return Err(OutgoingQueueError::NotNow(format!("the limit of {most} destinations is reached")));
         }
-        if matches!(purpose, Purpose::Messages | Purpose::OrderAcknowledgments) {
+        if matches!(purpose, QueuePurpose::Messages | QueuePurpose::OrderAcknowledgments) {
             return Ok(None);
         }
-        let asker = self.0.askers.of(name);
-        let held = alike().filter(|queue| queue.asker == Some(asker)).count();
+        let requester = self.0.askers.of(name);
+        let held = alike().filter(|queue| queue.requester == Some(requester)).count();
         if held >= free {
             let why = format!(
                 "the requesting peer already has {held} destinations, and only {free} are left for other peers"
             );
-            return Err(NoQueue::NotNow(why));
+            return Err(OutgoingQueueError::NotNow(why));
         }
-        Ok(Some(asker))
+        Ok(Some(requester))
     }
 
     /// Creates the queue that keeps this queue's sent messages until their final acknowledgments. The first call blocks
@@ -189,11 +192,11 @@ impl Outgoing {
     ///
     /// # Errors
     /// Fails if the store cannot create the queue.
-    pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), NoQueue> {
+    pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), OutgoingQueueError> {
         let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
         if queue.sent_queue.get().is_none() {
             let made = self.0.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name));
-            let _ = queue.sent_queue.set(made.map_err(|error| NoQueue::NotNow(error.to_string()))?);
+            let _ = queue.sent_queue.set(made.map_err(|error| OutgoingQueueError::NotNow(error.to_string()))?);
         }
         Ok(())
     }
@@ -207,12 +210,12 @@ impl Outgoing {
         self.locked().by_number.get(&number).cloned()
     }
 
-    fn enter(&self, name: FormatName, id: QueueId, sent_queue: Option<QueueId>, asker: Option<IpAddr>) {
+    fn enter(&self, name: FormatName, id: QueueId, sent_queue: Option<QueueId>, requester: Option<IpAddr>) {
         let mut queues = self.locked();
-        let Queues { by_name, by_number } = &mut *queues;
-        by_name.entry(Identity::of(&name)).or_insert_with(|| {
-            let numbering = Numbering::new(self.0.lives.latest(), id.number());
-            let queue = Arc::new(OutgoingQueue::new(name, id, sent_queue, asker, numbering, self.0.clock.now()));
+        let QueueIndex { by_name, by_number } = &mut *queues;
+        by_name.entry(DestinationKey::of(&name)).or_insert_with(|| {
+            let numbering = SequenceNumbering::new(self.0.lives.latest(), id.number());
+            let queue = Arc::new(OutgoingQueue::new(name, id, sent_queue, requester, numbering, self.0.clock.now()));
             by_number.insert(id.number(), Arc::clone(&queue));
             // Fails only during shutdown. The queue then gets its sender task after the next start.
             let _ = self.0.opened.send(Arc::clone(&queue));
@@ -221,9 +224,9 @@ impl Outgoing {
     }
 
     /// Takes the reader lock of an outgoing queue, for an operator command.
-    pub(crate) async fn take_floor(&self, queue: QueueId) -> Option<Taken> {
+    pub(crate) async fn lock_reader(&self, queue: QueueId) -> Option<OperatorLockGuard> {
         let queue = self.by_number(queue.number())?;
-        Some(queue.floor.take().await)
+        Some(queue.reader_lock.take().await)
     }
 
     /// Drops an empty queue that has been idle for long, unless it is used again meanwhile. Returns `true` if its
@@ -256,7 +259,7 @@ impl Outgoing {
             // The queue was unregistered but the disk write failed. It is still in the store, so it needs a sender
             // task.
             None => {
-                self.enter(queue.name.clone(), queue.id, queue.sent_queue.get().copied(), queue.asker);
+                self.enter(queue.name.clone(), queue.id, queue.sent_queue.get().copied(), queue.requester);
                 true
             }
         }
@@ -270,7 +273,7 @@ impl Outgoing {
             Some(current) if Arc::ptr_eq(current, queue) => {
                 let is_idle = queue.idle_from() <= now && queue.holders.load(Ordering::SeqCst) == 0;
                 if is_idle {
-                    queues.by_name.remove(&Identity::of(&queue.name));
+                    queues.by_name.remove(&DestinationKey::of(&queue.name));
                     queues.by_number.remove(&queue.id.number());
                 }
                 is_idle
@@ -282,14 +285,14 @@ impl Outgoing {
     }
 
     /// Keeps a queue from being dropped while the caller waits for free space in it.
-    pub(crate) fn hold(&self, queue: QueueId) -> Option<InUse> {
+    pub(crate) fn hold(&self, queue: QueueId) -> Option<OutgoingQueueGuard> {
         let queue = self.by_number(queue.number())?;
         queue.holders.fetch_add(1, Ordering::SeqCst);
-        Some(InUse(queue))
+        Some(OutgoingQueueGuard(queue))
     }
 
     /// Takes and releases the locks that every message needs, so that a liveness check blocks if they are deadlocked.
-    pub(crate) fn pass_locks(&self) {
+    pub(crate) fn probe_locks(&self) {
         let queues = self.all();
         for queue in queues {
             queue.state.get();
@@ -312,7 +315,7 @@ impl Outgoing {
     }
 
     /// Records that a message from `address` requests acknowledgments to `queue`.
-    pub(crate) fn note_asker(&self, queue: &FormatName, address: IpAddr) {
+    pub(crate) fn note_requester(&self, queue: &FormatName, address: IpAddr) {
         self.0.askers.note(queue, address);
     }
 
@@ -323,33 +326,33 @@ impl Outgoing {
     }
 
     fn by_name(&self, name: &FormatName) -> Option<Arc<OutgoingQueue>> {
-        self.locked().by_name.get(&Identity::of(name)).cloned()
+        self.locked().by_name.get(&DestinationKey::of(name)).cloned()
     }
 
     fn all(&self) -> Vec<Arc<OutgoingQueue>> {
         self.locked().by_name.values().cloned().collect()
     }
 
-    fn locked(&self) -> MutexGuard<'_, Queues> {
+    fn locked(&self) -> MutexGuard<'_, QueueIndex> {
         self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Debug for Outgoing {
+impl fmt::Debug for OutgoingQueues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outgoing").field("queues", &self.locked().by_name.len()).finish_non_exhaustive()
+        f.debug_struct("OutgoingQueues").field("queues", &self.locked().by_name.len()).finish_non_exhaustive()
     }
 }
 
 /// The lookup key of an outgoing queue. Text is lower-cased, because MSMQ compares names without regard to case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Identity {
+enum DestinationKey {
     Text(String),
     /// A private format name without a suffix. Every final acknowledgment looks one up, so it is not formatted as text.
     Private(Guid, u32),
 }
 
-impl Identity {
+impl DestinationKey {
     fn of(name: &FormatName) -> Self {
         match name {
             FormatName::Private { machine, id, suffix: None } => Self::Private(*machine, *id),

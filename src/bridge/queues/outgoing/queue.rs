@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::inbox::Inbox;
+use super::inbox::PendingAcks;
 use super::stall::StallTimer;
 use super::state::{OutgoingState, State};
-use crate::bridge::services::reader_lock::Floor;
+use crate::bridge::services::reader_lock::ReaderLock;
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::{Numbering, OutgoingSequence};
+use crate::mqqb::sequence::{OutgoingSequence, SequenceNumbering};
 use crate::mqqb::wire::{FormatName, Guid, MessageId};
-use crate::net::{Lane, Peer};
+use crate::net::{Peer, SessionHandle};
 use crate::store::QueueId;
 use crate::telemetry::millis;
 
@@ -31,27 +31,27 @@ pub(crate) struct OutgoingQueue {
     /// The peer that transactional messages were last sent to since startup.
     recipient: Mutex<Option<Peer>>,
     /// The session in use.
-    open_lane: Mutex<OpenLane>,
-    pub(super) inbox: Mutex<Inbox>,
+    open_lane: Mutex<CurrentSession>,
+    pub(super) inbox: Mutex<PendingAcks>,
     /// Wakes the sender task after an acknowledgment.
     pub(crate) progress: Notify,
     /// The queue that keeps sent messages until their final acknowledgment. Created on first use.
     pub(crate) sent_queue: OnceLock<QueueId>,
     /// The reader lock, which the sender task holds while messages are in flight.
-    pub(crate) floor: Floor,
+    pub(crate) reader_lock: ReaderLock,
     /// When the queue was last looked up, or one of its messages was acknowledged.
     last_used: Mutex<Moment>,
     /// The number of guards that keep this queue from being dropped while a message waits to be stored in it.
     pub(super) holders: AtomicUsize,
     /// The peer that this queue counts against, if a peer chose the destination. Unknown for queues loaded at startup.
-    pub(super) asker: Option<IpAddr>,
+    pub(super) requester: Option<IpAddr>,
 }
 
 /// A guard that keeps an outgoing queue from being dropped as idle.
 #[derive(Debug)]
-pub(crate) struct InUse(pub(super) Arc<OutgoingQueue>);
+pub(crate) struct OutgoingQueueGuard(pub(super) Arc<OutgoingQueue>);
 
-impl Drop for InUse {
+impl Drop for OutgoingQueueGuard {
     fn drop(&mut self) {
         self.0.holders.fetch_sub(1, Ordering::SeqCst);
     }
@@ -65,8 +65,8 @@ impl OutgoingQueue {
         name: FormatName,
         id: QueueId,
         sent_queue: Option<QueueId>,
-        asker: Option<IpAddr>,
-        numbering: Numbering,
+        requester: Option<IpAddr>,
+        numbering: SequenceNumbering,
         now: Moment,
     ) -> Self {
         Self {
@@ -82,10 +82,10 @@ impl OutgoingQueue {
             inbox: Mutex::default(),
             progress: Notify::new(),
             sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
-            floor: Floor::new(),
+            reader_lock: ReaderLock::new(),
             last_used: Mutex::new(now),
             holders: AtomicUsize::new(0),
-            asker,
+            requester,
         }
     }
 
@@ -107,7 +107,7 @@ impl OutgoingQueue {
         self.recipient.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn lane(&self) -> MutexGuard<'_, OpenLane> {
+    pub(crate) fn lane(&self) -> MutexGuard<'_, CurrentSession> {
         self.open_lane.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -126,16 +126,16 @@ impl OutgoingQueue {
 
 /// The session that an outgoing queue currently uses.
 #[derive(Debug, Default)]
-pub(crate) struct OpenLane {
-    lane: Option<Lane>,
+pub(crate) struct CurrentSession {
+    lane: Option<SessionHandle>,
     /// The machine's last known address when the session was chosen.
     chosen_at: Option<IpAddr>,
     /// No acknowledgments are sent directly before this time.
     pub(crate) not_before: Moment,
 }
 
-impl OpenLane {
-    pub(crate) fn set(&mut self, lane: Lane, last: Option<IpAddr>) {
+impl CurrentSession {
+    pub(crate) fn set(&mut self, lane: SessionHandle, last: Option<IpAddr>) {
         (self.lane, self.chosen_at) = (Some(lane), last);
     }
 
@@ -154,8 +154,8 @@ impl OpenLane {
         self.lane.as_ref().is_some_and(|lane| lane.is_open() && lane.peer().queue_manager == machine)
     }
 
-    pub(crate) fn get(&self, now: Moment, last: Option<IpAddr>) -> Option<Lane> {
-        let is_good = |lane: &Lane| now >= self.not_before && lane.is_open() && !self.is_in_doubt(last);
+    pub(crate) fn get(&self, now: Moment, last: Option<IpAddr>) -> Option<SessionHandle> {
+        let is_good = |lane: &SessionHandle| now >= self.not_before && lane.is_open() && !self.is_in_doubt(last);
         self.lane.clone().filter(is_good)
     }
 }

@@ -1,11 +1,11 @@
 //! Puts dead letters back into an outgoing queue.
 
-use super::{NoQueue, Outgoing};
+use super::{OutgoingQueueError, OutgoingQueues};
 use crate::bridge::services::stored::deadline;
 use crate::mqqb::wire::{TransactionHeader, UserMessage};
 use crate::store::{NewMessage, QueueId, StoredMessage};
 
-impl Outgoing {
+impl OutgoingQueues {
     /// Builds the row that resends a dead letter. An expired message gets a new sent time. A transactional one gets a
     /// new sequence number, which is derived from the row's position.
     pub(crate) fn replayed(
@@ -13,7 +13,7 @@ impl Outgoing {
         queue: QueueId,
         stored: &StoredMessage,
         mut message: UserMessage,
-    ) -> Result<NewMessage, NoQueue> {
+    ) -> Result<NewMessage, OutgoingQueueError> {
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.keep_until_final(queue)?;
         }
@@ -21,7 +21,7 @@ impl Outgoing {
         let (frame, received_at) = if deadline(&message).is_some_and(|deadline| now > deadline) {
             // No signature covers the sent time.
             message.user.sent_time = u32::try_from(now).unwrap_or(u32::MAX);
-            (message.to_packet().map_err(|malformed| NoQueue::Never(malformed.to_string()))?, now)
+            (message.to_packet().map_err(|malformed| OutgoingQueueError::Never(malformed.to_string()))?, now)
         } else {
             (stored.frame.clone(), stored.received_at)
         };

@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::Outgoing;
+use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
 use crate::mqqb::Moment;
 
@@ -57,7 +57,7 @@ impl StallTimer {
     }
 }
 
-impl Outgoing {
+impl OutgoingQueues {
     /// Samples all queues, from memory. Returns the destinations that have messages waiting, however briefly.
     pub(crate) fn sample_stalls(&self) -> Vec<(String, Stall)> {
         let queues = self.all();

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::Outgoing;
+use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
 use super::state::OutgoingState;
 use crate::bridge::peers::order_queue::is_order_queue;
@@ -51,7 +51,7 @@ pub struct OutgoingStatus {
     pub next_resend_s: Option<u64>,
 }
 
-impl Outgoing {
+impl OutgoingQueues {
     /// Returns the status of each outgoing queue, sorted by destination.
     pub(crate) fn report(&self, now: u64) -> Vec<OutgoingStatus> {
         let queues = self.all();

@@ -11,30 +11,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::bridge::routes::foreign::prefix_of;
 use crate::mqqb::wire::Guid;
-use crate::store::{Note, Store, StoreError, Subject};
+use crate::store::{Note, NoteCategory, Store, StoreError};
 
 /// The GUIDs and numbers learned from directories, by lower-case queue path. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(in crate::bridge) struct Records(Arc<Inner>);
+pub(in crate::bridge) struct QueueIdRecords(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     store: Option<Store>,
-    known: RwLock<Known>,
+    known: RwLock<RecordIndex>,
     /// Whether any record is unsaved. Checked for each message, and rarely set.
     is_news: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    of: HashMap<String, Record>,
+struct RecordIndex {
+    of: HashMap<String, QueueIdRecord>,
     by_guid: HashMap<Guid, String>,
     /// Keyed by computer prefix and private queue number.
     by_private_id: HashMap<(String, u32), String>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Record {
+struct QueueIdRecord {
     /// The name and directory under which the queue was last seen.
     shown_as: Option<String>,
     /// The GUIDs that senders may know for the queue, newest first.
@@ -45,7 +45,7 @@ struct Record {
 
 /// A queue's identifiers as listed in a directory.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::bridge::routes) struct Shown<'a> {
+pub(in crate::bridge::routes) struct DirectoryQueueIds<'a> {
     /// The queue's name and the directory's name.
     pub(in crate::bridge::routes) shown_as: &'a str,
     pub(in crate::bridge::routes) guid: Option<Guid>,
@@ -54,7 +54,7 @@ pub(in crate::bridge::routes) struct Shown<'a> {
 
 /// The stored form of a record.
 #[derive(Debug, Deserialize, Serialize)]
-struct Saved {
+struct StoredQueueIdRecord {
     version: u8,
     shown_as: Option<String>,
     guids: Vec<String>,
@@ -64,14 +64,14 @@ struct Saved {
 /// Format version. Records of another version are ignored.
 const VERSION: u8 = 1;
 /// Maximum number of former GUIDs or numbers kept per queue.
-const MOST: usize = 16;
+const MAX_FORMER_IDS: usize = 16;
 
-impl Records {
+impl QueueIdRecords {
     /// Loads the records from the store.
     pub(in crate::bridge) fn load(store: &Store) -> Result<Self, StoreError> {
-        let mut known = Known::default();
-        for (queue, value) in store.notes(Subject::Queue)? {
-            let (Ok(queue), Some(record)) = (String::from_utf8(queue), Record::read(&value)) else { continue };
+        let mut known = RecordIndex::default();
+        for (queue, value) in store.notes(NoteCategory::Queue)? {
+            let (Ok(queue), Some(record)) = (String::from_utf8(queue), QueueIdRecord::read(&value)) else { continue };
             known.by_guid.extend(record.guids.iter().map(|guid| (*guid, queue.clone())));
             known
                 .by_private_id
@@ -113,9 +113,9 @@ impl Records {
     }
 
     /// Records a queue's current identifiers. Each belongs to one queue, so it is removed from any previous owner.
-    pub(in crate::bridge::routes) fn learn(&self, queue: &str, shown: Shown<'_>) {
+    pub(in crate::bridge::routes) fn learn(&self, queue: &str, shown: DirectoryQueueIds<'_>) {
         let mut known = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
-        let Known { of, by_guid, by_private_id } = &mut *known;
+        let RecordIndex { of, by_guid, by_private_id } = &mut *known;
         let is_news = of.get(queue).is_none_or(|record| {
             record.shown_as.as_deref() != Some(shown.shown_as)
                 || shown.guid.is_some() && record.guids.first() != shown.guid.as_ref()
@@ -164,7 +164,7 @@ impl Records {
             unsaved.extend(news.map(|(queue, record)| (queue.clone(), record.to_bytes())));
         }
         let notes =
-            unsaved.iter().map(|(queue, value)| Note::new(Subject::Queue, queue.as_bytes(), Some(value.clone())));
+            unsaved.iter().map(|(queue, value)| Note::new(NoteCategory::Queue, queue.as_bytes(), Some(value.clone())));
         let store = self.0.store.as_ref().filter(|_| !unsaved.is_empty());
         let written = store.map(|store| store.note(notes.collect()));
         let records = self.clone();
@@ -183,23 +183,23 @@ impl Records {
         }
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
+    fn known(&self) -> RwLockReadGuard<'_, RecordIndex> {
         self.0.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known_mut(&self) -> RwLockWriteGuard<'_, Known> {
+    fn known_mut(&self) -> RwLockWriteGuard<'_, RecordIndex> {
         self.0.known.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Makes `number` the queue's newest one, and removes it from its previous owner.
 fn take<N: Copy + Eq, K: Eq + Hash>(
-    of: &mut HashMap<String, Record>,
+    of: &mut HashMap<String, QueueIdRecord>,
     by_number: &mut HashMap<K, String>,
     queue: &str,
     number: N,
     key: impl Fn(N) -> K,
-    numbers: impl Fn(&mut Record) -> &mut Vec<N>,
+    numbers: impl Fn(&mut QueueIdRecord) -> &mut Vec<N>,
 ) {
     if let Some(before) = by_number.insert(key(number), queue.to_owned())
         && let Some(record) = of.get_mut(&before)
@@ -209,14 +209,14 @@ fn take<N: Copy + Eq, K: Eq + Hash>(
     }
     let its_own = numbers(of.entry(queue.to_owned()).or_default());
     its_own.insert(0, number);
-    for forgotten in its_own.drain(MOST.min(its_own.len())..) {
+    for forgotten in its_own.drain(MAX_FORMER_IDS.min(its_own.len())..) {
         by_number.remove(&key(forgotten));
     }
 }
 
-impl Record {
+impl QueueIdRecord {
     fn read(value: &[u8]) -> Option<Self> {
-        let Saved { version, shown_as, guids, private_ids } = serde_json::from_slice(value).ok()?;
+        let StoredQueueIdRecord { version, shown_as, guids, private_ids } = serde_json::from_slice(value).ok()?;
         let guids = guids.iter().filter_map(|guid| guid.parse().ok()).collect();
         (version == VERSION).then_some(Self { shown_as, guids, private_ids, is_saved: true })
     }
@@ -224,7 +224,7 @@ impl Record {
     fn to_bytes(&self) -> Vec<u8> {
         let Self { shown_as, guids, private_ids, is_saved: _ } = self.clone();
         let guids = guids.iter().map(ToString::to_string).collect();
-        let saved = Saved { version: VERSION, shown_as, guids, private_ids };
+        let saved = StoredQueueIdRecord { version: VERSION, shown_as, guids, private_ids };
         // Serializing strings and numbers cannot fail.
         serde_json::to_vec(&saved).unwrap_or_default()
     }
@@ -234,14 +234,14 @@ impl Record {
 mod tests {
     use super::*;
 
-    fn shown(shown_as: &str, guid: Option<Guid>, private_id: Option<u32>) -> Shown<'_> {
-        Shown { shown_as, guid, private_id }
+    fn shown(shown_as: &str, guid: Option<Guid>, private_id: Option<u32>) -> DirectoryQueueIds<'_> {
+        DirectoryQueueIds { shown_as, guid, private_id }
     }
 
     #[test]
     fn former_numbers_stay_those_of_their_queue_until_another_one_gets_them() {
         let [first, second] = ["first", "second"].map(|name| Guid::derived(Guid::NULL, name));
-        let records = Records::default();
+        let records = QueueIdRecords::default();
         records.learn("orders", shown("a", Some(first), Some(10)));
         records.learn("orders", shown("a", Some(second), Some(11)));
         assert_eq!((records.guid_of("orders"), records.private_id_of("orders")), (Some(second), Some(11)));
@@ -258,17 +258,21 @@ mod tests {
         }
         assert_eq!(records.queue_of_private_id("", 199).as_deref(), Some("orders"));
         assert_eq!(records.queue_of_private_id("", 100), None);
-        assert_eq!(records.known().by_private_id.len(), MOST + 1);
+        assert_eq!(records.known().by_private_id.len(), MAX_FORMER_IDS + 1);
     }
 
     #[test]
     fn a_record_of_another_version_is_none() {
-        let record =
-            Record { shown_as: Some("a".to_owned()), guids: vec![Guid::NULL], private_ids: vec![5], is_saved: false };
+        let record = QueueIdRecord {
+            shown_as: Some("a".to_owned()),
+            guids: vec![Guid::NULL],
+            private_ids: vec![5],
+            is_saved: false,
+        };
         let bytes = record.to_bytes();
-        let read = Record::read(&bytes).map(|read| (read.guids, read.private_ids, read.is_saved));
+        let read = QueueIdRecord::read(&bytes).map(|read| (read.guids, read.private_ids, read.is_saved));
         assert_eq!(read, Some((vec![Guid::NULL], vec![5], true)));
         let newer = String::from_utf8_lossy(&bytes).replace("\"version\":1", "\"version\":2");
-        assert!(Record::read(newer.as_bytes()).is_none() && Record::read(b"").is_none());
+        assert!(QueueIdRecord::read(newer.as_bytes()).is_none() && QueueIdRecord::read(b"").is_none());
     }
 }

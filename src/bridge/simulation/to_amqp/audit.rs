@@ -10,7 +10,7 @@ pub(super) struct Record {
     pub(super) sender: u8,
     pub(super) is_transactional: bool,
     pub(super) expires: Option<Moment>,
-    pub(super) flaw: Option<Flaw>,
+    pub(super) flaw: Option<InjectedFailure>,
     /// The sender has deleted its copy.
     pub(super) is_acknowledged: bool,
     /// The first final outcome recorded for the message.
@@ -18,7 +18,7 @@ pub(super) struct Record {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub(super) enum InjectedFailure {
     Unroutable,
     Refused,
 }

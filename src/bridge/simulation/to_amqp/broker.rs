@@ -3,8 +3,8 @@
 use connector_api::DeliveryError;
 
 use super::Random;
-use super::audit::{Audit, Flaw, Id};
-use crate::bridge::amqp_out::machine::Link;
+use super::audit::{Audit, Id, InjectedFailure};
+use crate::bridge::amqp_out::machine::BrokerLink;
 use crate::mqqb::Moment;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +27,11 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    pub(super) fn link(&self) -> Link {
+    pub(super) fn link(&self) -> BrokerLink {
         match self.condition {
-            Condition::Down => Link::Down,
-            Condition::Blocked => Link::Blocked,
-            _ => Link::Up,
+            Condition::Down => BrokerLink::Down,
+            Condition::Blocked => BrokerLink::Blocked,
+            _ => BrokerLink::Up,
         }
     }
 
@@ -43,8 +43,8 @@ impl Broker {
         audit: &mut Audit,
     ) -> Result<(), DeliveryError> {
         match (audit.messages[id].flaw, self.condition) {
-            (Some(Flaw::Refused), _) => return Err(DeliveryError::Refused { reason: "too large".into() }),
-            (Some(Flaw::Unroutable), _) | (_, Condition::Unbound) => {
+            (Some(InjectedFailure::Refused), _) => return Err(DeliveryError::Refused { reason: "too large".into() }),
+            (Some(InjectedFailure::Unroutable), _) | (_, Condition::Unbound) => {
                 return Err(DeliveryError::Unroutable { reason: "NO_ROUTE".into() });
             }
             _ => self.sibling_copies += 1,

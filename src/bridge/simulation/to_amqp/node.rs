@@ -8,7 +8,7 @@ use connector_api::DeliveryError;
 use super::Environment;
 use super::audit::{Fate, Id};
 use crate::bridge::amqp_out::machine::{
-    Action, Event, Link, Machine, OnExpiry, OnUnroutable, Outcome, Queued, Settings,
+    Action, BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
 };
 use crate::bridge::services::reader_lock::Published;
 use crate::mqqb::Moment;
@@ -54,7 +54,7 @@ pub(super) struct Node {
     pub(super) scanned: usize,
     pub(super) wants_purge: bool,
     settings: Settings,
-    machine: Machine<(), Position>,
+    machine: ForwarderMachine<(), Position>,
     backup: BTreeMap<Position, Row>,
     arrivals: u64,
     read_from: u64,
@@ -78,7 +78,7 @@ impl Node {
             scanned: 0,
             wants_purge: false,
             settings,
-            machine: Machine::new(settings, Link::Down),
+            machine: ForwarderMachine::new(settings, BrokerLink::Down),
             backup: BTreeMap::new(),
             arrivals: 0,
             read_from: 0,
@@ -151,7 +151,7 @@ impl Node {
     }
 
     fn restart_route(&mut self, now: Moment) {
-        let old = std::mem::replace(&mut self.machine, Machine::new(self.settings, Link::Down));
+        let old = std::mem::replace(&mut self.machine, ForwarderMachine::new(self.settings, BrokerLink::Down));
         self.lock.get_or_insert(old.into_unconfirmed());
         (self.read_from, self.scan_from, self.attempts) = (0, 0, Attempts::default());
         self.outlet = Outlet::Broken;
@@ -163,7 +163,7 @@ impl Node {
     pub(super) fn step(&mut self, env: &mut Environment) {
         self.handle(Event::Link(env.broker.link()), env);
         match env.broker.link() {
-            Link::Down => self.cut(),
+            BrokerLink::Down => self.cut(),
             _ if self.outlet == Outlet::Opening => {
                 self.outlet = Outlet::Open;
                 self.handle(Event::OutletOpened, env);
@@ -188,7 +188,7 @@ impl Node {
         if self.machine.deadline().is_some_and(|deadline| deadline <= now) {
             self.handle(Event::Timer { depth: self.rows.len() as u64, unix_now: now.since_start().as_secs() }, env);
         }
-        if self.wants_purge || self.machine.is_stopping() || self.is_diskless() && env.broker.link() != Link::Up {
+        if self.wants_purge || self.machine.is_stopping() || self.is_diskless() && env.broker.link() != BrokerLink::Up {
             self.excuse(now);
         }
     }
@@ -222,7 +222,7 @@ impl Node {
         for publish in &mut self.channel {
             let row = self.rows.get_mut(&publish.position).expect("a message in flight stays in its queue");
             row.busy_at = env.now;
-            if publish.answer.is_none() && env.broker.link() == Link::Up {
+            if publish.answer.is_none() && env.broker.link() == BrokerLink::Up {
                 let before = env.broker.sibling_copies;
                 publish.answer = Some(env.broker.receive(row.id, env.now, &mut env.random, &mut env.audit));
                 row.has_copy |= env.broker.sibling_copies > before;
@@ -236,16 +236,16 @@ impl Node {
     }
 
     fn step_refusal_exchange(&mut self, env: &mut Environment) {
-        if env.broker.link() == Link::Blocked || !env.random.one_in(3) {
+        if env.broker.link() == BrokerLink::Blocked || !env.random.one_in(3) {
             return;
         }
         for position in std::mem::take(&mut self.diverted) {
-            let outcome = if env.broker.link() == Link::Down || env.dead_letters_are_full {
+            let outcome = if env.broker.link() == BrokerLink::Down || env.dead_letters_are_full {
                 self.set_aside_failed(env)
             } else {
                 env.audit.record(self.rows[&position].id, Fate::DeadLetter);
                 self.remove(position, env);
-                Outcome::Diverted
+                SetAsideOutcome::Diverted
             };
             self.machine.handle(env.now, Event::Finished(position, outcome));
         }
@@ -298,7 +298,7 @@ impl Node {
                 }
             }
             Action::Expire(messages) => {
-                for Queued { position, .. } in messages {
+                for QueuedMessage { position, .. } in messages {
                     assert_eq!(self.queued(position, env).time_left, Some(Duration::ZERO), "expired early");
                     self.set_aside(position, env);
                 }
@@ -309,17 +309,17 @@ impl Node {
     }
 
     /// Returns up to `limit` messages and the cursor's next value.
-    fn read(&self, from: u64, limit: usize, env: &Environment) -> (Vec<Queued<()>>, u64) {
+    fn read(&self, from: u64, limit: usize, env: &Environment) -> (Vec<QueuedMessage<()>>, u64) {
         let rows = self.rows.range(Position::of_lowest_priority(from)..).take(limit);
         let messages: Vec<_> = rows.map(|(position, _)| self.queued(*position, env)).collect();
         let last = messages.last().map_or(self.arrivals, |message| message.position.arrival());
         (messages, last + 1)
     }
 
-    fn queued(&self, position: Position, env: &Environment) -> Queued<()> {
+    fn queued(&self, position: Position, env: &Environment) -> QueuedMessage<()> {
         let row = &self.rows[&position];
         let record = &env.audit.messages[row.id];
-        Queued {
+        QueuedMessage {
             position,
             size: SIZE,
             sender: record.is_transactional.then(|| Guid::from_random([record.sender; 16])),
@@ -329,7 +329,7 @@ impl Node {
         }
     }
 
-    fn publish(&mut self, message: &Queued<()>, env: &mut Environment) {
+    fn publish(&mut self, message: &QueuedMessage<()>, env: &mut Environment) {
         let position = message.position;
         if self.queued(position, env).time_left == Some(Duration::ZERO) {
             return self.set_aside(position, env);
@@ -352,14 +352,14 @@ impl Node {
         } else {
             env.audit.record(self.rows[&position].id, Fate::DeadLetter);
             self.delete(position, env);
-            Outcome::Moved
+            SetAsideOutcome::Moved
         };
         self.machine.handle(env.now, Event::Finished(position, outcome));
     }
 
-    fn set_aside_failed(&mut self, env: &Environment) -> Outcome {
+    fn set_aside_failed(&mut self, env: &Environment) -> SetAsideOutcome {
         self.excuse(env.now + Duration::from_secs(5));
-        Outcome::Failed("no space".into())
+        SetAsideOutcome::Failed("no space".into())
     }
 
     fn remove(&mut self, position: Position, env: &mut Environment) {

@@ -16,7 +16,7 @@ use crate::bridge::deliveries::ledger::{Action, Ledger, Outcome};
 use crate::bridge::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::Lives;
+use crate::mqqb::sequence::Epochs;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryUpdate, QueueId, RowKey};
 
@@ -188,7 +188,7 @@ impl Bridge {
         let (time, restored_below) = (Duration::from_secs(self.epoch) + now.since_start(), self.disk.restored_below);
         self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
         self.disk.watermark = (self.disk.last_ordinal, time);
-        let lives = Lives::new(self.disk.lives.clone());
+        let lives = Epochs::new(self.disk.lives.clone());
         let mut ledger = Ledger::recover(self.disk.deliveries(), now).restored_below(restored_below);
         let queues = || (0..QUEUES as u32).map(QueueId);
         self.process = Some(Process {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
-use connector_api::{Delivery, Disposition, Incoming, Receipt};
+use connector_api::{Delivery, Disposition, IncomingMessage, Receipt};
 
 use super::audit::Audit;
 use super::{QUEUES, number};
@@ -14,7 +14,7 @@ pub(super) const PREFETCH: u16 = 12;
 pub(super) struct Broker {
     marks_redeliveries: bool,
     /// Messages keep their queue position until they are settled.
-    queues: [BTreeMap<u32, Incoming>; QUEUES],
+    queues: [BTreeMap<u32, IncomingMessage>; QUEUES],
     channels: BTreeMap<u64, Channel>,
     next_channel: u64,
 }
@@ -32,7 +32,7 @@ impl Broker {
         Self { marks_redeliveries, queues: Default::default(), channels: BTreeMap::new(), next_channel: 0 }
     }
 
-    pub(super) fn publish(&mut self, place: u32, message: &Incoming) {
+    pub(super) fn publish(&mut self, place: u32, message: &IncomingMessage) {
         for queue in &mut self.queues {
             queue.insert(place, message.clone());
         }

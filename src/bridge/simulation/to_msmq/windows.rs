@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{QUEUES, number};
 use crate::mqqb::Moment;
-use crate::mqqb::sequence::Place;
+use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId, UserMessage};
 
 const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -25,13 +25,13 @@ struct Sequence {
     number: u32,
     order_ack_at: Option<Moment>,
     /// Pending negative final acknowledgments. They are recoverable, so they stay until the sender has processed them.
-    refusals: VecDeque<Place>,
+    refusals: VecDeque<SequencePosition>,
 }
 
 pub(super) enum Answer {
     Order(TxSequenceId, u32),
     /// A negative final acknowledgment.
-    Refused(Place),
+    Refused(SequencePosition),
 }
 
 impl Windows {
@@ -39,7 +39,13 @@ impl Windows {
         Self { answers_obsolete, ..Self::default() }
     }
 
-    pub(super) fn receive(&mut self, queue: usize, message: &UserMessage, place: Option<Place>, now: Moment) {
+    pub(super) fn receive(
+        &mut self,
+        queue: usize,
+        message: &UserMessage,
+        place: Option<SequencePosition>,
+        now: Moment,
+    ) {
         let body = number(&message.properties.body);
         let Some(place) = place else {
             // 3.1.5.8.1: duplicates are detected by id alone, across all queues.

@@ -17,6 +17,9 @@ pub(super) use self::packing::{intent, pack};
 pub(super) use self::unpacking::unpack;
 pub use self::unpacking::{OMITTED, UNPARSED};
 
+#[doc(hidden)]
+pub use crate::compat::names::bridge_translate_frameworks::*;
+
 /// More headers than any framework writes. An extension with more is not unpacked.
 pub const MAX_HEADERS: usize = 1024;
 
@@ -72,7 +75,7 @@ impl FromIterator<(String, String)> for FrameworkHeaders {
 
 /// The reason why an extension cannot be parsed as framework headers. Never includes its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unparsed {
+pub enum HeaderParseError {
     /// Invalid UTF-8 before the end of the list.
     #[error("invalid UTF-8 at byte {0}")]
     NotUtf8(usize),
@@ -111,11 +114,11 @@ pub enum Unparsed {
 ///
 /// # Errors
 /// Fails if the extension is not a header list of that framework.
-pub fn read(framework: Framework, extension: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
+pub fn read(framework: Framework, extension: &[u8]) -> Result<FrameworkHeaders, HeaderParseError> {
     content(extension).map_or_else(|| Ok(FrameworkHeaders::default()), |text| read_text(framework, text))
 }
 
-fn read_text(framework: Framework, text: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
+fn read_text(framework: Framework, text: &[u8]) -> Result<FrameworkHeaders, HeaderParseError> {
     match framework {
         Framework::NServiceBus => nservicebus::read(text),
         Framework::Rebus => rebus::read(text),
@@ -132,13 +135,13 @@ pub fn write(framework: Framework, headers: &FrameworkHeaders) -> Vec<u8> {
 
 /// Detects which framework wrote an extension, and returns it with the result of [`read`]. Returns `None` if the
 /// extension does not look like a header list.
-pub fn recognise(how: Unpack, extension: &[u8]) -> Option<(Framework, Result<FrameworkHeaders, Unparsed>)> {
+pub fn recognise(how: Unpack, extension: &[u8]) -> Option<(Framework, Result<FrameworkHeaders, HeaderParseError>)> {
     let text = content(extension)?;
     let framework = match how {
         Unpack::Only(framework) => framework,
         Unpack::Auto if nservicebus::is_meant(text) => Framework::NServiceBus,
         // Detecting Rebus requires parsing the extension.
-        Unpack::Auto => return rebus::read_what_is_meant(text).map(|headers| (Framework::Rebus, headers)),
+        Unpack::Auto => return rebus::read_if_recognized(text).map(|headers| (Framework::Rebus, headers)),
     };
     Some((framework, read_text(framework, text)))
 }

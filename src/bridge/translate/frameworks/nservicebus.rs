@@ -17,7 +17,7 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 
-use super::{FrameworkHeaders, MAX_HEADERS, Unparsed};
+use super::{FrameworkHeaders, HeaderParseError, MAX_HEADERS};
 
 const LIST: &str = "ArrayOfHeaderInfo";
 const ITEM: &str = "HeaderInfo";
@@ -37,24 +37,24 @@ pub(super) fn is_meant(text: &[u8]) -> bool {
 }
 
 /// Parses the header list, ignoring any bytes after it.
-pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
+pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, HeaderParseError> {
     let (text, end) = match std::str::from_utf8(bytes) {
-        Ok(text) => (text, Unparsed::CutOff),
+        Ok(text) => (text, HeaderParseError::CutOff),
         Err(error) => {
             let valid = error.valid_up_to();
             let text = bytes.get(..valid).and_then(|valid| std::str::from_utf8(valid).ok()).unwrap_or_default();
-            (text, Unparsed::NotUtf8(valid))
+            (text, HeaderParseError::NotUtf8(valid))
         }
     };
     let mut reader = Reader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
-    let mut list = List::default();
+    let mut list = HeaderListParser::default();
     loop {
         let event = match reader.read_event() {
             Ok(event) => event,
             // If the text ends inside a tag, report the truncation rather than a syntax error.
             Err(_) if reader.buffer_position() as usize >= text.len() => return Err(end),
-            Err(_) => return Err(Unparsed::Xml(reader.error_position())),
+            Err(_) => return Err(HeaderParseError::Xml(reader.error_position())),
         };
         let at = reader.buffer_position();
         match event {
@@ -68,10 +68,10 @@ pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
             Event::CData(part) => list.text(&part.xml10_content())?,
             Event::GeneralRef(reference) => {
                 let mut character = [0; 4];
-                let part = resolve(&reference, &mut character).ok_or(Unparsed::Reference(at))?;
+                let part = resolve(&reference, &mut character).ok_or(HeaderParseError::Reference(at))?;
                 list.text(part)?;
             }
-            Event::DocType(_) => return Err(Unparsed::DocumentType),
+            Event::DocType(_) => return Err(HeaderParseError::DocumentType),
             Event::Eof => return Err(end),
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
         }
@@ -91,65 +91,67 @@ fn resolve<'a>(reference: &BytesRef<'_>, character: &'a mut [u8; 4]) -> Option<&
 
 /// The parser state for a header list.
 #[derive(Default)]
-struct List {
+struct HeaderListParser {
     pairs: Vec<(String, String)>,
     /// Number of open elements.
     depth: usize,
     /// The open `HeaderInfo` element, if any.
-    item: Option<Item>,
+    item: Option<HeaderInfoElement>,
     /// The open child of that element, if any.
-    part: Option<Part>,
+    part: Option<HeaderInfoChild>,
 }
 
 #[derive(Default)]
-struct Item {
+struct HeaderInfoElement {
     is_nil: bool,
     key: Option<String>,
     value: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum HeaderInfoChild {
     Key,
     Value,
     Nil,
 }
 
-impl List {
-    fn open(&mut self, element: &BytesStart<'_>) -> Result<(), Unparsed> {
+impl HeaderListParser {
+    fn open(&mut self, element: &BytesStart<'_>) -> Result<(), HeaderParseError> {
         let name = element.local_name();
         let name = name.as_ref();
         match (self.depth, &mut self.item) {
-            (0, _) if name != LIST => return Err(Unparsed::Root),
-            (1, _) if name == ITEM => self.item = Some(Item { is_nil: is_nil(element), ..Item::default() }),
+            (0, _) if name != LIST => return Err(HeaderParseError::Root),
+            (1, _) if name == ITEM => {
+                self.item = Some(HeaderInfoElement { is_nil: is_nil(element), ..HeaderInfoElement::default() })
+            }
             (2, Some(item)) if name == KEY || name == VALUE => {
                 self.part = Some(match name {
-                    _ if is_nil(element) => Part::Nil,
+                    _ if is_nil(element) => HeaderInfoChild::Nil,
                     KEY => {
                         item.key = Some(String::new());
-                        Part::Key
+                        HeaderInfoChild::Key
                     }
                     _ => {
                         item.value.clear();
-                        Part::Value
+                        HeaderInfoChild::Value
                     }
                 });
             }
             _ => {}
         }
         self.depth += 1;
-        if self.depth > MAX_DEPTH { Err(Unparsed::TooDeep) } else { Ok(()) }
+        if self.depth > MAX_DEPTH { Err(HeaderParseError::TooDeep) } else { Ok(()) }
     }
 
     /// Handles an end tag. Returns `true` at the end of the list.
-    fn close(&mut self) -> Result<bool, Unparsed> {
+    fn close(&mut self) -> Result<bool, HeaderParseError> {
         self.depth = self.depth.saturating_sub(1);
         match self.depth {
             0 => return Ok(true),
             1 => {
-                if let Some(Item { is_nil: false, key: Some(key), value }) = self.item.take() {
+                if let Some(HeaderInfoElement { is_nil: false, key: Some(key), value }) = self.item.take() {
                     if self.pairs.len() == MAX_HEADERS {
-                        return Err(Unparsed::TooMany);
+                        return Err(HeaderParseError::TooMany);
                     }
                     self.pairs.push((key, value));
                 }
@@ -160,18 +162,18 @@ impl List {
         Ok(false)
     }
 
-    fn text(&mut self, text: &str) -> Result<(), Unparsed> {
+    fn text(&mut self, text: &str) -> Result<(), HeaderParseError> {
         if self.depth == 0 && !text.trim_ascii().is_empty() {
-            return Err(Unparsed::Root);
+            return Err(HeaderParseError::Root);
         }
         // Ignore text in elements nested inside a key or value.
         if self.depth == 3
             && let (Some(item), Some(part)) = (&mut self.item, self.part)
         {
             match part {
-                Part::Key => item.key.get_or_insert_default().push_str(text),
-                Part::Value => item.value.push_str(text),
-                Part::Nil => {}
+                HeaderInfoChild::Key => item.key.get_or_insert_default().push_str(text),
+                HeaderInfoChild::Value => item.value.push_str(text),
+                HeaderInfoChild::Nil => {}
             }
         }
         Ok(())
@@ -227,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    fn pairs(xml: &[u8]) -> Result<Vec<(String, String)>, Unparsed> {
+    fn pairs(xml: &[u8]) -> Result<Vec<(String, String)>, HeaderParseError> {
         read(xml).map(|headers| headers.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
 
@@ -309,18 +311,21 @@ mod tests {
         let laughs =
             b"<!DOCTYPE l [<!ENTITY a \"ha\"><!ENTITY b \"&a;&a;&a;\">]><ArrayOfHeaderInfo>&b;</ArrayOfHeaderInfo>";
         for (xml, why) in [
-            (b"<?xml version=\"1.0\"?><Arr".to_vec(), Unparsed::CutOff),
-            (list("<HeaderInfo><Key>a</Key>").split_off(10)[..60].to_vec(), Unparsed::Root),
-            (b"<ArrayOfHeaderInfo><HeaderInfo><Key>a</Key><Value>1".to_vec(), Unparsed::CutOff),
-            (b"<ArrayOfHeaderInfo><HeaderInfo><Key>a</Key><Value>\xFF</Value>".to_vec(), Unparsed::NotUtf8(50)),
-            (b"<ArrayOfHeaderInfo><HeaderInfo></Key></HeaderInfo></ArrayOfHeaderInfo>".to_vec(), Unparsed::Xml(31)),
-            (b"<HeaderInfos/>".to_vec(), Unparsed::Root),
-            (b"plain text".to_vec(), Unparsed::Root),
-            (laughs.to_vec(), Unparsed::DocumentType),
-            (b"<ArrayOfHeaderInfo>&nbsp;</ArrayOfHeaderInfo>".to_vec(), Unparsed::Reference(25)),
-            (b"<ArrayOfHeaderInfo>&#xD800;</ArrayOfHeaderInfo>".to_vec(), Unparsed::Reference(27)),
-            (list(&"<a>".repeat(100)), Unparsed::TooDeep),
-            (list(&"<HeaderInfo><Key>a</Key></HeaderInfo>".repeat(MAX_HEADERS + 1)), Unparsed::TooMany),
+            (b"<?xml version=\"1.0\"?><Arr".to_vec(), HeaderParseError::CutOff),
+            (list("<HeaderInfo><Key>a</Key>").split_off(10)[..60].to_vec(), HeaderParseError::Root),
+            (b"<ArrayOfHeaderInfo><HeaderInfo><Key>a</Key><Value>1".to_vec(), HeaderParseError::CutOff),
+            (b"<ArrayOfHeaderInfo><HeaderInfo><Key>a</Key><Value>\xFF</Value>".to_vec(), HeaderParseError::NotUtf8(50)),
+            (
+                b"<ArrayOfHeaderInfo><HeaderInfo></Key></HeaderInfo></ArrayOfHeaderInfo>".to_vec(),
+                HeaderParseError::Xml(31),
+            ),
+            (b"<HeaderInfos/>".to_vec(), HeaderParseError::Root),
+            (b"plain text".to_vec(), HeaderParseError::Root),
+            (laughs.to_vec(), HeaderParseError::DocumentType),
+            (b"<ArrayOfHeaderInfo>&nbsp;</ArrayOfHeaderInfo>".to_vec(), HeaderParseError::Reference(25)),
+            (b"<ArrayOfHeaderInfo>&#xD800;</ArrayOfHeaderInfo>".to_vec(), HeaderParseError::Reference(27)),
+            (list(&"<a>".repeat(100)), HeaderParseError::TooDeep),
+            (list(&"<HeaderInfo><Key>a</Key></HeaderInfo>".repeat(MAX_HEADERS + 1)), HeaderParseError::TooMany),
         ] {
             assert_eq!(pairs(&xml), Err(why), "{}", String::from_utf8_lossy(&xml[..xml.len().min(100)]));
         }

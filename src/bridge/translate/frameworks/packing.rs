@@ -1,6 +1,6 @@
 //! Packs AMQP properties and headers into an MSMQ extension.
 
-use connector_api::{Incoming, Value};
+use connector_api::{IncomingMessage, Value};
 
 use super::unpacking::is_free;
 use super::{FrameworkHeaders, write};
@@ -17,22 +17,22 @@ pub(super) const INTENTS: [&str; 5] = ["Send", "Publish", "Subscribe", "Unsubscr
 const FROM_MSMQ: &str = "msmq-source-machine";
 
 /// A framework's header keys for the standard AMQP properties.
-pub(super) struct Keys {
+pub(super) struct PropertyHeaderKeys {
     pub(super) message_id: &'static str,
     pub(super) correlation_id: &'static str,
     pub(super) content_type: &'static str,
     pub(super) kind: &'static str,
 }
 
-pub(super) const fn keys(framework: Framework) -> Keys {
+pub(super) const fn keys(framework: Framework) -> PropertyHeaderKeys {
     match framework {
-        Framework::NServiceBus => Keys {
+        Framework::NServiceBus => PropertyHeaderKeys {
             message_id: "NServiceBus.MessageId",
             correlation_id: "NServiceBus.CorrelationId",
             content_type: "NServiceBus.ContentType",
             kind: "NServiceBus.EnclosedMessageTypes",
         },
-        Framework::Rebus => Keys {
+        Framework::Rebus => PropertyHeaderKeys {
             message_id: "rbs2-msg-id",
             correlation_id: "rbs2-corr-id",
             content_type: "rbs2-content-type",
@@ -44,7 +44,7 @@ pub(super) const fn keys(framework: Framework) -> Keys {
 /// Builds the extension for a message that has none, from its headers. If the message did not come from MSMQ, its
 /// properties fill in missing headers. Empty if there are no headers. `native` is the message's MSMQ correlation ID.
 pub(in crate::bridge::translate) fn pack(
-    incoming: &Incoming,
+    incoming: &IncomingMessage,
     framework: Framework,
     native: [u8; MessageId::SIZE],
 ) -> Vec<u8> {
@@ -75,14 +75,14 @@ pub(in crate::bridge::translate) fn pack(
 }
 
 /// Returns the application value for the intent header of a message that did not come from MSMQ.
-pub(in crate::bridge::translate) fn intent(incoming: &Incoming) -> Option<u32> {
+pub(in crate::bridge::translate) fn intent(incoming: &IncomingMessage) -> Option<u32> {
     let Some(Value::Text(given)) = incoming.headers.get(INTENT).filter(|_| !is_from_msmq(incoming)) else {
         return None;
     };
     (1..).zip(INTENTS).find(|(_, intent)| intent.eq_ignore_ascii_case(given)).map(|(number, _)| number)
 }
 
-fn is_from_msmq(incoming: &Incoming) -> bool {
+fn is_from_msmq(incoming: &IncomingMessage) -> bool {
     incoming.headers.get(FROM_MSMQ).is_some()
 }
 

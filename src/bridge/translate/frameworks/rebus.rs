@@ -6,7 +6,7 @@ use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
 
-use super::{FrameworkHeaders, MAX_HEADERS, Unparsed};
+use super::{FrameworkHeaders, HeaderParseError, MAX_HEADERS};
 
 /// The key prefixes of the Rebus versions.
 const PREFIXES: [&str; 2] = ["rbs2-", "rebus-"];
@@ -18,13 +18,13 @@ const CONTENT_TYPE: &str = "Content-Type";
 const KEY_WITHIN: usize = 512;
 
 /// Returns the result of [`read`] if the bytes look like a JSON object with a Rebus or `MassTransit` key.
-pub(super) fn read_what_is_meant(bytes: &[u8]) -> Option<Result<FrameworkHeaders, Unparsed>> {
+pub(super) fn read_if_recognized(bytes: &[u8]) -> Option<Result<FrameworkHeaders, HeaderParseError>> {
     if !bytes.starts_with(b"{") {
         return None;
     }
     let value = first_value(bytes);
     let is_meant = match &value {
-        Ok(Read { pairs, .. }) => pairs.iter().any(|(key, _)| is_own(key)),
+        Ok(JsonHeaders { pairs, .. }) => pairs.iter().any(|(key, _)| is_own(key)),
         Err(_) => names_own(bytes.get(..KEY_WITHIN).unwrap_or(bytes)),
     };
     is_meant.then(|| headers(value))
@@ -42,42 +42,42 @@ fn is_own(key: &str) -> bool {
 }
 
 /// Parses the first JSON value, ignoring any bytes after it.
-pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, Unparsed> {
+pub(super) fn read(bytes: &[u8]) -> Result<FrameworkHeaders, HeaderParseError> {
     headers(first_value(bytes))
 }
 
-fn headers(value: Result<Read, serde_json::Error>) -> Result<FrameworkHeaders, Unparsed> {
+fn headers(value: Result<JsonHeaders, serde_json::Error>) -> Result<FrameworkHeaders, HeaderParseError> {
     match value {
-        Ok(Read { too_many: true, .. }) => Err(Unparsed::TooMany),
-        Ok(Read { pairs, .. }) => Ok(pairs.into_iter().collect()),
-        Err(error) if error.is_eof() => Err(Unparsed::CutOff),
-        Err(error) => Err(Unparsed::Json { line: error.line(), column: error.column() }),
+        Ok(JsonHeaders { too_many: true, .. }) => Err(HeaderParseError::TooMany),
+        Ok(JsonHeaders { pairs, .. }) => Ok(pairs.into_iter().collect()),
+        Err(error) if error.is_eof() => Err(HeaderParseError::CutOff),
+        Err(error) => Err(HeaderParseError::Json { line: error.line(), column: error.column() }),
     }
 }
 
-fn first_value(bytes: &[u8]) -> Result<Read, serde_json::Error> {
-    Read::deserialize(&mut serde_json::Deserializer::from_slice(bytes))
+fn first_value(bytes: &[u8]) -> Result<JsonHeaders, serde_json::Error> {
+    JsonHeaders::deserialize(&mut serde_json::Deserializer::from_slice(bytes))
 }
 
 /// The members of a JSON object. Non-string values are kept as JSON text, and null as an empty string.
 #[derive(Default)]
-struct Read {
+struct JsonHeaders {
     pairs: Vec<(String, String)>,
     too_many: bool,
 }
 
-impl<'de> Deserialize<'de> for Read {
+impl<'de> Deserialize<'de> for JsonHeaders {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Members;
         impl<'de> Visitor<'de> for Members {
-            type Value = Read;
+            type Value = JsonHeaders;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<Read, M::Error> {
-                let mut read = Read::default();
+            fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<JsonHeaders, M::Error> {
+                let mut read = JsonHeaders::default();
                 while let Some(key) = members.next_key::<String>()? {
                     if read.pairs.len() == MAX_HEADERS {
                         read.too_many = true;
@@ -114,7 +114,7 @@ mod tests {
 
     use super::*;
 
-    fn pairs(json: &[u8]) -> Result<Vec<(String, String)>, Unparsed> {
+    fn pairs(json: &[u8]) -> Result<Vec<(String, String)>, HeaderParseError> {
         read(json).map(|headers| headers.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
 
@@ -158,17 +158,17 @@ mod tests {
         let deep = format!("{{\"a\":{}", "[".repeat(1_000_000));
         let many = |count: usize| format!("{{{}}}", vec!["\"a\":\"b\""; count].join(","));
         for (json, why) in [
-            (r#"{"rbs2-msg-id":"9d4f"#.to_owned(), Unparsed::CutOff),
-            (r#"{"rbs2-msg-id" "9d4f"}"#.to_owned(), Unparsed::Json { line: 1, column: 16 }),
-            ("[1]".to_owned(), Unparsed::Json { line: 1, column: 0 }),
-            ("\"text\"".to_owned(), Unparsed::Json { line: 1, column: 6 }),
-            ("{\"a\":\"\\ud800\"}".to_owned(), Unparsed::Json { line: 1, column: 8 }),
-            (deep, Unparsed::CutOff),
-            (many(MAX_HEADERS + 1), Unparsed::TooMany),
+            (r#"{"rbs2-msg-id":"9d4f"#.to_owned(), HeaderParseError::CutOff),
+            (r#"{"rbs2-msg-id" "9d4f"}"#.to_owned(), HeaderParseError::Json { line: 1, column: 16 }),
+            ("[1]".to_owned(), HeaderParseError::Json { line: 1, column: 0 }),
+            ("\"text\"".to_owned(), HeaderParseError::Json { line: 1, column: 6 }),
+            ("{\"a\":\"\\ud800\"}".to_owned(), HeaderParseError::Json { line: 1, column: 8 }),
+            (deep, HeaderParseError::CutOff),
+            (many(MAX_HEADERS + 1), HeaderParseError::TooMany),
         ] {
             assert_eq!(pairs(json.as_bytes()), Err(why), "{}", &json[..json.len().min(100)]);
         }
-        assert_eq!(pairs(b"{\"a\":\"\xFF\"}"), Err(Unparsed::Json { line: 1, column: 7 }));
+        assert_eq!(pairs(b"{\"a\":\"\xFF\"}"), Err(HeaderParseError::Json { line: 1, column: 7 }));
         assert!(pairs(many(MAX_HEADERS).as_bytes()).is_ok());
     }
 

@@ -14,7 +14,7 @@ pub const OMITTED: &str = "msmq-headers-omitted";
 
 /// Bytes available for headers. All AMQP properties and headers must fit into one frame. This assumes RabbitMQ's
 /// default `frame_max`, because only the connector knows the negotiated value, and only while connected.
-const ROOM: usize = 131_072 /* frame_max */
+const MAX_HEADER_BYTES: usize = 131_072 /* frame_max */
     - 8 /* frame: type, channel, size, end */
     - 14 /* class, weight, body size, property flags */
     - 10 /* delivery mode, priority, timestamp */
@@ -26,12 +26,12 @@ const ROOM: usize = 131_072 /* frame_max */
 const SHORT_STRING: usize = 255;
 
 /// Headers that make RabbitMQ route a copy to a queue of the sender's choice.
-const ORDERS: [&str; 2] = ["CC", "BCC"];
+const ROUTING_HEADERS: [&str; 2] = ["CC", "BCC"];
 
 /// Returns whether a framework header may use this name, which must not be reserved by the bridge or RabbitMQ.
 pub(super) fn is_free(name: &str) -> bool {
     let begins = |prefix: &str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
-    !begins("msmq-") && !begins("x-") && !ORDERS.iter().any(|order| name.eq_ignore_ascii_case(order))
+    !begins("msmq-") && !begins("x-") && !ROUTING_HEADERS.iter().any(|order| name.eq_ignore_ascii_case(order))
 }
 
 /// Appends the headers in the message's extension to `headers`, as far as they fit. Returns the framework's spelling of
@@ -68,7 +68,7 @@ fn state_intent(message: &UserMessage, found: &mut FrameworkHeaders) {
 
 fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let mut room = ROOM.saturating_sub(headers.table_size()).min(limit);
+    let mut room = MAX_HEADER_BYTES.saturating_sub(headers.table_size()).min(limit);
     let mut omitted: i64 = 0;
     for (key, value) in found.iter() {
         let size = 1 /* length */ + key.len() + 1 /* type */ + 4 /* length */ + value.len();

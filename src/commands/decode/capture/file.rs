@@ -37,7 +37,7 @@ struct Interface {
 
 /// Byte order and interfaces of the current section of the capture.
 #[derive(Default)]
-struct Section {
+struct CaptureSection {
     big_endian: bool,
     interfaces: Vec<Interface>,
 }
@@ -47,15 +47,16 @@ pub(super) fn read_frames(
     input: impl Read + Send,
     each: &mut dyn FnMut(&CapturedFrame<'_>),
 ) -> Result<(), CaptureError> {
-    let mut reader = create_reader(CHUNK, Live { input, has_begun: false }).map_err(|error| damaged(0, &error))?;
+    let mut reader =
+        create_reader(CHUNK, CaptureReader { input, has_begun: false }).map_err(|error| damaged(0, &error))?;
     let mut capacity = CHUNK;
-    let mut section = Section::default();
+    let mut section = CaptureSection::default();
     let mut number = 0;
     loop {
         let at = reader.consumed();
         match reader.next() {
             Ok((length, block)) => {
-                if let Some((interface, ticks, data)) = look_at(&block, &mut section) {
+                if let Some((interface, ticks, data)) = read_block(&block, &mut section) {
                     number += 1;
                     let time = ticks.and_then(|ticks| interface.time(ticks));
                     each(&CapturedFrame { number, time, link: interface.link, data });
@@ -88,8 +89,11 @@ fn refill(reader: &mut (dyn PcapReaderIterator + Send), at: usize) -> Result<(),
 }
 
 /// Updates `section` from a header block, or returns the frame of a packet block.
-fn look_at<'a>(block: &'a PcapBlockOwned<'_>, section: &mut Section) -> Option<(Interface, Option<u64>, &'a [u8])> {
-    let Section { big_endian, interfaces } = section;
+fn read_block<'a>(
+    block: &'a PcapBlockOwned<'_>,
+    section: &mut CaptureSection,
+) -> Option<(Interface, Option<u64>, &'a [u8])> {
+    let CaptureSection { big_endian, interfaces } = section;
     match block {
         PcapBlockOwned::LegacyHeader(header) => {
             let units = if header.is_nanosecond_precision() { 1_000_000_000 } else { 1_000_000 };
@@ -163,12 +167,12 @@ const HEADER: usize = 4 /* magic */ + 2 + 2 /* version */ + 4 /* zone */ + 4 /* 
 
 /// Reader for a capture file or a pipe from a running capture. The first read returns the whole header, which the
 /// library requires. Later reads return what is available, so that frames appear as they arrive.
-struct Live<R> {
+struct CaptureReader<R> {
     input: R,
     has_begun: bool,
 }
 
-impl<R: Read> Live<R> {
+impl<R: Read> CaptureReader<R> {
     /// Reads until `buffer` holds `wanted` bytes or the input ends.
     fn fill(&mut self, buffer: &mut [u8], mut filled: usize, wanted: usize) -> io::Result<usize> {
         let wanted = wanted.min(buffer.len());
@@ -184,7 +188,7 @@ impl<R: Read> Live<R> {
     }
 }
 
-impl<R: Read> Read for Live<R> {
+impl<R: Read> Read for CaptureReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if !self.has_begun {
             self.has_begun = true;

@@ -15,10 +15,13 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use self::file::CapturedFrame;
-use self::segment::{Carried, Segment, look_into};
+use self::segment::{Segment, TransportPayload, look_into};
 use self::stream::Stream;
-use super::packets::{Content, Piece};
+use super::packets::{Content, DecodedRange};
 use crate::mqqb::wire::Ping;
+
+#[doc(hidden)]
+pub use crate::compat::names::capture::*;
 
 /// Maximum number of bytes buffered across all connections. The longest idle connections are dropped first.
 const MOST_HELD: usize = 64 << 20;
@@ -40,7 +43,7 @@ pub enum CaptureError {
 
 /// A packet, or a range of undecodable bytes, found in a capture.
 #[derive(Clone, Debug)]
-pub struct Sighting {
+pub struct CapturedPacket {
     /// Number of the frame that completed the packet, as in Wireshark.
     pub frame: u64,
     /// Capture time of that frame.
@@ -50,12 +53,12 @@ pub struct Sighting {
     /// Destination address.
     pub to: SocketAddr,
     /// The decoded content. Offsets are relative to this direction of the connection.
-    pub piece: Piece,
+    pub piece: DecodedRange,
 }
 
 /// Counts of what a capture contained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct CaptureCounts {
     /// Number of frames.
     pub frames: u64,
     /// Number of packets and undecodable ranges found.
@@ -66,7 +69,7 @@ pub struct Tally {
     pub unknown_links: BTreeSet<i32>,
 }
 
-impl Sighting {
+impl CapturedPacket {
     /// Returns the frame number, time, addresses and direction, which are printed before the packet's fields.
     pub fn to_json(&self, ports: Ports) -> Value {
         json!({
@@ -116,8 +119,8 @@ pub fn is_capture(beginning: &[u8]) -> bool {
 pub fn read_capture(
     input: impl Read + Send,
     ports: Ports,
-    show: &mut dyn FnMut(Sighting),
-) -> Result<Tally, (Tally, CaptureError)> {
+    show: &mut dyn FnMut(CapturedPacket),
+) -> Result<CaptureCounts, (CaptureCounts, CaptureError)> {
     let mut streams = Streams::new(ports, show);
     let read = file::read_frames(input, &mut |frame| streams.take(frame));
     let tally = streams.finish();
@@ -132,17 +135,17 @@ type Direction = (SocketAddr, SocketAddr);
 /// The TCP streams of a capture that are being reassembled.
 struct Streams<'a> {
     ports: Ports,
-    show: &'a mut dyn FnMut(Sighting),
+    show: &'a mut dyn FnMut(CapturedPacket),
     streams: HashMap<Direction, (u64, Stream)>,
     /// Streams by the number of their latest frame, which is unique because a frame belongs to one stream.
     by_age: BTreeMap<u64, Direction>,
     held: usize,
     last: (u64, Option<Timestamp>),
-    tally: Tally,
+    tally: CaptureCounts,
 }
 
 impl<'a> Streams<'a> {
-    fn new(ports: Ports, show: &'a mut dyn FnMut(Sighting)) -> Self {
+    fn new(ports: Ports, show: &'a mut dyn FnMut(CapturedPacket)) -> Self {
         Self {
             ports,
             show,
@@ -150,7 +153,7 @@ impl<'a> Streams<'a> {
             by_age: BTreeMap::new(),
             held: 0,
             last: (0, None),
-            tally: Tally::default(),
+            tally: CaptureCounts::default(),
         }
     }
 
@@ -158,26 +161,26 @@ impl<'a> Streams<'a> {
         self.last = (frame.number, frame.time);
         self.tally.frames = frame.number;
         match look_into(frame.link, frame.data) {
-            Carried::Tcp { from, to, segment } => {
+            TransportPayload::Tcp { from, to, segment } => {
                 if [from, to].iter().any(|end| end.port() == self.ports.session) {
                     self.take_segment((from, to), segment);
                 }
             }
-            Carried::Udp { from, to, payload } => {
+            TransportPayload::Udp { from, to, payload } => {
                 if [from, to].iter().any(|end| end.port() == Ping::PORT)
                     && let Some(ping) = Ping::decode(payload)
                 {
-                    let piece = Piece { offset: 0, length: payload.len(), content: Content::Ping(ping) };
+                    let piece = DecodedRange { offset: 0, length: payload.len(), content: Content::Ping(ping) };
                     self.show((from, to), piece);
                 }
             }
-            Carried::Fragment => self.tally.fragments += 1,
-            Carried::UnknownLink => {
+            TransportPayload::Fragment => self.tally.fragments += 1,
+            TransportPayload::UnknownLink => {
                 if self.tally.unknown_links.len() < MOST_LINKS {
                     self.tally.unknown_links.insert(frame.link.0);
                 }
             }
-            Carried::Other => {}
+            TransportPayload::Other => {}
         }
     }
 
@@ -203,17 +206,17 @@ impl<'a> Streams<'a> {
         }
     }
 
-    fn finish(mut self) -> Tally {
+    fn finish(mut self) -> CaptureCounts {
         while let Some((_, direction)) = self.by_age.pop_first() {
             self.end(direction);
         }
         self.tally
     }
 
-    fn show(&mut self, (from, to): Direction, piece: Piece) {
+    fn show(&mut self, (from, to): Direction, piece: DecodedRange) {
         self.tally.sightings += 1;
         let (frame, time) = self.last;
-        (self.show)(Sighting { frame, time, from, to, piece });
+        (self.show)(CapturedPacket { frame, time, from, to, piece });
     }
 }
 

@@ -7,7 +7,7 @@ use pcap_parser::Linktype;
 
 /// The transport-layer content of a frame.
 #[derive(Debug)]
-pub(super) enum Carried<'a> {
+pub(super) enum TransportPayload<'a> {
     /// A TCP segment.
     Tcp { from: SocketAddr, to: SocketAddr, segment: Segment<'a> },
     /// A UDP datagram.
@@ -40,7 +40,7 @@ const RAW_OF_BSD: Linktype = Linktype(12);
 const RAW_OF_OPENBSD: Linktype = Linktype(14);
 
 /// Parses a frame. A frame that the capture truncated yields its remaining payload.
-pub(super) fn look_into(link: Linktype, frame: &[u8]) -> Carried<'_> {
+pub(super) fn look_into(link: Linktype, frame: &[u8]) -> TransportPayload<'_> {
     let behind = |header: usize| frame.get(header..).unwrap_or_default();
     let protocol = |at: usize| match frame.get(at..at + 2) {
         Some(&[high, low]) => EtherType(u16::from_be_bytes([high, low])),
@@ -54,12 +54,12 @@ pub(super) fn look_into(link: Linktype, frame: &[u8]) -> Carried<'_> {
         Linktype::RAW | Linktype::IPV4 | Linktype::IPV6 | RAW_OF_BSD | RAW_OF_OPENBSD => {
             LaxSlicedPacket::from_ip(frame).ok()
         }
-        _ => return Carried::UnknownLink,
+        _ => return TransportPayload::UnknownLink,
     };
-    packet.map_or(Carried::Other, |packet| carried(&packet))
+    packet.map_or(TransportPayload::Other, |packet| carried(&packet))
 }
 
-fn carried<'a>(packet: &LaxSlicedPacket<'a>) -> Carried<'a> {
+fn carried<'a>(packet: &LaxSlicedPacket<'a>) -> TransportPayload<'a> {
     let (from, to, is_fragment): (IpAddr, IpAddr, bool) = match &packet.net {
         Some(LaxNetSlice::Ipv4(ip)) => {
             let header = ip.header();
@@ -69,13 +69,13 @@ fn carried<'a>(packet: &LaxSlicedPacket<'a>) -> Carried<'a> {
             let header = ip.header();
             (header.source_addr().into(), header.destination_addr().into(), ip.is_payload_fragmented())
         }
-        _ => return Carried::Other,
+        _ => return TransportPayload::Other,
     };
     if is_fragment {
-        return Carried::Fragment;
+        return TransportPayload::Fragment;
     }
     match &packet.transport {
-        Some(TransportSlice::Tcp(tcp)) => Carried::Tcp {
+        Some(TransportSlice::Tcp(tcp)) => TransportPayload::Tcp {
             from: SocketAddr::new(from, tcp.source_port()),
             to: SocketAddr::new(to, tcp.destination_port()),
             segment: Segment {
@@ -85,11 +85,11 @@ fn carried<'a>(packet: &LaxSlicedPacket<'a>) -> Carried<'a> {
                 payload: tcp.payload(),
             },
         },
-        Some(TransportSlice::Udp(udp)) => Carried::Udp {
+        Some(TransportSlice::Udp(udp)) => TransportPayload::Udp {
             from: SocketAddr::new(from, udp.source_port()),
             to: SocketAddr::new(to, udp.destination_port()),
             payload: udp.payload(),
         },
-        _ => Carried::Other,
+        _ => TransportPayload::Other,
     }
 }

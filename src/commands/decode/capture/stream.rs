@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::segment::Segment;
-use crate::commands::decode::packets::{Content, Piece};
-use crate::mqqb::wire::{BaseHeader, FrameCutter, MAX_PACKET_SIZE, Packet};
+use crate::commands::decode::packets::{Content, DecodedRange};
+use crate::mqqb::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet};
 
 /// Maximum number of out-of-order bytes to buffer. No connection has more in flight, so a gap that is still open at
 /// this point is missing from the capture.
@@ -18,12 +18,12 @@ const SIGNATURE_AT: usize = 4;
 const RECOGNISED: usize = SIGNATURE_AT + BaseHeader::SIGNATURE.len();
 
 /// Callback that receives each decoded piece.
-pub(super) type Found<'a> = &'a mut dyn FnMut(Piece);
+pub(super) type PieceSink<'a> = &'a mut dyn FnMut(DecodedRange);
 
 /// One direction of a TCP connection. Positions count bytes from the first captured one.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
-    next: Option<Next>,
+    next: Option<StreamPosition>,
     /// Out-of-order segments, by position.
     waiting: BTreeMap<u64, Bytes>,
     waiting_bytes: usize,
@@ -37,7 +37,7 @@ pub(super) struct Stream {
 
 /// The next expected byte of a stream.
 #[derive(Clone, Copy, Debug)]
-struct Next {
+struct StreamPosition {
     sequence: u32,
     position: u64,
 }
@@ -53,24 +53,24 @@ impl Stream {
     }
 
     /// Adds a segment and reports the packets that it completes.
-    pub(super) fn take(&mut self, segment: Segment<'_>, found: Found<'_>) {
+    pub(super) fn take(&mut self, segment: Segment<'_>, found: PieceSink<'_>) {
         let first = if segment.syn { segment.sequence.wrapping_add(1) } else { segment.sequence };
         let comes_again = self.next.is_some_and(|next| next.position == 0 && next.sequence == first);
         if segment.syn && !comes_again {
             // A new connection between the same ports.
             self.finish(found);
-            *self = Self { next: Some(Next { sequence: first, position: 0 }), ..Self::default() };
+            *self = Self { next: Some(StreamPosition { sequence: first, position: 0 }), ..Self::default() };
         }
         let next = *self.next.get_or_insert_with(|| {
             self.is_lost = true;
-            Next { sequence: first, position: 0 }
+            StreamPosition { sequence: first, position: 0 }
         });
         if !segment.payload.is_empty() {
             self.put(next, first, segment.payload);
-            self.go_on(found);
+            self.reassemble(found);
         }
         while self.waiting_cost() > MOST_WAITING {
-            self.leap(found);
+            self.skip_gap(found);
         }
         if segment.last && self.waiting.is_empty() && self.buffer.is_empty() {
             *self = Self::default();
@@ -78,14 +78,14 @@ impl Stream {
     }
 
     /// Ends the stream and reports all remaining buffered data.
-    pub(super) fn finish(&mut self, found: Found<'_>) {
+    pub(super) fn finish(&mut self, found: PieceSink<'_>) {
         while !self.waiting.is_empty() {
-            self.leap(found);
+            self.skip_gap(found);
         }
         self.give_up(found);
     }
 
-    fn put(&mut self, next: Next, sequence: u32, payload: &[u8]) {
+    fn put(&mut self, next: StreamPosition, sequence: u32, payload: &[u8]) {
         // Use a signed distance, because sequence numbers wrap after 4 GiB.
         let ahead = i64::from(sequence.wrapping_sub(next.sequence).cast_signed());
         let known = usize::try_from(ahead.saturating_neg()).unwrap_or(0);
@@ -99,7 +99,7 @@ impl Stream {
     }
 
     /// Moves the segments that are now contiguous into the buffer and decodes packets from it.
-    fn go_on(&mut self, found: Found<'_>) {
+    fn reassemble(&mut self, found: PieceSink<'_>) {
         while let (Some(next), Some(entry)) = (&mut self.next, self.waiting.first_entry()) {
             let Ok(known) = usize::try_from(next.position.saturating_sub(*entry.key())) else { break };
             if *entry.key() > next.position {
@@ -117,31 +117,31 @@ impl Stream {
     }
 
     /// Skips a gap in the capture and continues after it.
-    fn leap(&mut self, found: Found<'_>) {
+    fn skip_gap(&mut self, found: PieceSink<'_>) {
         let (Some(next), Some((&position, _))) = (self.next, self.waiting.first_key_value()) else { return };
         let missing = position.saturating_sub(next.position);
         self.give_up(found);
         let length = usize::try_from(missing).unwrap_or(usize::MAX);
-        found(Piece { offset: place(next.position), length, content: Content::Missing });
-        self.next = Some(Next { sequence: next.sequence.wrapping_add(missing as u32), position });
+        found(DecodedRange { offset: place(next.position), length, content: Content::Missing });
+        self.next = Some(StreamPosition { sequence: next.sequence.wrapping_add(missing as u32), position });
         self.is_lost = true;
-        self.go_on(found);
+        self.reassemble(found);
     }
 
     /// Reports and discards an incomplete packet.
-    fn give_up(&mut self, found: Found<'_>) {
+    fn give_up(&mut self, found: PieceSink<'_>) {
         let left = self.buffer.len();
         if self.is_lost {
             self.pass(left);
-            self.tell_passed(found);
+            self.report_skipped(found);
         } else if left > 0 {
-            found(Piece { offset: self.offset(), length: left, content: Content::Incomplete });
+            found(DecodedRange { offset: self.offset(), length: left, content: Content::Incomplete });
             self.buffer.clear();
         }
     }
 
-    fn cut(&mut self, found: Found<'_>) {
-        let cutter = FrameCutter::new(MAX_PACKET_SIZE);
+    fn cut(&mut self, found: PieceSink<'_>) {
+        let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
         loop {
             if self.is_lost && !self.find(found) {
                 return;
@@ -154,12 +154,12 @@ impl Stream {
                         Ok(packet) => Content::Packet(Box::new(packet), frame),
                         Err(error) => Content::Malformed(error),
                     };
-                    found(Piece { offset, length, content });
+                    found(DecodedRange { offset, length, content });
                 }
                 Ok(None) => return,
                 Err(error) => {
                     let length = self.buffer.len().min(RECOGNISED);
-                    found(Piece { offset, length, content: Content::Malformed(error) });
+                    found(DecodedRange { offset, length, content: Content::Malformed(error) });
                     self.buffer.advance(length);
                     self.is_lost = true;
                 }
@@ -168,13 +168,13 @@ impl Stream {
     }
 
     /// Skips to the next packet signature. Returns whether one was found.
-    fn find(&mut self, found: Found<'_>) -> bool {
+    fn find(&mut self, found: PieceSink<'_>) -> bool {
         let begins = |bytes: &[u8]| {
             bytes.first() == Some(&BaseHeader::VERSION) && bytes.get(SIGNATURE_AT..) == Some(&BaseHeader::SIGNATURE)
         };
         if let Some(at) = self.buffer.windows(RECOGNISED).position(begins) {
             self.pass(at);
-            self.tell_passed(found);
+            self.report_skipped(found);
             self.is_lost = false;
             true
         } else {
@@ -189,10 +189,10 @@ impl Stream {
         self.passed += bytes;
     }
 
-    fn tell_passed(&mut self, found: Found<'_>) {
+    fn report_skipped(&mut self, found: PieceSink<'_>) {
         let length = std::mem::take(&mut self.passed);
         if length > 0 {
-            found(Piece { offset: self.offset().saturating_sub(length), length, content: Content::Passed });
+            found(DecodedRange { offset: self.offset().saturating_sub(length), length, content: Content::Passed });
         }
     }
 

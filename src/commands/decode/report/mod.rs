@@ -10,9 +10,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::questions::{NOT_EXAMINED, QUESTIONS};
-use super::evidence::Looking;
-use super::packets::{Content, Piece};
-use crate::commands::said::Said;
+use super::inspection::DecodeOptions;
+use super::packets::{Content, DecodedRange};
+use crate::commands::output::CommandOutput;
 use crate::telemetry::text::counted;
 
 /// Maximum number of distinct answers listed for one question, since a capture can have any number.
@@ -20,7 +20,7 @@ const MOST_ANSWERS: usize = 200;
 
 /// Collected answers. Holds only counts, fixed texts and sender addresses: no body, label or name.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct SpecReport {
     packets: u64,
     /// Answers by the question's index in `QUESTIONS`.
     answers: BTreeMap<usize, Answers>,
@@ -37,8 +37,8 @@ struct Answer {
     packets: u64,
 }
 
-impl Report {
-    pub(super) fn add(&mut self, piece: &Piece, from: Option<IpAddr>, looking: &Looking) {
+impl SpecReport {
+    pub(super) fn add(&mut self, piece: &DecodedRange, from: Option<IpAddr>, looking: &DecodeOptions) {
         match &piece.content {
             Content::Packet(packet, _) => {
                 self.packets += 1;
@@ -54,7 +54,7 @@ impl Report {
         }
     }
 
-    pub(super) fn said(mut self) -> Said {
+    pub(super) fn said(mut self) -> CommandOutput {
         let mut text = format!(
             "{}. The manual explains the numbers under \"How the specification was read\".\n",
             counted(self.packets, "packet")
@@ -80,7 +80,7 @@ impl Report {
             "unreadable": unreadable,
             "not_examined": NOT_EXAMINED,
         });
-        Said::new(text, json)
+        CommandOutput::new(text, json)
     }
 }
 

@@ -1,20 +1,21 @@
 //! The open points of `docs/spec-notes.md`, each with a function that answers it for a packet.
 
-use crate::commands::decode::evidence::{ANY_SIGNATURE, Looking};
+use crate::commands::decode::inspection::{ANY_SIGNATURE, DecodeOptions};
 use crate::mqqb::wire::{
     FinalAckBody, OrderAckBody, Packet, QueueField, SecurityHeader, SenderId, SessionHeader, UserKind, UserMessage,
 };
 use crate::security::{
-    Authenticity, BadSignature, ClearBody, FormatNameLists, KeyForm, Proof, Reading, SealedWith, SignatureVersion,
+    Authenticity, BadSignature, ClearBody, EncryptionParameters, FormatNameLists, KeyForm, SignatureLayout,
+    SignatureVersion, VerifiedSignature,
 };
 
 /// How a question is answered. The answer is `None` for a packet to which the question does not apply.
-pub(super) enum Ask {
+pub(super) enum AnswerRule {
     Packet(fn(&Packet) -> Option<String>),
     Message(fn(&UserMessage) -> Option<String>),
     Security(fn(&UserMessage, &SecurityHeader) -> Option<String>),
     /// Applies only to a signature that verifies.
-    Signature(fn(&UserMessage, &Proof) -> Option<String>),
+    Signature(fn(&UserMessage, &VerifiedSignature) -> Option<String>),
     Verified,
     Opened,
 }
@@ -24,60 +25,64 @@ pub(super) enum Ask {
 pub(super) const NOT_EXAMINED: [&str; 11] =
     ["A-15", "A-16", "A-17", "A-18", "A-19", "A-24", "A-25", "A-26", "A-27", "A-34", "A-36"];
 
-pub(super) const QUESTIONS: &[(&str, &str, Ask)] = &[
-    ("A-10", "Does PacketSize of a SessionAck count its SessionHeader?", Ask::Packet(session_ack_size)),
-    ("A-10, A-55", "Does PacketSize of a message count its SessionHeader?", Ask::Message(message_size)),
-    ("A-11", "Do bytes follow the last header?", Ask::Message(|it| Some(yes_no(!it.trailer.is_empty())))),
-    ("A-12, A-37", "How are order and final acknowledgments delivered?", Ask::Message(ack_delivery)),
-    ("A-13", "Which window is announced?", Ask::Packet(window)),
-    ("A-14, A-48", "How are recoverable messages acknowledged?", Ask::Packet(recoverable_ack)),
-    ("A-29", "Is AllocationBodySize larger than the body?", Ask::Message(|it| Some(yes_no(has_spare_room(it))))),
-    ("A-33", "Is QueueManagerAddress zero?", Ask::Message(|it| Some(address(it)))),
-    ("A-39", "Does LabelLength count characters and the NUL?", Ask::Message(label_length)),
-    ("A-43", "Which body types occur?", Ask::Message(|it| Some(format!("0x{:X}", it.properties.body_type)))),
-    ("A-44", "Which kinds of ResponseQueue occur?", Ask::Message(response_kind)),
-    ("A-45", "How is EstablishConnection filled?", Ask::Packet(establish)),
+pub(super) const QUESTIONS: &[(&str, &str, AnswerRule)] = &[
+    ("A-10", "Does PacketSize of a SessionAck count its SessionHeader?", AnswerRule::Packet(session_ack_size)),
+    ("A-10, A-55", "Does PacketSize of a message count its SessionHeader?", AnswerRule::Message(message_size)),
+    ("A-11", "Do bytes follow the last header?", AnswerRule::Message(|it| Some(yes_no(!it.trailer.is_empty())))),
+    ("A-12, A-37", "How are order and final acknowledgments delivered?", AnswerRule::Message(ack_delivery)),
+    ("A-13", "Which window is announced?", AnswerRule::Packet(window)),
+    ("A-14, A-48", "How are recoverable messages acknowledged?", AnswerRule::Packet(recoverable_ack)),
+    (
+        "A-29",
+        "Is AllocationBodySize larger than the body?",
+        AnswerRule::Message(|it| Some(yes_no(has_spare_capacity(it)))),
+    ),
+    ("A-33", "Is QueueManagerAddress zero?", AnswerRule::Message(|it| Some(address(it)))),
+    ("A-39", "Does LabelLength count characters and the NUL?", AnswerRule::Message(label_length)),
+    ("A-43", "Which body types occur?", AnswerRule::Message(|it| Some(format!("0x{:X}", it.properties.body_type)))),
+    ("A-44", "Which kinds of ResponseQueue occur?", AnswerRule::Message(response_kind)),
+    ("A-45", "How is EstablishConnection filled?", AnswerRule::Packet(establish)),
     // Other packets are listed as unreadable.
-    ("A-46", "Is the packet signature 4C 49 4F 52?", Ask::Packet(|_| Some(yes_no(true)))),
-    ("A-47", "Do requests for acknowledgments name an administration queue?", Ask::Message(admin_queue)),
-    ("A-28, A-35", "Which previous number do order and final acknowledgments name?", Ask::Message(previous)),
-    ("A-49", "Are unused bits of TransactionHeader set?", Ask::Message(unused_bits)),
-    ("A-01, A-30, A-31", "Do signatures verify with their certificates?", Ask::Verified),
-    ("A-01", "Which form has the signature?", Ask::Signature(|_, proof| Some(signature_form(proof.reading())))),
-    ("A-01", "Is the ciphertext signed instead of the plaintext?", Ask::Signature(signed_body)),
-    ("A-02, A-52", "How are queues written in the hash?", Ask::Signature(hashed_queues)),
-    ("A-03", "Is the label hashed with its NUL?", Ask::Signature(hashed_label)),
-    ("A-03", "Is an absent connector hashed as zeros?", Ask::Signature(hashed_connector)),
-    ("A-03", "Is the administration queue hashed again as response queue?", Ask::Signature(hashed_response)),
-    ("A-04", "Which lists does a 3.0 signature cover?", Ask::Signature(hashed_lists)),
-    ("A-05", "How long is the encrypted key with its header?", Ask::Security(key_length)),
-    ("A-06, A-07, A-08, A-09", "How are encrypted bodies decrypted?", Ask::Opened),
-    ("A-20", "Is SecurityHeader.Flags.AI set?", Ask::Security(|_, header| Some(yes_no(has_data_flag(header))))),
-    ("A-21", "Is the provider named?", Ask::Security(provider)),
-    ("A-22, A-53", "Where are signatures?", Ask::Security(signature_places)),
-    ("A-23, A-50", "Which algorithms and privacy levels are named?", Ask::Message(|it| Some(algorithms(it)))),
-    ("A-32", "Are messages to direct names signed or encrypted?", Ask::Message(direct_protection)),
-    ("A-51", "Who signs?", Ask::Security(signer)),
-    ("A-54", "Does a certificate come with a signature?", Ask::Security(certificate)),
+    ("A-46", "Is the packet signature 4C 49 4F 52?", AnswerRule::Packet(|_| Some(yes_no(true)))),
+    ("A-47", "Do requests for acknowledgments name an administration queue?", AnswerRule::Message(admin_queue)),
+    ("A-28, A-35", "Which previous number do order and final acknowledgments name?", AnswerRule::Message(previous)),
+    ("A-49", "Are unused bits of TransactionHeader set?", AnswerRule::Message(unused_bits)),
+    ("A-01, A-30, A-31", "Do signatures verify with their certificates?", AnswerRule::Verified),
+    ("A-01", "Which form has the signature?", AnswerRule::Signature(|_, proof| Some(signature_form(proof.reading())))),
+    ("A-01", "Is the ciphertext signed instead of the plaintext?", AnswerRule::Signature(signed_body)),
+    ("A-02, A-52", "How are queues written in the hash?", AnswerRule::Signature(hashed_queues)),
+    ("A-03", "Is the label hashed with its NUL?", AnswerRule::Signature(hashed_label)),
+    ("A-03", "Is an absent connector hashed as zeros?", AnswerRule::Signature(hashed_connector)),
+    ("A-03", "Is the administration queue hashed again as response queue?", AnswerRule::Signature(hashed_response)),
+    ("A-04", "Which lists does a 3.0 signature cover?", AnswerRule::Signature(hashed_lists)),
+    ("A-05", "How long is the encrypted key with its header?", AnswerRule::Security(key_length)),
+    ("A-06, A-07, A-08, A-09", "How are encrypted bodies decrypted?", AnswerRule::Opened),
+    ("A-20", "Is SecurityHeader.Flags.AI set?", AnswerRule::Security(|_, header| Some(yes_no(has_data_flag(header))))),
+    ("A-21", "Is the provider named?", AnswerRule::Security(provider)),
+    ("A-22, A-53", "Where are signatures?", AnswerRule::Security(signature_places)),
+    ("A-23, A-50", "Which algorithms and privacy levels are named?", AnswerRule::Message(|it| Some(algorithms(it)))),
+    ("A-32", "Are messages to direct names signed or encrypted?", AnswerRule::Message(direct_protection)),
+    ("A-51", "Who signs?", AnswerRule::Security(signer)),
+    ("A-54", "Does a certificate come with a signature?", AnswerRule::Security(certificate)),
 ];
 
 /// Returns one packet's answers, each with the index of its question.
-pub(super) fn answers(packet: &Packet, looking: &Looking) -> Vec<(usize, String)> {
+pub(super) fn answers(packet: &Packet, looking: &DecodeOptions) -> Vec<(usize, String)> {
     let message = if let Packet::User(message) = packet { Some(message.as_ref()) } else { None };
     let mut body = message.and_then(|message| looking.open(message)).and_then(Result::ok);
     let signature = message.zip(body.as_mut()).map(|(message, body)| Authenticity::of(message, body, &ANY_SIGNATURE));
     let closed =
         if looking.keys.is_some() { "unknown: the key does not decrypt the body" } else { "unknown without --key" };
-    let answer = |ask: &Ask| match ask {
-        Ask::Packet(ask) => ask(packet),
-        Ask::Message(ask) => ask(message?),
-        Ask::Security(ask) => ask(message?, message?.security.as_ref()?),
-        Ask::Signature(ask) => ask(message?, signature.as_ref()?.as_ref().ok()?.proof()?),
-        Ask::Verified if message?.is_signed() => signature.as_ref().map_or(Some(closed.to_owned()), verified),
-        Ask::Opened if message?.is_encrypted() => {
+    let answer = |ask: &AnswerRule| match ask {
+        AnswerRule::Packet(ask) => ask(packet),
+        AnswerRule::Message(ask) => ask(message?),
+        AnswerRule::Security(ask) => ask(message?, message?.security.as_ref()?),
+        AnswerRule::Signature(ask) => ask(message?, signature.as_ref()?.as_ref().ok()?.proof()?),
+        AnswerRule::Verified if message?.is_signed() => signature.as_ref().map_or(Some(closed.to_owned()), verified),
+        AnswerRule::Opened if message?.is_encrypted() => {
             Some(body.as_ref().and_then(ClearBody::sealed_with).map_or(closed.to_owned(), opened))
         }
-        Ask::Verified | Ask::Opened => None,
+        AnswerRule::Verified | AnswerRule::Opened => None,
     };
     QUESTIONS.iter().enumerate().filter_map(|(place, (.., ask))| Some((place, answer(ask)?))).collect()
 }
@@ -127,7 +132,7 @@ fn recoverable_ack(packet: &Packet) -> Option<String> {
     Some(reading.to_owned())
 }
 
-fn has_spare_room(message: &UserMessage) -> bool {
+fn has_spare_capacity(message: &UserMessage) -> bool {
     message.properties.allocation_body_size as usize > message.properties.body.len()
 }
 
@@ -188,36 +193,36 @@ fn verified(signature: &Result<Authenticity, BadSignature>) -> Option<String> {
     }
 }
 
-fn signature_form(reading: Reading) -> String {
+fn signature_form(reading: SignatureLayout) -> String {
     let order = if reading.big_endian { "big" } else { "little" };
     format!("{order}-endian, {} DigestInfo", if reading.digest_info { "with" } else { "without" })
 }
 
-fn signed_body(message: &UserMessage, proof: &Proof) -> Option<String> {
+fn signed_body(message: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     message.is_encrypted().then(|| yes_no(proof.reading().ciphertext))
 }
 
-fn hashed_queues(message: &UserMessage, proof: &Proof) -> Option<String> {
+fn hashed_queues(message: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     let has_queue = proof.version() == SignatureVersion::V2
         || message.user.admin != QueueField::None
         || message.user.response != QueueField::None;
     has_queue.then(|| proof.reading().to_string())
 }
 
-fn hashed_label(message: &UserMessage, proof: &Proof) -> Option<String> {
+fn hashed_label(message: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     message.properties.label.is_some().then(|| yes_no(proof.reading().label_with_nul))
 }
 
-fn hashed_connector(message: &UserMessage, proof: &Proof) -> Option<String> {
+fn hashed_connector(message: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     let is_shown = proof.version() != SignatureVersion::V1 && message.user.connector_type.is_none();
     is_shown.then(|| yes_no(proof.reading().absent_connector_as_zeros))
 }
 
-fn hashed_response(message: &UserMessage, proof: &Proof) -> Option<String> {
+fn hashed_response(message: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     (message.user.response == QueueField::SameAsAdmin).then(|| yes_no(proof.reading().same_as_admin_repeated))
 }
 
-fn hashed_lists(_: &UserMessage, proof: &Proof) -> Option<String> {
+fn hashed_lists(_: &UserMessage, proof: &VerifiedSignature) -> Option<String> {
     let lists = match proof.reading().lists {
         FormatNameLists::Destination => "the destinations",
         FormatNameLists::DestinationWithPadding => "the destinations with padding",
@@ -231,7 +236,7 @@ fn key_length(message: &UserMessage, header: &SecurityHeader) -> Option<String> 
     message.is_encrypted().then(|| format!("{} bytes", header.encryption_key.data.len()))
 }
 
-fn opened(sealed: SealedWith) -> String {
+fn opened(sealed: EncryptionParameters) -> String {
     let form = match sealed.form {
         KeyForm::AsTransported => "as transported",
         KeyForm::ZeroSalt => "with zero salt",

@@ -8,12 +8,12 @@ use super::inventory::{Inventory, Queue};
 use crate::telemetry::text::counted;
 
 #[derive(Serialize)]
-pub(super) struct Step {
+pub(super) struct ChecklistStep {
     pub(super) step: &'static str,
     pub(super) tasks: Vec<String>,
 }
 
-pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec<Step> {
+pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec<ChecklistStep> {
     let machine = &inventory.machine;
     let mut stock = vec![
         "Find the senders and readers of each queue. The manual explains every step under \"Moving an application\""
@@ -53,5 +53,5 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
         ("7. Clean up", vec!["Delete each old queue when it has received no message for a month".to_owned()]),
     ];
     let count = if queues.is_empty() { 1 } else { steps.len() };
-    steps.into_iter().take(count).map(|(step, tasks)| Step { step, tasks }).collect()
+    steps.into_iter().take(count).map(|(step, tasks)| ChecklistStep { step, tasks }).collect()
 }

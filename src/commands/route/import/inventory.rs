@@ -20,7 +20,7 @@ pub(super) struct Inventory {
     #[serde(deserialize_with = "list")]
     pub(super) queues: Vec<Queue>,
     #[serde(default, deserialize_with = "list")]
-    pub(super) outgoing: Vec<Outgoing>,
+    pub(super) outgoing: Vec<InventoryOutgoingQueue>,
     /// Items that the script could not read.
     #[serde(default, deserialize_with = "list")]
     pub(super) problems: Vec<String>,
@@ -66,7 +66,7 @@ pub(super) struct AccessEntry {
 
 #[derive(Deserialize)]
 #[serde(expecting = "an outgoing queue")]
-pub(super) struct Outgoing {
+pub(super) struct InventoryOutgoingQueue {
     pub(super) destination: String,
     pub(super) messages: Option<u64>,
 }

@@ -14,9 +14,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::inventory::{Inventory, Queue};
-use crate::commands::said::Said;
-use crate::commands::surroundings::{Exit, Surroundings, complain};
-use crate::config::problem::Visible;
+use crate::commands::context::{CommandContext, Exit, report_failure};
+use crate::commands::output::CommandOutput;
+use crate::config::problem::Escaped;
 
 /// Arguments of `route import`.
 #[derive(Args, Clone, Debug)]
@@ -42,27 +42,27 @@ pub struct ImportArgs {
 }
 
 #[derive(Serialize)]
-struct Imported {
+struct ImportedRoute {
     queue: String,
     file: String,
     text: String,
 }
 
 #[derive(Serialize)]
-struct LeftOut {
+struct SkippedQueue {
     queue: String,
     why: String,
 }
 
-pub(super) fn run(args: &ImportArgs, surroundings: &mut Surroundings<'_>) -> Exit {
+pub(super) fn run(args: &ImportArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let shown = args.file.display();
     let inventory = match Inventory::read(&args.file) {
         Ok(inventory) => inventory,
-        Err(why) => return complain(surroundings, &format!("{shown} {}", Visible(&why))),
+        Err(why) => return report_failure(surroundings, &format!("{shown} {}", Escaped(&why))),
     };
     if let Some(name) = args.queue.iter().find(|name| !inventory.queues.iter().any(|queue| queue.is_called(name))) {
-        let why = format!("{shown} has no queue {}; --dry-run without --queue shows all", Visible(name));
-        return complain(surroundings, &why);
+        let why = format!("{shown} has no queue {}; --dry-run without --queue shows all", Escaped(name));
+        return report_failure(surroundings, &why);
     }
     let (mut routes, mut left_out, mut queues) = (Vec::new(), Vec::new(), Vec::new());
     for (queue, route) in inventory.queues.iter().zip(route_file::names(&inventory.queues)) {
@@ -74,20 +74,20 @@ pub(super) fn run(args: &ImportArgs, surroundings: &mut Surroundings<'_>) -> Exi
                 routes.push(imported);
                 queues.push(queue);
             }
-            Err(why) => left_out.push(LeftOut { queue: queue.path(), why }),
+            Err(why) => left_out.push(SkippedQueue { queue: queue.path(), why }),
         }
     }
     let checklist = checklist::of(&inventory, &queues, &args.into);
     let text = in_words(&routes, &checklist, args.dry_run);
     let json = json!({ "dry_run": args.dry_run, "routes": routes, "left_out": left_out, "checklist": checklist });
-    Said::new(text, json).print(args.json, surroundings.out);
-    for LeftOut { queue, why } in &left_out {
-        complain(surroundings, &Visible(&format!("{queue} is left out: {why}")));
+    CommandOutput::new(text, json).print(args.json, surroundings.out);
+    for SkippedQueue { queue, why } in &left_out {
+        report_failure(surroundings, &Escaped(&format!("{queue} is left out: {why}")));
     }
     if left_out.is_empty() { Exit::Done } else { Exit::Failed }
 }
 
-fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Result<Imported, String> {
+fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Result<ImportedRoute, String> {
     let text = route_file::text(queue, route, machine, &args.connector)?;
     let path = args.into.join(format!("{route}.toml"));
     let file = path.display().to_string();
@@ -98,7 +98,7 @@ fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Resul
         let written = fs::create_dir_all(&args.into).and_then(|()| write_new(&path, &text));
         written.map_err(|error| format!("{file} can't be written: {error}"))?;
     }
-    Ok(Imported { queue: queue.path(), file, text })
+    Ok(ImportedRoute { queue: queue.path(), file, text })
 }
 
 fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
@@ -107,19 +107,19 @@ fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
     written.or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 
-fn in_words(routes: &[Imported], checklist: &[checklist::Step], dry_run: bool) -> String {
+fn in_words(routes: &[ImportedRoute], checklist: &[checklist::ChecklistStep], dry_run: bool) -> String {
     let mut words = if routes.is_empty() { "no queue was imported\n".to_owned() } else { String::new() };
-    for Imported { queue, file, text } in routes {
+    for ImportedRoute { queue, file, text } in routes {
         let _ = if dry_run {
             writeln!(words, "would write {file}:\n\n{text}")
         } else {
-            writeln!(words, "wrote {file} for {}", Visible(queue))
+            writeln!(words, "wrote {file} for {}", Escaped(queue))
         };
     }
-    for checklist::Step { step, tasks } in checklist {
+    for checklist::ChecklistStep { step, tasks } in checklist {
         let _ = writeln!(words, "\n{step}");
         for task in tasks {
-            let _ = writeln!(words, "  [ ] {}", Visible(task));
+            let _ = writeln!(words, "  [ ] {}", Escaped(task));
         }
     }
     words

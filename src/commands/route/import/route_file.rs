@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
 use super::inventory::{AccessEntry, Privacy, Queue};
-use crate::config::problem::Visible;
+use crate::config::problem::Escaped;
 use crate::config::queue_name::{check_name, parse_local};
 use crate::mqqb::wire::Sid;
 
@@ -51,7 +51,7 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
     let path = if needs_machine { format!(".\\{}", queue.name) } else { queue.path() };
     parse_local(&path, None)?;
 
-    let mut file = Lines::default();
+    let mut file = RouteFileText::default();
     file.comment(&format!("The queue {} of {machine}. Resolve each DECIDE before you use this file.", queue.path()));
     file.line("\n# Creates the exchange, a quorum queue and its dead-letter queue in RabbitMQ if they are missing.");
     file.line("declare = true");
@@ -88,15 +88,15 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
 }
 
 #[derive(Default)]
-struct Lines(String);
+struct RouteFileText(String);
 
-impl Lines {
+impl RouteFileText {
     fn line(&mut self, line: &str) {
         self.0.extend([line, "\n"]);
     }
 
     fn comment(&mut self, text: &str) {
-        self.line(&format!("# {}", Visible(text)));
+        self.line(&format!("# {}", Escaped(text)));
     }
 
     fn decide(&mut self, text: &str) {

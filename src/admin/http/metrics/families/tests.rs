@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use super::*;
 use crate::bridge::{
-    ConnectorFigures, ConnectorStatus, DirectoryFigures, DirectoryStatus, OpenerFigures, QueueFigures,
-    QueueManagerStatus, QueueStatus, RouteState, SessionFigures,
+    ConnectorStats, ConnectorStatus, DecryptionStats, DirectoryStats, DirectoryStatus, QueueManagerStatus, QueueStats,
+    QueueStatus, RouteState, SessionStats,
 };
 use crate::directory::cached::CacheCounts;
 use crate::mqqb::wire::MessageClass;
-use crate::net::{Places, SessionTally};
-use crate::security::CacheFigures;
+use crate::net::{SessionCounts, SessionLimits};
+use crate::security::KeyCacheStats;
 use crate::store::{StoreCondition, VolumeSpace};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteReading, SkewReading};
 
-fn figures() -> Figures {
-    Figures {
+fn figures() -> BridgeSnapshot {
+    BridgeSnapshot {
         queue_manager: QueueManagerStatus::default(),
         started_at: 101,
         is_ready: true,
         not_ready: Vec::new(),
         reloads: (102, 103),
-        routes: vec![RouteFigures {
+        routes: vec![RouteStats {
             queue: r"private$\in".to_owned(),
             is_required: true,
             is_ready: false,
@@ -41,8 +41,8 @@ fn figures() -> Figures {
         refused_without_route: 0,
         stored: Vec::new(),
         queues: vec![
-            QueueFigures { name: "a".to_owned(), messages: 411, bytes: 412, oldest: 413, quota: Some(414) },
-            QueueFigures { name: "b".to_owned(), messages: 415, bytes: 416, oldest: 417, quota: None },
+            QueueStats { name: "a".to_owned(), messages: 411, bytes: 412, oldest: 413, quota: Some(414) },
+            QueueStats { name: "b".to_owned(), messages: 415, bytes: 416, oldest: 417, quota: None },
         ],
         outgoing: Vec::new(),
         destinations: BTreeMap::from([("failing", 421), ("idle", 422)]),
@@ -50,12 +50,12 @@ fn figures() -> Figures {
         unacknowledged: 441,
         final_acks_owed: 442,
         final_acks_awaited: 443,
-        sessions: SessionFigures {
+        sessions: SessionStats {
             each: Vec::new(),
             open: vec![("acceptor", 451), ("initiator", 452)],
             pending: 453,
-            places: Places { open: 454, pending: 455 },
-            tally: SessionTally {
+            places: SessionLimits { open: 454, pending: 455 },
+            tally: SessionCounts {
                 opened: vec![("acceptor", 456), ("initiator", 457)],
                 closes: vec![("evicted", 458)],
                 malformed: vec![("BaseHeader", 459)],
@@ -65,8 +65,8 @@ fn figures() -> Figures {
         signatures: vec![("genuine", 471), ("bad-signature", 472)],
         bodies: vec![("opened", 473), ("failed", 474)],
         out_of_sequence: vec![("gap", 475), ("stale", 476)],
-        opener: OpenerFigures {
-            cache: CacheFigures {
+        opener: DecryptionStats {
+            cache: KeyCacheStats {
                 hits: 1000,
                 misses: 501,
                 joined: 2000,
@@ -80,7 +80,7 @@ fn figures() -> Figures {
         },
         skew: SkewReading { ahead: 511, behind: 512 },
         connectors: vec![connector("c", true, 521), connector("d", false, 522)],
-        directory: Some(DirectoryFigures {
+        directory: Some(DirectoryStats {
             is_up: true,
             cache: Some(CacheCounts { hits: 531, misses: 532, lookups: 533 }),
             status: DirectoryStatus::default(),
@@ -98,14 +98,14 @@ fn figures() -> Figures {
 }
 
 /// Builds a connector that is either up or blocked.
-fn connector(name: &str, is_up: bool, reconnects: u64) -> ConnectorFigures {
+fn connector(name: &str, is_up: bool, reconnects: u64) -> ConnectorStats {
     let status = ConnectorStatus::default();
-    ConnectorFigures { name: name.to_owned(), is_up, is_blocked: !is_up, reconnects, status }
+    ConnectorStats { name: name.to_owned(), is_up, is_blocked: !is_up, reconnects, status }
 }
 
 /// Builds a route to MSMQ whose counters start at `base`.
-fn route(name: &str, base: u64) -> RouteFigures {
-    RouteFigures {
+fn route(name: &str, base: u64) -> RouteStats {
+    RouteStats {
         name: name.to_owned(),
         queue: format!("{name}-queue"),
         format_names: Vec::new(),

@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use super::{Io, Write};
-use crate::bridge::acks::settlement::Fate;
+use crate::bridge::acks::settlement::FinalAckAction;
 use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::msmq_out::transmitter::{Action, Context, Disposal, Transmission, Transmitter};
+use crate::bridge::msmq_out::transmitter::{Action, AfterAck, Context, Transmission, Transmitter};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;
 use crate::bridge::simulation::to_msmq::windows::Answer;
-use crate::mqqb::sequence::{Lives, Numbering, OutgoingSequence};
+use crate::mqqb::sequence::{Epochs, OutgoingSequence, SequenceNumbering};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId};
 
@@ -41,8 +41,8 @@ pub(super) enum Cause {
 }
 
 impl Courier {
-    pub(super) fn new(queue: QueueId, lives: Lives, restored_below: u64) -> Self {
-        let sequence = OutgoingSequence::new(Numbering::new(lives, queue.0));
+    pub(super) fn new(queue: QueueId, lives: Epochs, restored_below: u64) -> Self {
+        let sequence = OutgoingSequence::new(SequenceNumbering::new(lives, queue.0));
         Self {
             queue,
             transmitter: Transmitter::new(queue, restored_below),
@@ -124,7 +124,7 @@ impl Courier {
         let Some(session) = &mut self.session else { return };
         while let Some(token) = session.acknowledgments.pop_front_if(|_| io.world.turn()) {
             let ticket = self.transmitter.on_acknowledged(token).unwrap();
-            if ticket.disposal != Disposal::AwaitOrderAck {
+            if ticket.disposal != AfterAck::AwaitOrderAck {
                 io.writes.push_back(Write::Remove(
                     (self.queue, ticket.position),
                     Outcome::Delivered,
@@ -155,9 +155,9 @@ impl Courier {
                 let Some(stored) = stored else {
                     return io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize);
                 };
-                let fate = Fate::of(&read_packet(&stored.frame).unwrap(), MessageClass::NACK_ACCESS_DENIED);
+                let fate = FinalAckAction::of(&read_packet(&stored.frame).unwrap(), MessageClass::NACK_ACCESS_DENIED);
                 self.sequence.finish(stored.position.arrival(), now);
-                self.fail(stored.position, fate == Fate::DeadLetter, Cause::FinalAck, io);
+                self.fail(stored.position, fate == FinalAckAction::DeadLetter, Cause::FinalAck, io);
             }
             None => {}
         }

@@ -5,15 +5,15 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Io, Write};
-use crate::bridge::amqp_in::consumer::{Action, Consumer, Event, Job, Options, Parcel};
+use crate::bridge::amqp_in::consumer::{Action, Consumer, Event, Options, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, Ledger};
-use crate::bridge::routes::marks::Marks;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::World;
 use crate::bridge::simulation::to_msmq::broker::PREFETCH;
 use crate::bridge::simulation::to_msmq::disk::Disk;
-use crate::bridge::translate::{Circumstances, encode, to_msmq};
+use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
@@ -30,7 +30,7 @@ pub(super) struct Intake {
 }
 
 pub(super) struct Submission {
-    pub(super) parcel: Parcel<Box<UserMessage>>,
+    pub(super) parcel: PreparedMessage<Box<UserMessage>>,
     marks: u8,
     record: DeliveryRecord,
     stream: Stream,
@@ -146,23 +146,28 @@ impl Intake {
         self.stream = Stream::new();
     }
 
-    fn translate(&self, job: &Job, io: &mut Io<'_>) -> Parcel<Box<UserMessage>> {
+    fn translate(&self, job: &TranslationJob, io: &mut Io<'_>) -> PreparedMessage<Box<UserMessage>> {
         io.disk.last_ordinal = io.disk.last_ordinal.wrapping_add(1);
         let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
         let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
-        let world = Circumstances { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
+        let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
         let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
         if message.id() != fresh
             && !(self.options.keep_message_id && io.ledger.keep_id(job.number, message.id(), Guid::NULL))
         {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }
-        Parcel { number: job.number, queue: self.queue, bytes: job.message.body.len(), content: Box::new(message) }
+        PreparedMessage {
+            number: job.number,
+            queue: self.queue,
+            bytes: job.message.body.len(),
+            content: Box::new(message),
+        }
     }
 
-    fn store(&self, parcel: Parcel<Box<UserMessage>>, io: &mut Io<'_>) {
+    fn store(&self, parcel: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
         let record = io.ledger.on_storing(parcel.number, self.queue, parcel.content.id()).unwrap();
-        let marks = if self.options.keep_expired { Marks::KEEP_EXPIRED } else { 0 };
+        let marks = if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 };
         let stream = self.stream.clone();
         io.writes.push_back(Write::Store(Submission { parcel, marks, record, stream, row: None }));
     }

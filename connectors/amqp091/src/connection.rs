@@ -1,0 +1,281 @@
+//! A single connection to the broker: connecting, logging in and closing.
+
+use std::fmt;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use async_rs::Runtime;
+use connector_api::BrokerUri;
+use futures_util::future::join_all;
+use lapin::tcp::{AsyncTcpStream, RustlsConnector};
+use lapin::{Channel, Connection, ConnectionProperties};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::backlog::Backlog;
+use crate::channels::{ChannelLimiter, ChannelPermit};
+use crate::cork::WriteCork;
+use crate::deliveries::ChannelDeliveries;
+use crate::error::{ConnectError, ConnectStage};
+use crate::pool::OpenError;
+use crate::runtime::SanitizingRuntime;
+use crate::sanitize::SanitizedStream;
+use crate::settings::Settings;
+use crate::supervised::ConnectionPurpose;
+use crate::{login, tls};
+
+/// How long the broker may still count a channel against its limits after the channel was closed.
+pub(crate) const CHANNEL_RELEASE_DELAY: Duration = Duration::from_secs(1);
+
+/// An established connection to the broker. It may have been lost since.
+pub(crate) struct BrokerConnection {
+    pub(crate) connection: Connection,
+    /// The broker's URI, without credentials.
+    pub(crate) peer: String,
+    /// The negotiated maximum frame size, in bytes.
+    pub(crate) frame_max: usize,
+    /// The reason why the connection was lost; `None` while it is up.
+    pub(crate) lost: watch::Sender<Option<String>>,
+    /// Whether the broker has blocked publishing (`connection.blocked`).
+    pub(crate) blocked: watch::Sender<bool>,
+    pub(crate) channels: ChannelLimiter,
+    pub(crate) cork: WriteCork,
+    inlets: Mutex<Vec<Weak<ChannelDeliveries>>>,
+    line: SocketGuard,
+}
+
+impl fmt::Debug for BrokerConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Link({})", self.peer)
+    }
+}
+
+impl BrokerConnection {
+    /// Makes one attempt to connect and log in within `limit`. Cancel safe: a half-open socket is closed.
+    pub(crate) async fn open(
+        uri: &BrokerUri,
+        settings: &Settings,
+        purpose: ConnectionPurpose,
+        limit: Duration,
+    ) -> Result<Self, ConnectError> {
+        let limit = match uri.connection_timeout() {
+            // A probe must not exceed the caller's timeout.
+            Some(own) if purpose == ConnectionPurpose::Probing => own.min(limit),
+            Some(own) => own,
+            None => limit,
+        };
+        let tls = if uri.is_tls() { Some(tls::connector(&settings.broker.tls).await?) } else { None };
+        let (line, cork) = (SocketGuard::default(), WriteCork::default());
+        let connecting = connect(uri, settings, purpose, tls, Arc::clone(&line.0), cork.clone(), limit);
+        let connection = match timeout(limit, connecting).await {
+            Ok(Ok(connection)) => connection,
+            Ok(Err(error)) => {
+                // A failure before the AMQP handshake was recorded with more detail than lapin's error has.
+                let failure = line.0.state().failure.take();
+                let with_certificate = settings.broker.tls.client.is_some();
+                return Err(failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error)));
+            }
+            Err(_) => {
+                let stage = line.0.state().stage;
+                return Err(ConnectError::Silent { peer: uri.endpoint(), stage, limit });
+            }
+        };
+        let frame_max = connection.configuration().frame_max() as usize;
+        Ok(Self {
+            connection,
+            peer: uri.to_string(),
+            frame_max,
+            lost: watch::Sender::new(None),
+            blocked: watch::Sender::new(false),
+            channels: ChannelLimiter::default(),
+            cork,
+            inlets: Mutex::default(),
+            line,
+        })
+    }
+
+    /// Opens a channel. The returned slot must be kept as long as the channel is open.
+    pub(crate) async fn channel(&self) -> Result<(Channel, ChannelPermit), OpenError> {
+        let place = self.channels.place()?;
+        if self.channels.is_limited() {
+            sleep(CHANNEL_RELEASE_DELAY).await;
+        }
+        let channel = self.connection.create_channel().await?;
+        Ok((channel, place.opened()))
+    }
+
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.line.0.backlog
+    }
+
+    /// Registers a channel whose settlements [`close`](Self::close) waits for.
+    pub(crate) fn register(&self, deliveries: &Arc<ChannelDeliveries>) {
+        let mut inlets = self.inlets.lock().unwrap_or_else(PoisonError::into_inner);
+        inlets.retain(|inlet| inlet.strong_count() > 0);
+        inlets.push(Arc::downgrade(deliveries));
+    }
+
+    /// Closes the connection gracefully, and closes the socket after `limit` at the latest.
+    pub(crate) async fn close(&self, limit: Duration) {
+        self.backlog().disable();
+        let inlets = std::mem::take(&mut *self.inlets.lock().unwrap_or_else(PoisonError::into_inner));
+        let inlets: Vec<_> = inlets.iter().filter_map(Weak::upgrade).collect();
+        let closing = async {
+            join_all(inlets.iter().map(|inlet| inlet.prepare_close())).await;
+            self.connection.close(200, "OK".into()).await
+        };
+        // The socket is closed anyway after a timeout or an error.
+        let _ = timeout(limit, closing).await;
+        self.line.0.hang_up();
+    }
+
+    /// Closes the socket and reports `reason` to all users of the connection.
+    pub(crate) fn give_up(&self, reason: &str) {
+        self.line.0.hang_up();
+        self.lost.send_replace(Some(reason.to_owned()));
+    }
+}
+
+/// Waits until the connection is lost.
+pub(crate) async fn loss(lost: &mut watch::Receiver<Option<String>>) -> String {
+    let found = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+    found.unwrap_or_else(|| "the connector was dropped".to_owned())
+}
+
+async fn connect(
+    uri: &BrokerUri,
+    settings: &Settings,
+    purpose: ConnectionPurpose,
+    tls: Option<RustlsConnector>,
+    line: Arc<SocketHandle>,
+    cork: WriteCork,
+    limit: Duration,
+) -> lapin::Result<Connection> {
+    let broker = &settings.broker;
+    let name = match purpose {
+        ConnectionPurpose::Publishing => broker.connection_name.clone(),
+        ConnectionPurpose::Consuming | ConnectionPurpose::Probing => {
+            format!("{} ({})", broker.connection_name, purpose.word())
+        }
+    };
+    let properties = ConnectionProperties::default()
+        .with_connection_name(name.into())
+        .with_client_property("product".into(), "mqbridge".into())
+        .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
+    let told = login::told(uri, broker.heartbeat);
+    let (host, port, peer) = (uri.host().to_owned(), uri.port(), uri.endpoint());
+    // lapin runs this on its own thread, which cannot end before it returns, so each step has its own timeout.
+    let runtime = SanitizingRuntime::current();
+    Connection::connector(
+        told,
+        Runtime::new(runtime.clone()),
+        async move |_, _| {
+            let steps = async {
+                line.reach(ConnectStage::Resolving);
+                let found = timeout(limit, tokio::net::lookup_host((host.as_str(), port))).await;
+                let found = found.unwrap_or_else(|late| Err(late.into()));
+                let addresses: Vec<_> =
+                    found.map_err(|source| ConnectError::Resolve { peer: peer.clone(), source })?.collect();
+
+                line.reach(ConnectStage::Connecting);
+                let share = limit / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
+                let mut outcome = Err(ConnectError::from_connect(&peer, std::io::ErrorKind::AddrNotAvailable.into()));
+                for address in addresses {
+                    let attempt = timeout(share, AsyncTcpStream::connect(runtime.bare(), address)).await;
+                    outcome = attempt
+                        .unwrap_or_else(|late| Err(late.into()))
+                        .map_err(|source| ConnectError::from_connect(&peer, source));
+                    if outcome.is_ok() {
+                        break;
+                    }
+                }
+                let mut stream = outcome?;
+                if let AsyncTcpStream::Plain(plain) = &stream {
+                    let copy = plain.get_ref().as_fd().try_clone_to_owned();
+                    line.take_up(copy.map_err(|source| ConnectError::from_connect(&peer, source))?.into());
+                }
+
+                if let Some(tls) = &tls {
+                    line.reach(ConnectStage::Tls);
+                    stream =
+                        stream.into_rustls(tls, &host).await.map_err(|error| ConnectError::from_tls(&peer, &error))?;
+                }
+                line.reach(ConnectStage::Handshake);
+                Ok(AsyncTcpStream::Plain(SanitizedStream::new(cork.on(stream), line.backlog.clone())))
+            };
+            steps.await.map_err(|error| line.fail(error))
+        },
+        properties,
+    )
+    .await
+}
+
+/// A guard that shuts the socket down when dropped. That also ends lapin's I/O thread, even if the peer does not
+/// answer.
+#[derive(Debug, Default)]
+struct SocketGuard(Arc<SocketHandle>);
+
+impl Drop for SocketGuard {
+    fn drop(&mut self) {
+        self.0.hang_up();
+    }
+}
+
+/// A handle to lapin's socket, with the progress of the connection attempt.
+#[derive(Debug, Default)]
+struct SocketHandle {
+    state: Mutex<SocketState>,
+    backlog: Backlog,
+}
+
+#[derive(Debug)]
+struct SocketState {
+    stage: ConnectStage,
+    failure: Option<ConnectError>,
+    stream: Option<TcpStream>,
+    hung_up: bool,
+}
+
+impl Default for SocketState {
+    fn default() -> Self {
+        Self { stage: ConnectStage::Resolving, failure: None, stream: None, hung_up: false }
+    }
+}
+
+impl SocketHandle {
+    fn state(&self) -> MutexGuard<'_, SocketState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn reach(&self, stage: ConnectStage) {
+        self.state().stage = stage;
+    }
+
+    /// Records the typed error and returns a copy of its text for lapin.
+    fn fail(&self, error: ConnectError) -> lapin::Error {
+        let told = std::io::Error::other(error.to_string());
+        self.state().failure = Some(error);
+        told.into()
+    }
+
+    fn take_up(&self, stream: TcpStream) {
+        let mut state = self.state();
+        if state.hung_up {
+            let _ = stream.shutdown(Shutdown::Both);
+        } else {
+            state.stream = Some(stream);
+        }
+    }
+
+    fn hang_up(&self) {
+        self.backlog.disable();
+        let mut state = self.state();
+        state.hung_up = true;
+        if let Some(stream) = state.stream.take() {
+            // An error means that it is closed already.
+            let _ = stream.shutdown(Shutdown::Both);
+        }
+    }
+}

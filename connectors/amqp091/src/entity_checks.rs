@@ -1,0 +1,109 @@
+//! Checks that exchanges and queues exist, and that queues are not streams.
+
+use std::sync::Arc;
+
+use connector_api::BrokerEntity;
+use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
+use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{Channel, ErrorKind, ExchangeKind, Queue};
+
+use crate::connection::BrokerConnection;
+use crate::error::describe;
+use crate::pool::OpenError;
+
+/// Returns a description of each missing exchange or queue, or an error if the connection fails.
+pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]) -> Result<Vec<String>, String> {
+    let mut missing = Vec::new();
+    let mut channel: Option<Channel> = None;
+    for place in wanted {
+        let (BrokerEntity::Exchange(name) | BrokerEntity::Queue(name)) = place;
+        let Ok(short) = ShortString::try_new(name.as_str()) else {
+            missing.push(format!("{place}: AMQP allows names of at most 255 bytes, but this one has {}", name.len()));
+            continue;
+        };
+        if matches!(place, BrokerEntity::Exchange(name) if name.is_empty()) {
+            continue;
+        }
+        let open = match channel.take() {
+            Some(open) => open,
+            None => link.connection.create_channel().await.map_err(|error| describe(&error))?,
+        };
+        match look(&open, place, short).await {
+            Ok(()) => channel = Some(open),
+            // The broker has closed the channel.
+            Err(error) if error.is_amqp_soft_error() => {
+                let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
+                missing.push(format!("{place}: {}{hint}", describe(&error)));
+            }
+            Err(error) => return Err(describe(&error)),
+        }
+    }
+    Ok(missing)
+}
+
+/// The hint appended when the broker refuses a passive declaration.
+const NO_PERMISSION_HINT: &str = "; the user has no permission for it, or RabbitMQ is 4.2.6 or 4.3.0, which require the \
+     configure permission for this check";
+
+pub(crate) fn refuses_access(error: &lapin::Error) -> bool {
+    let ErrorKind::ProtocolError(refusal) = error.kind() else { return false };
+    matches!(refusal.kind(), AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED))
+}
+
+/// Checks that the exchange or queue exists. A passive declaration changes nothing, and most releases do not require
+/// the configure permission for it.
+pub(crate) async fn look(channel: &Channel, place: &BrokerEntity, name: ShortString) -> lapin::Result<()> {
+    match place {
+        BrokerEntity::Exchange(_) => {
+            let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
+            // A passive declaration ignores the exchange type.
+            channel.exchange_declare(name, ExchangeKind::Direct, passive, FieldTable::default()).await
+        }
+        BrokerEntity::Queue(_) => inspect(channel, &name).await.map(drop),
+    }
+}
+
+/// Counts the ready messages and the consumers of a queue.
+pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Result<Queue> {
+    let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
+    channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
+}
+
+/// Returns a description of each queue that is a stream, or an error if the connection fails.
+pub(crate) async fn streams(link: Arc<BrokerConnection>, queues: &[String]) -> Result<Vec<String>, String> {
+    let mut streams = Vec::new();
+    for name in queues {
+        // A name that is too long is reported as missing instead.
+        let Ok(queue) = ShortString::try_new(name.as_str()) else { continue };
+        if is_stream(&link, &queue).await.map_err(|error| error.to_string())? {
+            streams.push(stream(name));
+        }
+    }
+    Ok(streams)
+}
+
+/// Returns the error text for a queue that is a stream.
+pub(crate) fn stream(queue: &str) -> String {
+    format!(
+        "queue {queue:?} is a stream, which keeps consumed messages, so new ones cannot be told from old ones; \
+         use a shovel to copy its messages to a quorum queue, and consume from that"
+    )
+}
+
+/// Returns whether the queue is a stream.
+///
+/// AMQP cannot query a queue's type. But only a stream accepts `x-stream-offset`, and a stream refuses a consumer
+/// without a prefetch. So a consumer with an offset and no prefetch is refused by every queue type, and the reply text
+/// reveals the type. The broker logs the refusal, so call this only for suspected streams.
+pub(crate) async fn is_stream(link: &BrokerConnection, queue: &ShortString) -> Result<bool, OpenError> {
+    let (channel, _place) = link.channel().await?;
+    channel.basic_qos(0, BasicQosOptions::default()).await?;
+    let mut arguments = FieldTable::default();
+    arguments.insert("x-stream-offset".into(), AMQPValue::LongString("next".into()));
+    match channel.basic_consume(queue.clone(), "".into(), BasicConsumeOptions::default(), arguments).await {
+        Ok(_) => Ok(false),
+        Err(error) if error.is_amqp_soft_error() => Ok(describe(&error).contains("prefetch count is not set")),
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,251 @@
+//! The pool of a connector's connections for one purpose: publishing or consuming.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use connector_api::{Status, reconnect};
+use futures_util::future::join_all;
+use lapin::ErrorKind;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::connection::{BrokerConnection, CHANNEL_RELEASE_DELAY};
+use crate::error::describe;
+use crate::pool_status::PoolStatus;
+use crate::route_failures::RouteFailures;
+use crate::settings::Settings;
+use crate::supervised::{ConnectionPurpose, SupervisedConnection};
+
+/// How long to wait for an additional connection before checking the earlier ones for a free channel again.
+const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason why an outlet or inlet could not be opened on a connection.
+#[derive(Debug)]
+pub(crate) enum OpenError {
+    /// All channel numbers of the connection are in use.
+    Full,
+    /// The connection has reached the channel limit learned when the broker closed the previous one.
+    Limited,
+    /// Any other failure; retried after a delay.
+    Other(String),
+}
+
+impl From<lapin::Error> for OpenError {
+    fn from(error: lapin::Error) -> Self {
+        if matches!(error.kind(), ErrorKind::ChannelsLimitReached) { Self::Full } else { Self::Other(describe(&error)) }
+    }
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Full | Self::Limited => "all channels of the connection are in use",
+            Self::Other(reason) => reason,
+        })
+    }
+}
+
+/// A pool of connections that grows when channels run out. Each outlet and inlet needs a channel, and RabbitMQ allows
+/// 2,047 per connection by default. Outlets are spread over more connections earlier, if the broker allows them: see
+/// [`SupervisedConnection::outlet_permit`].
+///
+/// A channel that the broker has refused is retried on the last connection: see [`ChannelLimiter`](crate::channels).
+pub(crate) struct ConnectionPool {
+    purpose: ConnectionPurpose,
+    settings: Arc<Settings>,
+    pub(crate) routes: Arc<RouteFailures>,
+    status: Arc<PoolStatus>,
+    state: Mutex<PoolState>,
+    held_up: Mutex<HashMap<String, String>>,
+}
+
+struct PoolState {
+    first: Arc<SupervisedConnection>,
+    further: Vec<Arc<SupervisedConnection>>,
+    is_closed: bool,
+}
+
+impl ConnectionPool {
+    /// Creates the pool without connecting.
+    pub(crate) fn new(purpose: ConnectionPurpose, settings: &Arc<Settings>) -> Self {
+        let status = Arc::new(PoolStatus::new());
+        let first = Arc::new(SupervisedConnection::new(purpose, settings, 0, &status));
+        Self {
+            purpose,
+            settings: Arc::clone(settings),
+            routes: Arc::default(),
+            status,
+            state: Mutex::new(PoolState { first, further: Vec::new(), is_closed: false }),
+            held_up: Mutex::default(),
+        }
+    }
+
+    /// Starts the first connection, unless it has already been started.
+    pub(crate) fn start(&self) {
+        self.state().first.start();
+    }
+
+    /// Starts the first connection like [`start`](Self::start) and subscribes to the [`PoolStatus`].
+    pub(crate) fn status(&self) -> watch::Receiver<Status> {
+        self.start();
+        self.status.combined.subscribe()
+    }
+
+    /// Returns the current status without starting a connection.
+    pub(crate) fn present_status(&self) -> Status {
+        self.status.combined.borrow().clone()
+    }
+
+    /// Returns the reason why a route is waiting for a channel although the first connection is up.
+    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+        self.reasons().get(route).cloned()
+    }
+
+    /// Opens a route's outlet or inlet by calling `open` on a connection, and retries until that succeeds.
+    /// An outlet keeps the permit for as long as its channel.
+    pub(crate) async fn open<T, F>(
+        &self,
+        route: &str,
+        open: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
+    ) -> T
+    where
+        F: Future<Output = Result<T, OpenError>>,
+    {
+        let _notice = WaitReasonGuard { lanes: self, route };
+        if let Some(pause) = self.routes.pause(route) {
+            sleep(pause).await;
+        }
+        let (mut failures, mut number) = (0, 0);
+        let mut may_spread = self.purpose == ConnectionPurpose::Publishing;
+        // Whether an earlier connection was passed over although it may have a free channel.
+        let mut has_skipped = false;
+        loop {
+            let lane = self.lane(number);
+            let refusal = lane.refusal().map(|limit| limit.sentence());
+            let is_refused = refusal.is_some();
+            if let Some(reason) = refusal {
+                self.hold_up(route, reason);
+            }
+            let link = if number == 0 {
+                has_skipped = false;
+                lane.link().await
+            } else if has_skipped {
+                let Some(link) = lane.link_or_failure().await else {
+                    (may_spread, number) = (false, 0);
+                    continue;
+                };
+                link
+            } else if let Ok(link) = timeout(EXTRA_CONNECTION_TIMEOUT, lane.link()).await {
+                link
+            } else {
+                if !is_refused {
+                    self.hold_up(route, no_connection_reason(number, &lane.present_status()));
+                }
+                number = 0;
+                continue;
+            };
+            let permit = lane.outlet_permit();
+            if may_spread && permit.is_none() {
+                (has_skipped, number) = (true, number + 1);
+                continue;
+            }
+            match open(link, permit).await {
+                Ok(opened) => return opened,
+                Err(OpenError::Full) => number += 1,
+                Err(OpenError::Limited) => {
+                    number += 1;
+                    // Give the routes that had a channel before time to reopen theirs.
+                    sleep(CHANNEL_RELEASE_DELAY * 2).await;
+                }
+                Err(OpenError::Other(reason)) => {
+                    failures += 1;
+                    self.log_retry(route, &reason);
+                    sleep(reconnect::delay(failures)).await;
+                    number = 0;
+                }
+            }
+        }
+    }
+
+    /// Starts closing all connections permanently.
+    pub(crate) fn stop(&self) {
+        self.state().is_closed = true;
+        self.all().iter().for_each(|lane| lane.stop());
+    }
+
+    /// Waits until all connections are closed.
+    pub(crate) async fn closed(&self) {
+        let all = self.all();
+        join_all(all.iter().map(|lane| lane.closed())).await;
+    }
+
+    /// Returns the connection with this zero-based index, creating it on first use.
+    fn lane(&self, number: usize) -> Arc<SupervisedConnection> {
+        let mut state = self.state();
+        let Some(index) = number.checked_sub(1) else { return Arc::clone(&state.first) };
+        if let Some(lane) = state.further.get(index) {
+            return Arc::clone(lane);
+        }
+        // Number the connection name, so that operators can tell the connections apart.
+        let mut settings = Settings::clone(&self.settings);
+        settings.broker.connection_name = format!("{} {}", self.settings.broker.connection_name, number + 1);
+        let lane = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
+        if !state.is_closed {
+            lane.start();
+            state.further.push(Arc::clone(&lane));
+        }
+        lane
+    }
+
+    fn hold_up(&self, route: &str, reason: String) {
+        self.log_retry(route, &reason);
+        self.reasons().insert(route.to_owned(), reason);
+    }
+
+    fn log_retry(&self, route: &str, reason: &str) {
+        if self.purpose == ConnectionPurpose::Consuming {
+            tracing::debug!(event = "inlet_retry", route, reason, "can't open a channel");
+        } else {
+            tracing::debug!(event = "outlet_retry", route, reason, "can't open a channel");
+        }
+    }
+
+    fn all(&self) -> Vec<Arc<SupervisedConnection>> {
+        let state = self.state();
+        std::iter::once(&state.first).chain(&state.further).cloned().collect()
+    }
+
+    fn state(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn reasons(&self) -> MutexGuard<'_, HashMap<String, String>> {
+        self.held_up.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the reason to report when `full` connections have no free channel and the next one is not up.
+fn no_connection_reason(full: usize, next: &Status) -> String {
+    let why = match next {
+        Status::Connecting { reason: Some(reason), .. } => format!(": {reason}"),
+        _ => String::new(),
+    };
+    format!(
+        "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
+         be opened{why}"
+    )
+}
+
+/// A guard that clears a route's wait reason when the route stops waiting, on success or cancellation.
+struct WaitReasonGuard<'a> {
+    lanes: &'a ConnectionPool,
+    route: &'a str,
+}
+
+impl Drop for WaitReasonGuard<'_> {
+    fn drop(&mut self) {
+        self.lanes.reasons().remove(self.route);
+    }
+}

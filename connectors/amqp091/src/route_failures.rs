@@ -1,0 +1,99 @@
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use connector_api::reconnect;
+
+/// The channel failure history of each route.
+///
+/// A route can keep failing while the connection is up, for example on a missing exchange or permission. Its outlets
+/// are reopened with a backoff of up to ten seconds, to spare the broker.
+///
+/// The history also identifies a message that makes the broker close the channel. Closing loses the confirms of all
+/// in-flight messages, so these are republished one at a time until the culprit is found.
+#[derive(Debug, Default)]
+pub(crate) struct RouteFailures(Mutex<HashMap<String, FailureRecord>>);
+
+#[derive(Debug, Default)]
+struct FailureRecord {
+    /// The number of consecutive channel failures.
+    failures: u32,
+    /// The number of messages to publish one at a time.
+    cautious: usize,
+    /// The id of the last message that closed the channel while it was the only one in flight.
+    suspect: Option<String>,
+}
+
+impl RouteFailures {
+    /// Records that the route lost a channel.
+    pub(crate) fn failed(&self, route: &str) {
+        let mut records = self.records();
+        let record = records.entry(route.to_owned()).or_default();
+        record.failures = record.failures.saturating_add(1);
+    }
+
+    /// Resets the route's backoff after a success.
+    pub(crate) fn reset_backoff(&self, route: &str) {
+        if let Some(record) = self.records().get_mut(route) {
+            record.failures = 0;
+        }
+    }
+
+    /// Clears the route's history when it starts, since its configuration may have changed.
+    pub(crate) fn begin(&self, route: &str) {
+        self.records().remove(route);
+    }
+
+    /// Returns the delay before the route's next outlet or inlet is opened.
+    pub(crate) fn pause(&self, route: &str) -> Option<Duration> {
+        self.records().get(route).map(|record| record.failures).filter(|failures| *failures > 0).map(reconnect::delay)
+    }
+
+    /// Returns how many messages the route's next outlet must publish one at a time.
+    pub(crate) fn cautious(&self, route: &str) -> usize {
+        self.records().get(route).map_or(0, |record| record.cautious)
+    }
+
+    /// Records that the broker closed the channel over one of `in_flight` messages, of which `message_id` is the first.
+    /// Returns `true` if that message has now closed the channel on its own twice in a row.
+    pub(crate) fn is_poison_message(&self, route: &str, in_flight: usize, message_id: &str) -> bool {
+        let mut records = self.records();
+        let record = records.entry(route.to_owned()).or_default();
+        if in_flight > 1 {
+            record.cautious = in_flight;
+            return false;
+        }
+        let again = record.suspect.take().is_some_and(|suspect| suspect == message_id);
+        if again {
+            *record = FailureRecord::default();
+        } else {
+            record.suspect = Some(message_id.to_owned());
+        }
+        again
+    }
+
+    fn records(&self) -> MutexGuard<'_, HashMap<String, FailureRecord>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_guilty_that_closes_the_channel_alone_and_twice() {
+        let routes = RouteFailures::default();
+        assert!(!routes.is_poison_message("orders", 50, "first"));
+        assert_eq!((routes.cautious("orders"), routes.cautious("other")), (50, 0));
+        assert!(!routes.is_poison_message("orders", 1, "bad"));
+        assert!(!routes.is_poison_message("other", 1, "bad"), "each route for itself");
+        assert!(!routes.is_poison_message("orders", 1, "another"), "twice in a row");
+        assert!(!routes.is_poison_message("orders", 1, "bad"));
+        assert!(routes.is_poison_message("orders", 1, "bad"));
+        assert_eq!((routes.cautious("orders"), routes.pause("orders")), (0, None));
+        routes.failed("other");
+        routes.begin("other");
+        assert!(routes.pause("other").is_none() && !routes.is_poison_message("other", 1, "bad"));
+    }
+}

@@ -1,0 +1,151 @@
+//! One supervised connection of a connector.
+//!
+//! Publishing and consuming use separate connections, so that a broker that blocks publishers does not block consumers:
+//! lapin writes nothing to a blocked connection, not even acknowledgments.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use connector_api::Status;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::timeout;
+
+use crate::channels::ChannelLimit;
+use crate::connection::BrokerConnection;
+use crate::pool_status::PoolStatus;
+use crate::settings::Settings;
+use crate::supervisor::{CLOSE_LIMIT, SharedStatus, Supervisor};
+
+/// The number of outlets beyond which another connection is preferred. For each frame that it sends, lapin 4.12 checks
+/// every channel of the connection.
+const PREFERRED_OUTLETS: usize = 128;
+
+/// The purpose of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionPurpose {
+    Publishing,
+    Consuming,
+    Probing,
+}
+
+impl ConnectionPurpose {
+    /// Returns the name used in logs.
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Publishing => "publishing",
+            Self::Consuming => "consuming",
+            Self::Probing => "probing",
+        }
+    }
+}
+
+/// The lifecycle state of a supervised connection.
+enum Lifecycle {
+    New,
+    /// Dropping the sender stops the supervisor.
+    Running(#[expect(dead_code, reason = "held for being dropped")] watch::Sender<()>),
+    Closed,
+}
+
+pub(crate) struct SupervisedConnection {
+    purpose: ConnectionPurpose,
+    settings: Arc<Settings>,
+    board: Arc<SharedStatus>,
+    course: Mutex<Lifecycle>,
+    outlets: Arc<Semaphore>,
+}
+
+impl SupervisedConnection {
+    /// Creates the connection's state without connecting.
+    pub(crate) fn new(
+        purpose: ConnectionPurpose,
+        settings: &Arc<Settings>,
+        number: usize,
+        pool: &Arc<PoolStatus>,
+    ) -> Self {
+        let board = SharedStatus {
+            status: watch::Sender::new(Status::Connecting { attempt: 0, reason: None }),
+            link: watch::Sender::new(None),
+            limit: Mutex::new(None),
+            number,
+            pool: Arc::clone(pool),
+        };
+        Self {
+            purpose,
+            settings: Arc::clone(settings),
+            board: Arc::new(board),
+            course: Mutex::new(Lifecycle::New),
+            outlets: Arc::new(Semaphore::new(PREFERRED_OUTLETS)),
+        }
+    }
+
+    /// Starts the supervisor, unless it has already been started.
+    pub(crate) fn start(&self) {
+        let mut course = self.course();
+        if matches!(*course, Lifecycle::New) {
+            let (sender, stop) = watch::channel(());
+            *course = Lifecycle::Running(sender);
+            let (settings, board) = (Arc::clone(&self.settings), Arc::clone(&self.board));
+            tokio::spawn(Supervisor { purpose: self.purpose, settings, board, stop }.run());
+        }
+    }
+
+    /// Counts an outlet while the permit is held. Returns `None` if the connection has its preferred number.
+    pub(crate) fn outlet_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.outlets).try_acquire_owned().ok()
+    }
+
+    /// Returns the current status without starting the connection.
+    pub(crate) fn present_status(&self) -> Status {
+        self.board.status.borrow().clone()
+    }
+
+    /// Returns the channel limit if the broker closed the last connection over its very first channel.
+    pub(crate) fn refusal(&self) -> Option<ChannelLimit> {
+        self.board.limit().clone().filter(|limit| limit.most == 0)
+    }
+
+    /// Waits until the connection is up and returns it. Never resolves after the final close.
+    pub(crate) async fn link(&self) -> Arc<BrokerConnection> {
+        let mut links = self.board.link.subscribe();
+        let link = links.wait_for(Option::is_some).await.ok().and_then(|link| link.clone());
+        match link {
+            Some(link) => link,
+            // Unreachable, because `self` owns the sender.
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Like [`link`](Self::link), but returns `None` when the next attempt to connect fails.
+    pub(crate) async fn link_or_failure(&self) -> Option<Arc<BrokerConnection>> {
+        let mut status = self.board.status.subscribe();
+        let failure = async {
+            while status.changed().await.is_ok() && !matches!(*status.borrow(), Status::Connecting { attempt: 1.., .. })
+            {
+            }
+        };
+        tokio::select! {
+            biased;
+            link = self.link() => Some(link),
+            () = failure => None,
+        }
+    }
+
+    /// Starts closing the connection permanently.
+    pub(crate) fn stop(&self) {
+        let was = std::mem::replace(&mut *self.course(), Lifecycle::Closed);
+        if matches!(was, Lifecycle::New) {
+            self.board.set_status(Status::Closed);
+        }
+    }
+
+    /// Waits until the connection is closed.
+    pub(crate) async fn closed(&self) {
+        let mut status = self.board.status.subscribe();
+        // The supervisor has its own timeout; this one applies if the runtime is too busy to run it.
+        let _ = timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await;
+    }
+
+    fn course(&self) -> MutexGuard<'_, Lifecycle> {
+        self.course.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,273 @@
+//! The shared state of one direction of a connector: the current broker, the connection status, and which routes are
+//! failing or blocked.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+
+use connector_api::reconnect::{self, FailedAttempt};
+use connector_api::{BrokerUri, Credentials, SharedCredentials, Status};
+use tokio::sync::watch;
+use tokio::task;
+use tokio::time::{Duration, sleep, timeout};
+
+use crate::Settings;
+use crate::connection::Connection;
+use crate::error::{BrokerError, FORCED};
+
+pub(crate) const CLOSED: &str = "the connector is closed";
+const REMOVED: &str = "the broker was removed from the configured URIs";
+/// A connection that the broker closes sooner than this was not closed for being idle.
+const LEAST_IDLE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Stop(pub(crate) watch::Receiver<bool>);
+
+impl Stop {
+    /// Waits until the connector is closed or dropped.
+    pub(crate) async fn requested(&mut self) {
+        let _ = self.0.wait_for(|stop| *stop).await;
+    }
+}
+
+/// The reason why the broker's flow control is blocking an outlet.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct FlowBlock {
+    pub(crate) reason: String,
+    pub(crate) concerns_all: bool,
+}
+
+pub(crate) struct Direction {
+    /// The settings with the initial URIs and password; `credentials` has the current ones.
+    pub(crate) settings: Arc<Settings>,
+    credentials: Arc<SharedCredentials>,
+    purpose: &'static str,
+    started: Once,
+    status: watch::Sender<Status>,
+    state: Mutex<DirectionState>,
+}
+
+#[derive(Default)]
+struct DirectionState {
+    /// The broker that was last connected.
+    uri: Option<BrokerUri>,
+    /// The number of consecutive failures and the last reason, by route.
+    failures: HashMap<String, (u32, String)>,
+    outlets: BTreeMap<task::Id, (String, Option<FlowBlock>)>,
+}
+
+impl Direction {
+    pub(crate) fn new(
+        purpose: &'static str,
+        settings: &Arc<Settings>,
+        credentials: &Arc<SharedCredentials>,
+    ) -> Arc<Self> {
+        let status = watch::Sender::new(Status::Connecting { attempt: 0, reason: None });
+        Arc::new(Self {
+            settings: Arc::clone(settings),
+            credentials: Arc::clone(credentials),
+            purpose,
+            started: Once::new(),
+            status,
+            state: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>, stop: Stop) -> watch::Receiver<Status> {
+        self.started.call_once(|| drop(tokio::spawn(Arc::clone(self).run(stop))));
+        self.status.subscribe()
+    }
+
+    /// Opens a connection for a route.
+    pub(crate) async fn connect(&self, route: &str) -> Result<Connection, BrokerError> {
+        let uri = self.state().uri.clone().ok_or_else(|| BrokerError::new("no broker has been reached yet"))?;
+        self.open_another(&uri, route).await
+    }
+
+    /// Opens an additional connection to a broker. The password may have been rotated since the first one, so a failure
+    /// reloads the credentials.
+    async fn open_another(&self, broker: &BrokerUri, purpose: &str) -> Result<Connection, BrokerError> {
+        let credentials = self.credentials.current();
+        let uri = credentials.uri_for(broker).ok_or_else(|| BrokerError::new(REMOVED))?;
+        let fault = match self.open(uri, &credentials, purpose).await {
+            Ok(connection) => return Ok(connection),
+            Err(fault) => fault,
+        };
+        Err(match self.credentials.reload().await {
+            Ok(()) => fault,
+            Err(why) => BrokerError::new(format!("{fault}; {why}")),
+        })
+    }
+
+    async fn open(&self, uri: &BrokerUri, credentials: &Credentials, purpose: &str) -> Result<Connection, BrokerError> {
+        Connection::open(uri, &self.settings.with_credentials(credentials), purpose).await
+    }
+
+    pub(crate) async fn pause(&self, route: &str) {
+        let failures = self.state().failures.get(route).map(|(count, _)| *count);
+        if let Some(failures) = failures {
+            sleep(reconnect::delay(failures)).await;
+        }
+    }
+
+    /// Records a failure of the route. Returns whether the reason differs from the previous one.
+    pub(crate) fn failed(&self, route: &str, reason: &str) -> bool {
+        let mut state = self.state();
+        let (count, last) = state.failures.entry(route.to_owned()).or_default();
+        *count = count.saturating_add(1);
+        std::mem::replace(last, reason.to_owned()) != reason
+    }
+
+    pub(crate) fn reset_backoff(&self, route: &str) {
+        self.state().failures.remove(route);
+    }
+
+    pub(crate) fn held_up(&self, route: &str) -> Option<String> {
+        let state = self.state();
+        state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| Some(hold.clone()?.reason))
+    }
+
+    /// Records whether the calling task's outlet is blocked.
+    pub(crate) fn note_outlet(&self, route: &str, hold: Option<FlowBlock>) {
+        self.state().outlets.insert(task::id(), (route.to_owned(), hold));
+        self.show_holds();
+    }
+
+    pub(crate) fn forget_outlet(&self) {
+        self.state().outlets.remove(&task::id());
+        self.show_holds();
+    }
+
+    fn show_holds(&self) {
+        let state = self.state();
+        let all_wait = state.outlets.values().all(|(_, hold)| hold.is_some());
+        let hold =
+            state.outlets.values().filter_map(|(_, hold)| hold.as_ref()).find(|hold| all_wait || hold.concerns_all);
+        let (connector, purpose) = self.subject();
+        self.status.send_if_modified(|status| {
+            *status = match (&*status, hold) {
+                (Status::Up { peer }, Some(FlowBlock { reason, .. })) => {
+                    tracing::warn!(
+                        event = "connector_blocked",
+                        connector,
+                        purpose,
+                        peer,
+                        reason,
+                        "the broker has blocked publishing"
+                    );
+                    Status::Blocked { peer: peer.clone(), reason: reason.clone() }
+                }
+                (Status::Blocked { peer, .. }, None) => {
+                    tracing::info!(
+                        event = "connector_unblocked",
+                        connector,
+                        purpose,
+                        peer,
+                        "the broker has unblocked publishing"
+                    );
+                    Status::Up { peer: peer.clone() }
+                }
+                _ => return false,
+            };
+            true
+        });
+    }
+
+    pub(crate) fn show(&self, next: Status) {
+        self.status.send_if_modified(|status| {
+            let changes = *status != Status::Closed && *status != next;
+            if changes {
+                *status = next;
+            }
+            changes
+        });
+    }
+
+    async fn run(self: Arc<Self>, mut stop: Stop) {
+        let mut connection = None;
+        tokio::select! {
+            biased;
+            () = stop.requested() => {}
+            () = self.keep(&mut connection) => {}
+        }
+        if let Some(connection) = &mut connection {
+            connection.close().await;
+        }
+        self.show(Status::Closed);
+        let (connector, purpose) = self.subject();
+        tracing::info!(event = "connector_closed", connector, purpose, "connector closed");
+    }
+
+    async fn keep(&self, slot: &mut Option<Connection>) {
+        let ((connector, purpose), mut failures) = (self.subject(), 0);
+        loop {
+            let open = |uri, credentials: Arc<Credentials>| async move {
+                self.open(&uri, &credentials, purpose).await.map(|opened| (uri, opened))
+            };
+            let tell = |failed| self.show_attempt(failed);
+            let (uri, opened) = self.credentials.connect(&mut failures, open, tell).await;
+            let peer = uri.to_string();
+            self.state().uri = Some(uri.clone());
+            tracing::info!(event = "connector_up", connector, purpose, peer, "connected");
+            self.show(Status::Up { peer: peer.clone() });
+            self.show_holds();
+            let mut watching = Box::pin(async {
+                tokio::select! {
+                    fault = self.watch(slot.insert(opened), &uri) => fault,
+                    () = self.credentials.removed(&uri) => BrokerError::new(REMOVED),
+                }
+            });
+            failures = failures.saturating_add(1);
+            let reason = if let Ok(fault) = timeout(reconnect::STEADY, &mut watching).await {
+                fault.text
+            } else {
+                failures = 0;
+                (&mut watching).await.text
+            };
+            drop(watching);
+            *slot = None;
+            tracing::warn!(event = "connector_down", connector, purpose, peer, reason, "connection lost");
+            self.show(Status::Connecting { attempt: 0, reason: Some(reason) });
+        }
+    }
+
+    /// Monitors the connection until the broker is lost. Service Bus closes a connection without links after a minute;
+    /// that is not an outage, so the connection is reopened silently.
+    async fn watch(&self, connection: &mut Connection, uri: &BrokerUri) -> BrokerError {
+        loop {
+            if let Ok(fault) = timeout(LEAST_IDLE, end_of(connection)).await {
+                return fault;
+            }
+            let fault = end_of(connection).await;
+            if fault.condition != FORCED {
+                return fault;
+            }
+            let Ok(next) = self.open_another(uri, self.purpose).await else { return fault };
+            *connection = next;
+        }
+    }
+
+    fn show_attempt(&self, FailedAttempt { number: attempt, reason, is_news }: FailedAttempt) {
+        let (connector, purpose) = self.subject();
+        if is_news {
+            tracing::warn!(event = "connector_retry", connector, purpose, attempt, reason, "can't connect");
+        } else {
+            tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
+        }
+        self.show(Status::Connecting { attempt, reason: Some(reason) });
+    }
+
+    fn subject(&self) -> (&str, &str) {
+        (&self.settings.name, self.purpose)
+    }
+
+    fn state(&self) -> MutexGuard<'_, DirectionState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn end_of(connection: &mut Connection) -> BrokerError {
+    loop {
+        if let Err(fault) = connection.next().await {
+            return fault;
+        }
+    }
+}

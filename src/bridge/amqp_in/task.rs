@@ -1,0 +1,273 @@
+//! Runs one route to MSMQ: opens channels, and does the I/O for their [`Consumer`]s.
+
+mod jose;
+mod preparation;
+mod unblocking;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connector_api::{Connector, Inlet, InletOptions};
+use tokio::sync::{OnceCell, mpsc};
+
+use self::preparation::Packet;
+use self::unblocking::describe;
+use super::consumer::{Action, CloseReason, Consumer, Event, Options, PreparedMessage};
+use crate::bridge::deliveries::ledger::ChannelOptions;
+use crate::bridge::deliveries::{Deliveries, Fingerprinter};
+use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::protector::MessageProtector;
+use crate::bridge::ids::ordinals::MessageIdAllocator;
+use crate::bridge::peers::connections::Connections;
+use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::Services;
+use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::route_state::RouteState;
+use crate::config::{Acknowledge, Destination};
+use crate::mqqb::wire::{FormatName, Guid};
+use crate::net::Stop;
+use crate::store::{NewMessage, StoreError, Stream};
+
+/// How long the broker may take to confirm the end of a channel.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A close that takes longer is not trusted: the connector may have stopped waiting for its settlements to take effect.
+const PROMPT_CLOSE: Duration = Duration::from_secs(2);
+/// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
+const MAX_DRAIN: Duration = Duration::from_secs(15);
+
+pub(crate) struct ConsumerTask {
+    pub(crate) route: Arc<ReturnEntry>,
+    pub(crate) fingerprinter: Fingerprinter,
+    pub(crate) connector: Arc<dyn Connector>,
+    pub(crate) services: Arc<Services>,
+    pub(crate) outgoing: OutgoingQueues,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) sealer: MessageProtector,
+    pub(crate) opener: BodyDecryptor,
+    pub(crate) ordinals: MessageIdAllocator,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) acks: FormatName,
+    pub(crate) own_queues: Reloadable<OwnQueues>,
+    pub(crate) shutdown_timeout: Duration,
+    /// The destination's queue manager GUID, used until the outgoing queue has had a session.
+    pub(crate) first_machine: OnceCell<Option<Guid>>,
+}
+
+/// The size of a stored message, or the message and why it was not stored.
+type StoreCompletion = Result<usize, Box<(PreparedMessage<Packet>, StoreError)>>;
+
+impl ConsumerTask {
+    /// Runs until `stop`, and then until the messages that were sent are settled.
+    pub(crate) async fn run(self, mut stop: Stop) {
+        let (config, source) = (&self.route.config, self.fingerprinter.source());
+        self.deliveries.with(|ledger, now| ledger.on_route_started(source, now));
+        let (mut backoff, mut last_end) = (Backoff::new(), None);
+        loop {
+            let inlet = tokio::select! {
+                biased;
+                () = stop.requested() => break,
+                inlet = self.open(last_end, &mut backoff) => inlet,
+            };
+            let mut consuming = pin!(self.consume(inlet, &mut backoff, &mut stop));
+            // A burst ends whenever the task has to wait, for any reason.
+            let end = std::future::poll_fn(|context| {
+                let poll = consuming.as_mut().poll(context);
+                self.services.store.end_burst();
+                poll
+            })
+            .await;
+            last_end = Some(end);
+        }
+        self.deliveries.with(|ledger, now| ledger.on_route_stopped(source, now));
+        self.services.states.set(&config.name, RouteState::Stopped);
+    }
+
+    /// Opens a channel, once the reason why the last one ended is gone.
+    async fn open(&self, last_end: Option<CloseReason>, backoff: &mut Backoff) -> Box<dyn Inlet> {
+        let config = &self.route.config;
+        match &last_end {
+            None => self.services.states.set(&config.name, RouteState::Waiting),
+            Some(CloseReason::Lost(reason) | CloseReason::Unreachable(reason)) => self.fail(reason.clone()),
+            Some(CloseReason::Stalled) => self.fail("the destination does not acknowledge messages".to_owned()),
+            Some(CloseReason::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
+            Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
+            Some(CloseReason::Stopped) => {}
+        }
+        if last_end.is_some() {
+            self.services.clock.sleep(backoff.step((self.services.chance)())).await;
+        }
+        if let Some(destination) = self.required_destination() {
+            // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
+            if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
+                self.outgoing.wait_for_progress(destination).await;
+            }
+            self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
+        }
+        let (route, address) = (config.name.clone(), config.from.queue.clone());
+        self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await
+    }
+
+    async fn consume(&self, mut inlet: Box<dyn Inlet>, backoff: &mut Backoff, stop: &mut Stop) -> CloseReason {
+        let mut connection = self.connector.inlet_status();
+        connection.mark_unchanged();
+        let options = self.options();
+        let mut consumer = self.deliveries.with(|ledger, now| Consumer::new(options, ledger, now));
+        let (complete, mut completions) = mpsc::unbounded_channel();
+        let (mut stream, mut wakeups) = (Stream::new(), self.deliveries.wakeups());
+        let mut interruption = pin!(self.interruption(stop));
+        let mut event = None;
+        let end = loop {
+            let next = self.deliveries.with(|ledger, now| {
+                if let Some(event) = event.take() {
+                    consumer.handle(event, ledger, now);
+                }
+                consumer.poll(ledger, now).ok_or_else(|| consumer.deadline(ledger))
+            });
+            match next {
+                Ok(Action::Prepare(job)) => event = Some(self.prepare(job).await),
+                Ok(Action::Store(parcel)) => self.store(parcel, false, &stream, &complete).await,
+                Ok(Action::Retry(parcels)) => {
+                    stream = Stream::new();
+                    for parcel in parcels {
+                        self.store(parcel, true, &stream, &complete).await;
+                    }
+                }
+                Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
+                Ok(Action::ReportHealthy) => {
+                    backoff.reset();
+                    self.services.states.set(&self.route.config.name, RouteState::Forwarding);
+                }
+                Ok(Action::Close(end)) => break end,
+                Err(deadline) => {
+                    event = tokio::select! {
+                        biased;
+                        Some(completion) = completions.recv() => Some(self.on_completion(completion)),
+                        event = &mut interruption, if !consumer.is_draining() => Some(event),
+                        event = self.receive(inlet.as_mut()), if consumer.wants_delivery() => Some(event),
+                        _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
+                        () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
+                    }
+                }
+            }
+        };
+        let prompt_until = self.services.clock.now() + PROMPT_CLOSE;
+        let is_closed = tokio::time::timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok()
+            && self.services.clock.now() < prompt_until;
+        if is_closed && !matches!(end, CloseReason::Lost(_)) && connection.has_changed().is_ok_and(|changed| !changed) {
+            self.deliveries.with(|ledger, _| ledger.on_close_confirmed(consumer.channel()));
+        }
+        end
+    }
+
+    fn options(&self) -> Options {
+        let from = &self.route.config.from;
+        let settle_after = (self.route.options.acknowledge != Acknowledge::Confirmed).then_some(from.settle_after);
+        Options {
+            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: from.prefetch },
+            blocked_timeout: from.settle_after,
+            drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
+            jitter: (self.services.chance)(),
+        }
+    }
+
+    /// The destination, if the route consumes only while it is reachable.
+    fn required_destination(&self) -> Option<&FormatName> {
+        match (&self.route.config.to.queue, self.route.options.acknowledge) {
+            (Destination::Fixed(name), Acknowledge::Confirmed) => Some(name),
+            _ => None,
+        }
+    }
+
+    async fn interruption(&self, stop: &mut Stop) -> Event<Packet> {
+        let Some(destination) = self.required_destination() else {
+            stop.requested().await;
+            return Event::Stop;
+        };
+        // A separate task, because the probe holds the lock for connecting to the machine and must not pause with the
+        // consumer.
+        let mut probe = tokio::task::JoinSet::new();
+        probe.spawn(Arc::clone(&self.connections).wait_until_unreachable(destination.clone()));
+        tokio::select! {
+            () = stop.requested() => Event::Stop,
+            Some(Ok(reason)) = probe.join_next() => Event::Unreachable(reason),
+        }
+    }
+
+    async fn receive(&self, inlet: &mut dyn Inlet) -> Event<Packet> {
+        match inlet.receive().await {
+            Ok(delivery) => {
+                let identity = self.fingerprinter.identify(&delivery.message, inlet.marks_redeliveries());
+                Event::Delivered(delivery, identity)
+            }
+            Err(error) => Event::ChannelLost(error.to_string()),
+        }
+    }
+
+    async fn store(
+        &self,
+        parcel: PreparedMessage<Packet>,
+        is_retry: bool,
+        stream: &Stream,
+        complete: &mpsc::UnboundedSender<StoreCompletion>,
+    ) {
+        self.services.store.ready().await;
+        let PreparedMessage { queue, content: Packet { id, priority, kind, .. }, .. } = parcel;
+        let message = NewMessage {
+            marks: if self.route.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 },
+            queue_quota: self.route.config.to.quota,
+            counts_too: self.outgoing.kept_until_final(queue),
+            stream: Some(stream.clone()),
+            ..NewMessage::plain(queue, priority, parcel.content.frame.clone(), self.services.clock.unix_now())
+        };
+        let record = self.deliveries.with(|ledger, _| ledger.on_storing(parcel.number, queue, id));
+        let (route, deliveries, complete) = (Arc::clone(&self.route), self.deliveries.clone(), complete.clone());
+        // Runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
+        let done = move |outcome| {
+            let completion = match outcome {
+                Ok(position) => {
+                    route.counters.received(kind, parcel.bytes);
+                    deliveries.with(|ledger, _| ledger.on_stored(parcel.number, (queue, position)));
+                    Ok(parcel.bytes)
+                }
+                Err(error) => Err(Box::new((parcel, error))),
+            };
+            // The receiver is gone only if the whole bridge was dropped.
+            let _ = complete.send(completion);
+        };
+        match record {
+            Some(record) => self.services.store.submit_delivery(message, record, is_retry, done),
+            None => done(Err(StoreError::Interrupted)),
+        }
+    }
+
+    fn on_completion(&self, completion: StoreCompletion) -> Event<Packet> {
+        let (parcel, error) = match completion {
+            Ok(bytes) => return Event::Stored { bytes },
+            Err(failure) => *failure,
+        };
+        self.route.counters.held();
+        if error != StoreError::Interrupted {
+            self.deliveries.with(|ledger, _| ledger.on_store_failed(parcel.queue));
+            self.fail(describe(&error));
+        }
+        Event::StoreFailed(parcel)
+    }
+
+    fn report_repeat(&self, foreign_id: Option<&str>) {
+        self.route.counters.duplicate();
+        tracing::debug!(
+            event = "delivery_repeated", route = %self.route.config.name, foreign_id,
+            "a duplicate delivery was not stored again"
+        );
+    }
+
+    fn fail(&self, reason: String) {
+        let since = self.services.clock.unix_now();
+        self.services.states.set(&self.route.config.name, RouteState::Failing { reason, since });
+    }
+}

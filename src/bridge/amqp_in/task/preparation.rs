@@ -1,0 +1,198 @@
+//! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
+
+use bytes::Bytes;
+use connector_api::IncomingMessage;
+
+use super::{ConsumerTask, jose};
+use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
+use crate::bridge::deliveries::ledger::Number;
+use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
+use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
+use crate::bridge::routes::rejection::RefusalCode;
+use crate::bridge::tap;
+use crate::bridge::tap::DeliveryEncryption;
+use crate::bridge::translate::{
+    Translated, TranslationContext, Unsendable, encode, for_windows, to_msmq, why_invalidated,
+};
+use crate::config::{BodyPolicy, Destination, Protection};
+use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
+use crate::store::QueueId;
+use crate::telemetry::Kind;
+
+/// An encoded message for an outgoing queue.
+pub(super) struct Packet {
+    pub(super) id: MessageId,
+    pub(super) priority: u8,
+    pub(super) kind: Kind,
+    pub(super) frame: Bytes,
+    /// Keeps the queue from being dropped as idle while the packet waits for space.
+    _in_use: Option<OutgoingQueueGuard>,
+}
+
+/// A delivery translated to an MSMQ message, with its encoded packet and outgoing queue.
+pub(super) struct Prepared {
+    message: UserMessage,
+    packet: Bytes,
+    destination: FormatName,
+    queue: QueueId,
+    /// Why the body could not be converted to the format that the route requests.
+    unwritten: Option<String>,
+    /// Whether the body was decrypted from a JWE for this bridge.
+    is_opened: bool,
+}
+
+impl ConsumerTask {
+    pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
+        let (config, incoming) = (&self.route.config, &job.message);
+        match self.translate(&job).await {
+            Ok(Prepared { message, packet, destination, queue, unwritten, is_opened }) => {
+                if let Some(reason) = unwritten {
+                    self.route.counters.unread_body();
+                    tracing::warn!(
+                        event = "body_unwritten", route = %config.name, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                        "cannot convert a body for Windows; it is sent unchanged"
+                    );
+                }
+                if config.protection == Protection::Transparent
+                    && let Some(reason) = why_invalidated(&incoming.headers, &destination, &message)
+                {
+                    tracing::warn!(
+                        event = "signature_invalidated", route = %config.name, queue = %destination, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
+                        "a message is sent with a signature that its receiver will refuse"
+                    );
+                }
+                tracing::debug!(
+                    event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
+                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+                    "received a message from the broker"
+                );
+                let describe = || tap::taken(incoming, self.arrived(incoming, is_opened), &message);
+                self.services.counters.taps.offer(&config.name, describe);
+                let kind = match message.delivery {
+                    DeliveryMode::Express => Kind::Express,
+                    DeliveryMode::Recoverable => Kind::Recoverable,
+                    DeliveryMode::Transactional(_) => Kind::Transactional,
+                };
+                let (id, priority, bytes) = (message.id(), message.base.priority(), packet.len());
+                let content = Packet { id, priority, kind, frame: packet, _in_use: self.outgoing.hold(queue) };
+                Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
+            }
+            Err(why) if why.is_waited_for(&config.to.queue) => {
+                self.route.counters.held();
+                self.fail(why.into_reason());
+                Event::Deferred(job)
+            }
+            Err(why) => {
+                let reason = why.into_reason();
+                let RefusalCode { reason: word, class } = RefusalCode::UNSENDABLE;
+                self.services.counters.rejected(&config.name, word, class);
+                tracing::warn!(
+                    event = "delivery_refused", route = %config.name, queue = %config.from.queue,
+                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+                    exchange = exchange(incoming), routing_key = %incoming.address.routing_key, reason = %reason,
+                    "cannot send a message to MSMQ; the broker moves it to the dead-letter exchange of its \
+                     queue, or drops it if there is none"
+                );
+                self.services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, &reason));
+                Event::Invalid(job.number)
+            }
+        }
+    }
+
+    /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
+    pub(super) async fn translate(&self, job: &TranslationJob) -> Result<Prepared, ProtectError> {
+        let (config, incoming) = (&self.route.config, &job.message);
+        let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
+        let world = TranslationContext {
+            fresh: self.ordinals.next().await,
+            now,
+            acks: &self.acks,
+            leads_to: own_queues.as_ref(),
+        };
+        let opened = match config.protection {
+            Protection::Own { .. } => jose::opened(incoming, &self.opener).await?,
+            Protection::Transparent => None,
+        };
+        let incoming = opened.as_ref().unwrap_or(incoming);
+        let (converted, unwritten) = self.convert(incoming).await?;
+        let incoming = converted.as_ref().unwrap_or(incoming);
+        let unsendable = |why| match why {
+            Unsendable::Destination(reason) => ProtectError::Lacking(reason),
+            why => ProtectError::Refused(why.to_string()),
+        };
+        let Translated { destination, mut message } = to_msmq(incoming, config, &world).map_err(unsendable)?;
+        // An id with the bridge's own GUID could collide with one that it assigns.
+        if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
+            renumber(&mut message, world.fresh);
+        }
+        let message = self.sealer.seal(message, &destination, config.protection).await?;
+        let packet = encode(&message).map_err(unsendable)?;
+        let no_queue = |why| match why {
+            OutgoingQueueError::Never(reason) => ProtectError::Lacking(reason),
+            OutgoingQueueError::NotNow(reason) => ProtectError::Later(reason),
+        };
+        let queue = self.outgoing.queue(&destination, QueuePurpose::Messages).map_err(no_queue)?;
+        if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
+            self.outgoing.keep_until_final(queue).map_err(no_queue)?;
+        }
+        Ok(Prepared { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
+    }
+
+    fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {
+        match self.route.config.protection {
+            _ if incoming.content_type.as_deref().is_some_and(jose::is_jose) => DeliveryEncryption::Jwe { is_opened },
+            Protection::Transparent => DeliveryEncryption::Unchanged,
+            Protection::Own { .. } => DeliveryEncryption::Clear,
+        }
+    }
+
+    /// Applies `to.body`. Returns the converted delivery, or the reason why it passes through unchanged.
+    async fn convert(
+        &self,
+        incoming: &IncomingMessage,
+    ) -> Result<(Option<IncomingMessage>, Option<String>), ProtectError> {
+        let Some(body) = self.route.config.to.body else { return Ok((None, None)) };
+        match (for_windows(incoming, body.form, &self.services.cpu_pool).await, body.policy) {
+            (Ok(converted), _) => Ok((Some(converted), None)),
+            (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason))),
+            (Err(reason), BodyPolicy::SetAside) => {
+                self.route.counters.unread_body();
+                Err(ProtectError::Refused(format!("its body can't be converted: {reason}")))
+            }
+        }
+    }
+
+    /// Whether a message may keep the MSMQ id in its `message-id`.
+    async fn keep_id(&self, number: Number, id: MessageId, destination: &FormatName) -> bool {
+        if !self.route.options.keep_message_id {
+            return false;
+        }
+        let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
+            (None, Destination::Fixed(_)) => {
+                *self.first_machine.get_or_init(|| self.connections.identify(destination)).await
+            }
+            (machine, _) => machine,
+        };
+        self.deliveries.with(|ledger, _| ledger.keep_id(number, id, machine.unwrap_or_default()))
+    }
+}
+
+/// Gives a message a new id. Administration and response queues that were relative to the old source machine are made
+/// absolute.
+fn renumber(message: &mut UserMessage, id: MessageId) {
+    let user = &mut message.user;
+    for queue in [&mut user.admin, &mut user.response] {
+        if let QueueField::PrivateOnSource(number) = *queue {
+            *queue = QueueField::Private { machine: user.source_queue_manager, id: number };
+        }
+    }
+    (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
+}
+
+/// Returns the exchange that a delivery was published to; `None` for the default exchange.
+fn exchange(incoming: &IncomingMessage) -> Option<&str> {
+    Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty())
+}

@@ -1,0 +1,94 @@
+//! Detects when a blocked route can resume, without consuming a delivery as a probe.
+
+use std::time::Duration;
+
+use super::ConsumerTask;
+use crate::bridge::amqp_in::consumer::{BlockReason, DroppedDeliveries};
+use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::services::backoff::Backoff;
+use crate::store::{QueueId, StoreCondition, StoreError, VolumeSpace};
+
+/// The longest wait for space: unread messages may keep a queue half full forever. Equal to RabbitMQ's consumer
+/// timeout.
+const MAX_SPACE_WAIT: Duration = Duration::from_mins(30);
+
+impl ConsumerTask {
+    /// Waits until many of the requeued messages fit, so that each is requeued only a few times.
+    pub(super) async fn wait_for_space(&self, DroppedDeliveries { queue, count, bytes }: DroppedDeliveries) {
+        tracing::warn!(
+            event = "deliveries_returned", route = %self.route.config.name, count, bytes,
+            "deliveries did not fit into memory while the route was blocked, and went back to the broker"
+        );
+        let Some(queue) = queue else { return };
+        let (clock, mut backoff) = (self.services.clock, Backoff::new());
+        let deadline = clock.now() + MAX_SPACE_WAIT;
+        while self.check_quota(queue, bytes).is_err() && clock.now() < deadline {
+            clock.sleep(backoff.step((self.services.chance)())).await;
+        }
+    }
+
+    pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) {
+        let mut backoff = Backoff::new();
+        while let Some(reason) = self.check(obstacle).await {
+            self.fail(reason);
+            self.services.clock.sleep(backoff.step((self.services.chance)())).await;
+        }
+    }
+
+    /// Returns why the route is still blocked, or `None` if it is not.
+    async fn check(&self, obstacle: &BlockReason) -> Option<String> {
+        let config = &self.route.config;
+        match obstacle {
+            BlockReason::Deferred(job) => {
+                if let Err(lack) = self.sealer.check(&config.to.queue, config.protection).await {
+                    return Some(lack.into_reason());
+                }
+                let outcome = self.translate(job).await;
+                outcome.err().filter(|why| why.is_waited_for(&config.to.queue)).map(ProtectError::into_reason)
+            }
+            BlockReason::NoSpace(queue, bytes) => {
+                if let Err(error) = self.has_room(*queue, *bytes) {
+                    return Some(describe(&error));
+                }
+                // Only a write shows whether the disk works.
+                self.services.store.take_ordinals(1).await.err().map(|error| describe(&error))
+            }
+        }
+    }
+
+    fn check_quota(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
+        let quota = self.route.config.to.quota;
+        let kept = self.outgoing.kept_until_final(queue).map_or(0, |kept| self.services.store.depth(kept).bytes);
+        let used = self.services.store.depth(queue).bytes + kept;
+        // Ask for at most half the quota, because the backlog may be larger than the queue can ever hold.
+        if used + bytes.min(quota / 2) > quota { Err(StoreError::QueueFull { used, quota }) } else { Ok(()) }
+    }
+
+    fn has_room(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
+        self.check_quota(queue, bytes)?;
+        let StoreCondition { used, quota, volume, .. } = self.services.store.condition();
+        if used + bytes.min(quota / 2) > quota {
+            return Err(StoreError::Full { used, quota });
+        }
+        match volume {
+            Some(VolumeSpace { free, reserve, .. }) if free.saturating_sub(2 * bytes) < reserve => {
+                Err(StoreError::VolumeFull { free, reserve })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Describes an error without numbers that change with every attempt: each change would be logged.
+pub(super) fn describe(error: &StoreError) -> String {
+    match error {
+        StoreError::QueueFull { quota, .. } => {
+            format!("the outgoing queue is full: it has reached to.quota ({quota} bytes)")
+        }
+        StoreError::Full { quota, .. } => format!("the store is full: [store] quota allows {quota} bytes"),
+        StoreError::VolumeFull { reserve, .. } => {
+            format!("the volume of the store is nearly full: the last {reserve} bytes are reserved for removals")
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,258 @@
+use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::bridge::peers::locator::Locator;
+use crate::bridge::services::cpu_pool::CpuPool;
+use crate::config::{Destination, Protection};
+use crate::directory::{Machine, NoKey, Unavailable};
+use crate::mqqb::wire::{FormatName, Guid, SecurityHeader, SecurityItem, UserMessage};
+use crate::net::Clock;
+use crate::security::{
+    Certificate, Cipher, EncryptError, HashAlgorithm, PrivateKey, Provider, PublicKey, SendKeyCache, SignError,
+    SignatureForm, SignatureVersion, Signer,
+};
+
+/// The signing key and certificate of this queue manager.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    /// The private key.
+    pub key: PrivateKey,
+    /// The certificate with the matching public key.
+    pub certificate: Certificate,
+}
+
+/// Signs and encrypts outgoing MSMQ messages (MS-MQQB 3.1.7.1.4, 3.1.7.1.5). Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct MessageProtector(Arc<Inner>);
+
+/// The shared state for signing and encrypting on the CPU pool.
+#[derive(Debug)]
+pub(crate) struct Inner {
+    own: Guid,
+    credentials: RwLock<Option<Arc<Credentials>>>,
+    locator: Locator,
+    keys: SendKeyCache,
+    cpu_pool: CpuPool,
+    clock: Clock,
+}
+
+/// The reason why a message cannot be signed or encrypted as its route requires.
+#[derive(Debug)]
+pub(crate) enum ProtectError {
+    /// A permanent error caused by the message itself.
+    Refused(String),
+    /// The destination lacks an entry or key in the configuration or the directory.
+    Lacking(String),
+    /// A transient error, or the bridge's own credentials are missing.
+    Later(String),
+}
+
+impl ProtectError {
+    /// Returns whether the message waits and is retried. A missing destination key is waited for only on a route with a
+    /// fixed destination; otherwise it would block the messages for all other destinations.
+    pub(crate) const fn is_waited_for(&self, destination: &Destination) -> bool {
+        match self {
+            Self::Refused(_) => false,
+            Self::Lacking(_) => matches!(destination, Destination::Fixed(_)),
+            Self::Later(_) => true,
+        }
+    }
+
+    /// Returns the reason as text.
+    pub(crate) fn into_reason(self) -> String {
+        match self {
+            Self::Refused(reason) | Self::Lacking(reason) | Self::Later(reason) => reason,
+        }
+    }
+}
+
+/// The machine, key and cipher for which a body is encrypted.
+#[derive(Clone, Debug)]
+pub(crate) struct RecipientKey {
+    pub(crate) machine: Guid,
+    pub(crate) key: PublicKey,
+    pub(crate) provider: Provider,
+    pub(crate) cipher: Cipher,
+}
+
+impl From<Unavailable> for ProtectError {
+    fn from(unavailable: Unavailable) -> Self {
+        Self::Later(unavailable.to_string())
+    }
+}
+
+impl MessageProtector {
+    pub(crate) fn new(
+        own: Guid,
+        credentials: Option<Credentials>,
+        locator: Locator,
+        keys: SendKeyCache,
+        cpu_pool: CpuPool,
+        clock: Clock,
+    ) -> Self {
+        let credentials = RwLock::new(credentials.map(Arc::new));
+        Self(Arc::new(Inner { own, credentials, locator, keys, cpu_pool, clock }))
+    }
+
+    /// Replaces the signing credentials.
+    pub(crate) fn replace(&self, credentials: Option<Credentials>) {
+        *self.0.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials.map(Arc::new);
+    }
+
+    /// Signs the message as this queue manager, then encrypts it for the machine of `destination`, as `protection`
+    /// requires. All other fields must be final.
+    pub(crate) async fn seal(
+        &self,
+        mut message: UserMessage,
+        destination: &FormatName,
+        protection: Protection,
+    ) -> Result<UserMessage, ProtectError> {
+        let Protection::Own { sign, encrypt } = protection else { return Ok(message) };
+        let receiver = match encrypt {
+            Some(cipher) => Some(self.receiver(destination, cipher).await?),
+            None if sign.is_none() => return Ok(message),
+            None => None,
+        };
+        let sealed = self.blocking(move |inner| {
+            if let Some(form) = sign {
+                inner.sign(&mut message, form)?;
+            }
+            if let Some(receiver) = receiver {
+                inner.encrypt(&mut message, &receiver).map_err(|why| match why {
+                    EncryptError::Failed => ProtectError::Later(why.to_string()),
+                    EncryptError::NoSuchCipher { .. } => {
+                        ProtectError::Lacking(format!("cannot encrypt the message: {why}"))
+                    }
+                    EncryptError::Encrypted => ProtectError::Refused(format!("cannot encrypt the message: {why}")),
+                })?;
+            }
+            Ok(message)
+        });
+        sealed.await.unwrap_or_else(|| Err(ProtectError::Later("the bridge is stopping".to_owned())))
+    }
+
+    /// Checks that a route has its signing credentials and, for a fixed destination, the recipient's key.
+    pub(crate) async fn check(&self, destination: &Destination, protection: Protection) -> Result<(), ProtectError> {
+        let Protection::Own { sign, encrypt } = protection else { return Ok(()) };
+        if let (Some(cipher), Destination::Fixed(name)) = (encrypt, destination) {
+            self.receiver(name, cipher).await?;
+        }
+        if sign.is_some() {
+            self.0.credentials()?;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` on the CPU pool. Returns `None` only if the runtime is shutting down.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Inner) -> T + Send + 'static,
+    ) -> Option<T> {
+        let inner = Arc::clone(&self.0);
+        self.0.cpu_pool.run(move || work(&inner)).await
+    }
+
+    pub(crate) fn locator(&self) -> &Locator {
+        &self.0.locator
+    }
+
+    async fn receiver(&self, destination: &FormatName, cipher: Cipher) -> Result<RecipientKey, ProtectError> {
+        let machine = self.0.locator.machine(destination).await?.ok_or_else(|| {
+            ProtectError::Lacking(format!(
+                "cannot encrypt the message: the directory has no machine for {destination}, and so no key; the \
+                 destination must give the machine's name, not its address"
+            ))
+        })?;
+        RecipientKey::of(&machine, cipher).map_err(|why| no_key(&machine, &why))
+    }
+}
+
+/// Treats a missing key as transient if the machine's published keys are damaged, because it may have one.
+fn no_key(machine: &Machine, why: &NoKey) -> ProtectError {
+    let why = format!("cannot encrypt the message: {why}");
+    if machine.has_damaged_keys { ProtectError::Later(why) } else { ProtectError::Lacking(why) }
+}
+
+impl Inner {
+    fn credentials(&self) -> Result<Arc<Credentials>, ProtectError> {
+        let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
+        credentials.ok_or_else(|| {
+            ProtectError::Later("cannot sign the message: the bridge has no signing certificate".to_owned())
+        })
+    }
+
+    fn sign(&self, message: &mut UserMessage, form: SignatureForm) -> Result<(), ProtectError> {
+        const QUEUE_MANAGER: u16 = 2;
+        let credentials = self.credentials()?;
+        let Credentials { key, certificate } = &*credentials;
+        message.security = Some(SecurityHeader {
+            flags: QUEUE_MANAGER | SecurityHeader::DATA_PRESENT,
+            sender_id: SecurityItem::new(self.own.to_wire().to_vec().into()),
+            ..SecurityHeader::default()
+        });
+        let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
+        signer.sign(message, SignatureVersion::V2, &mut rand::rng()).map_err(|why| match why {
+            SignError::Failed(_) => ProtectError::Later(why.to_string()),
+            // The bridge's credentials are at fault, not the message.
+            SignError::OtherKey => ProtectError::Later(format!("cannot sign the message: {why}")),
+            why => ProtectError::Refused(format!("cannot sign the message: {why}")),
+        })
+    }
+
+    /// Encrypts the body for `receiver`, with a cached or newly generated symmetric key.
+    pub(crate) fn encrypt(&self, message: &mut UserMessage, receiver: &RecipientKey) -> Result<(), EncryptError> {
+        let RecipientKey { machine, key, provider, cipher } = receiver;
+        let key = self.keys.key_for(*machine, key, *provider, *cipher, self.clock.now(), &mut rand::rng());
+        key?.seal(message)
+    }
+}
+
+impl RecipientKey {
+    /// Selects the machine's public key for `cipher`.
+    pub(crate) fn of(machine: &Machine, cipher: Cipher) -> Result<Self, NoKey> {
+        let (provider, key) = machine.key_for(cipher)?;
+        Ok(Self { machine: machine.guid, key: key.clone(), provider, cipher })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+    use crate::directory::PublicKeys;
+
+    /// The error must tell the operator which machine lacks which key.
+    #[test]
+    fn a_machine_without_the_key_is_named() {
+        let key = |bits| {
+            let file = format!("{}/tests/fixtures/vectors/keys/qm-local-{bits}.pem", env!("CARGO_MANIFEST_DIR"));
+            PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
+        };
+        let machine = |keys| Machine {
+            guid: Guid::NULL,
+            name: "win01".to_owned(),
+            addresses: Vec::new(),
+            keys,
+            has_damaged_keys: false,
+            certificates: Vec::new(),
+            has_damaged_certificates: false,
+        };
+        let why = |keys, cipher| RecipientKey::of(&machine(keys), cipher).unwrap_err().to_string();
+        let old = PublicKeys { base: Some(key(512)), enhanced: Some(key(1024)), aes: None };
+        assert_eq!(why(old.clone(), Cipher::Aes256), "machine win01 has no key for aes256 in the directory");
+        assert_eq!(why(PublicKeys::default(), Cipher::Rc2), "machine win01 has no key for rc2 in the directory");
+        assert_eq!(
+            why(PublicKeys::all(key(512)), Cipher::Aes128),
+            "the key of machine win01 for aes128 has 512 bits; the minimum is 1024"
+        );
+        assert_eq!(RecipientKey::of(&machine(old), Cipher::Rc4).unwrap().provider, Provider::Enhanced);
+        let damaged = Machine { has_damaged_keys: true, ..machine(PublicKeys::default()) };
+        let missing = RecipientKey::of(&damaged, Cipher::Rc2).unwrap_err();
+        assert!(missing.to_string().ends_with("in the directory; its published keys are damaged"), "{missing}");
+        assert!(matches!(no_key(&damaged, &missing), ProtectError::Later(_)));
+        let none = machine(PublicKeys::default());
+        assert!(matches!(no_key(&none, &RecipientKey::of(&none, Cipher::Rc2).unwrap_err()), ProtectError::Lacking(_)));
+        let base = PublicKeys { base: Some(key(512)), ..PublicKeys::default() };
+        assert_eq!(RecipientKey::of(&machine(base), Cipher::Rc4).unwrap().provider, Provider::Base);
+    }
+}

@@ -1,0 +1,117 @@
+//! Removes expired and invalid messages from an outgoing queue.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::SenderContext;
+use super::sender::{OutgoingSender, READ_BYTES};
+use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
+use crate::bridge::deliveries::ledger::{Outcome, SendPermission};
+use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
+use crate::bridge::queues::outgoing::queue::OutgoingQueue;
+use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::stored::{deadline, read_packet};
+use crate::mqqb::wire::MessageClass;
+use crate::store::{SetAside, StoreError};
+
+impl OutgoingSender {
+    /// Scans newly arrived messages for expiry, or the whole queue if a known deadline has passed.
+    pub(super) async fn sweep(&mut self) {
+        let context = Arc::clone(&self.context);
+        let began = context.clock.now();
+        let at_everything = self.sweeps.is_due(context.clock.unix_now(), began);
+        if at_everything {
+            self.watcher.rewind();
+            self.sweeps.begin();
+        }
+        loop {
+            let messages = match self.watcher.read(MAX_IN_FLIGHT, READ_BYTES).await {
+                Ok(messages) if messages.is_empty() => break,
+                Ok(messages) => messages,
+                Err(StoreError::Unreadable { position, .. }) => {
+                    self.watcher.skip(position);
+                    continue;
+                }
+                // The reader used for sending reports store errors.
+                Err(_) => return,
+            };
+            let now = context.clock.unix_now();
+            for stored in messages {
+                let Ok(message) = read_packet(&stored.frame) else { continue };
+                let row = (self.queue.id, stored.position);
+                let is_sendable =
+                    || context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == SendPermission::Send);
+                match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
+                    Some(expired) => self.context.give_up(&self.queue, expired).await,
+                    None => self.sweeps.saw(deadline(&message)),
+                }
+            }
+        }
+        if at_everything {
+            self.sweeps.ended(began, context.clock.now());
+        }
+    }
+}
+
+impl SenderContext {
+    /// Dead-letters or drops an undeliverable message, and sends a negative acknowledgment if one was requested.
+    pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
+        let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
+        // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
+        let acknowledger = (!is_in_doubt).then_some(&self.acknowledger);
+        let companion = message
+            .as_ref()
+            .zip(acknowledger)
+            .and_then(|(message, acknowledger)| acknowledger.companion(message, class, NO_CALLED_ADDRESS));
+        let companions: Vec<_> = companion.into_iter().collect();
+        let id = message.as_ref().map(|message| message.id().to_string()).unwrap_or_default();
+        let origin = queue.name.to_string();
+        let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
+        let result = if keep {
+            let why = SetAside {
+                origin: format!("{PREFIX}{origin}"),
+                class: class.0,
+                reason: reason.clone(),
+                at: self.clock.unix_now(),
+            };
+            self.system_queues.dead_letter(queue.id, position, is_transactional, why, companions).await
+        } else {
+            self.store.remove_with(queue.id, vec![position], companions).await
+        };
+        match result {
+            Ok(()) => {
+                self.deliveries.removed(
+                    queue.id,
+                    &[position],
+                    if keep { Outcome::DeadLetter } else { Outcome::Removed },
+                );
+                if is_transactional {
+                    queue.sequence().finish(position.arrival(), self.clock.now());
+                }
+                if is_in_doubt {
+                    return tracing::warn!(
+                        event = "message_in_doubt", queue = %origin, message_id = %id,
+                        "a transactional message from a restored store may have arrived already, and is moved to \
+                         system$;deadxact; check the destination before you replay it"
+                    );
+                }
+                queue.expired.fetch_add(1, Ordering::Relaxed);
+                if class == MessageClass::NACK_REACH_QUEUE_TIMEOUT {
+                    self.counters.outward.expired();
+                }
+                tracing::warn!(
+                    event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
+                    outcome = if keep { "dead-letter" } else { "dropped" }, "a message could not be sent and was removed from its outgoing queue"
+                );
+            }
+            // `dead_letter` has logged it.
+            Err(StoreError::QueueFull { .. }) => {
+                self.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
+            }
+            Err(error) => tracing::warn!(
+                event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,
+                "cannot remove an undeliverable message; it stays in its outgoing queue"
+            ),
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Exports the messages of a queue, and imports them again.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::naming::{QueueKind, ResolvedQueue};
+use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode, read};
+use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use crate::store::{Enqueued, NewMessage, SetAside, StoredMessage, Stream};
+
+/// An exported message, with all the metadata that the store has for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The priority, 0 to 7.
+    pub priority: u8,
+    /// When the message was received, in Unix seconds.
+    pub received_at: u64,
+    /// Flags that record what was verified when the message was admitted.
+    pub marks: u8,
+    /// Why it was set aside.
+    pub reason: Option<RecordReason>,
+    /// The packet, exactly as it was received.
+    pub frame: Bytes,
+}
+
+/// Why an exported message was set aside.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordReason {
+    /// The queue that the message was set aside from.
+    pub origin: String,
+    /// The acknowledgment class for the failure.
+    pub class: u16,
+    /// The reason as text.
+    pub reason: String,
+    /// When the message was set aside, in Unix seconds.
+    pub at: u64,
+}
+
+impl Record {
+    fn of(stored: StoredMessage) -> Self {
+        Self {
+            priority: stored.position.priority(),
+            received_at: stored.received_at,
+            marks: stored.marks,
+            reason: stored.reason.map(|SetAside { origin, class, reason, at }| RecordReason {
+                origin,
+                class,
+                reason,
+                at,
+            }),
+            frame: stored.frame,
+        }
+    }
+}
+
+/// An export in progress. The messages stay in their queue.
+pub struct Export {
+    queue: ResolvedQueue,
+    messages: QueueSnapshot,
+}
+
+impl QueueAdmin {
+    /// Starts exporting the messages that are currently in a queue.
+    pub fn begin_export(&self, queue: &str) -> Result<Export, QueueError> {
+        let queue = self.find(queue)?;
+        Ok(Export { messages: QueueSnapshot::of(self, &queue)?, queue })
+    }
+
+    /// Starts importing previously exported messages into a queue.
+    pub fn begin_import(&self, queue: &str) -> Result<Import, QueueError> {
+        let queue = self.find_or_make(queue)?;
+        let mut known = KnownIds::default();
+        let mut messages = QueueSnapshot::of(self, &queue)?;
+        while known.has_room() {
+            let some = messages.next(STEP)?;
+            if some.is_empty() {
+                break;
+            }
+            for message in some.iter().filter_map(decode) {
+                known.note(message.id());
+            }
+        }
+        let (quota, stream) = (self.quota(&queue), Stream::new());
+        Ok(Import { queues: self.clone(), quota, queue, known, stream, imported: ImportCounts::default() })
+    }
+}
+
+impl Export {
+    /// Returns the queue's name in the store.
+    pub fn queue(&self) -> &str {
+        &self.queue.name
+    }
+
+    /// Returns the next batch of messages; empty at the end.
+    pub fn some(&mut self) -> Result<Vec<Record>, QueueError> {
+        Ok(self.messages.next(STEP)?.into_iter().map(Record::of).collect())
+    }
+
+    /// Returns the number of unreadable messages that were skipped.
+    pub const fn unreadable(&self) -> u64 {
+        self.messages.unreadable
+    }
+}
+
+/// A bounded set of the ids of messages that are already in the queue.
+#[derive(Default)]
+struct KnownIds(HashSet<MessageId>);
+
+impl KnownIds {
+    const MOST: usize = 1_000_000;
+
+    fn has_room(&self) -> bool {
+        self.0.len() < Self::MOST
+    }
+
+    /// Records an id and returns whether it is new.
+    fn note(&mut self, id: MessageId) -> bool {
+        if self.has_room() { self.0.insert(id) } else { !self.0.contains(&id) }
+    }
+}
+
+/// The progress of an import.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportCounts {
+    /// The number of messages imported.
+    pub messages: u64,
+    /// The total size of the imported messages, in bytes.
+    pub bytes: u64,
+    /// How many imported messages were already in the queue, which now has them twice. Only the first million ids are
+    /// tracked.
+    pub duplicates: u64,
+    /// The number of messages skipped because they do not belong in the queue.
+    pub unfit: u64,
+    /// Why the first of those messages was skipped.
+    pub unfit_reason: Option<String>,
+}
+
+/// An import in progress. Dropping it ends the import; messages already imported stay.
+pub struct Import {
+    queues: QueueAdmin,
+    queue: ResolvedQueue,
+    quota: u64,
+    known: KnownIds,
+    /// Preserves order: once one message fails to be stored, later ones fail too.
+    stream: Stream,
+    imported: ImportCounts,
+}
+
+impl Import {
+    /// Returns the progress so far.
+    pub const fn imported(&self) -> &ImportCounts {
+        &self.imported
+    }
+
+    /// Stores the messages in the given order.
+    pub async fn put(&mut self, records: Vec<Record>) -> Result<(), QueueError> {
+        self.queues.check_not_stopping()?;
+        let mut stored = Vec::with_capacity(records.len());
+        for record in records {
+            let size = record.frame.len() as u64;
+            match self.fitting(&record) {
+                Ok(message) => {
+                    let is_new = message.as_ref().is_none_or(|message| self.known.note(message.id()));
+                    let Record { priority, received_at, marks, reason, frame } = record;
+                    let reason = self.reason(reason, message.as_ref());
+                    let message = NewMessage {
+                        marks: marks & 0xF,
+                        queue_quota: self.quota,
+                        stream: Some(self.stream.clone()),
+                        ..NewMessage::plain(self.queue.id, priority, frame, received_at)
+                    };
+                    let outcome = self.queues.store.restore(message, reason);
+                    stored.push(async move { (size, is_new, outcome.await) });
+                }
+                Err(why) => {
+                    self.imported.unfit += 1;
+                    self.imported.unfit_reason.get_or_insert(why);
+                }
+            }
+        }
+        let mut failed = None;
+        for (size, is_new, outcome) in join_all(stored).await {
+            match outcome {
+                Ok(Enqueued::Stored(_)) => {
+                    self.imported.messages += 1;
+                    self.imported.bytes += size;
+                    self.imported.duplicates += u64::from(!is_new);
+                }
+                Ok(_) => {}
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        failed.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Decodes a record and checks that it may be put into the queue that the operator chose.
+    fn fitting(&self, record: &Record) -> Result<Option<UserMessage>, String> {
+        let message = read(&record.frame);
+        self.queues.fits(None, message.as_ref(), None, &self.queue, &[])?;
+        Ok(message)
+    }
+
+    /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.
+    fn reason(&self, reason: Option<RecordReason>, message: Option<&UserMessage>) -> Option<SetAside> {
+        match self.queue.kind {
+            QueueKind::Route | QueueKind::Outgoing | QueueKind::Sent | QueueKind::NoRoute | QueueKind::Journal => None,
+            QueueKind::SubQueue | QueueKind::DeadLetter => Some(match reason {
+                Some(RecordReason { origin, class, reason, at }) => SetAside { origin, class, reason, at },
+                None => SetAside {
+                    origin: message
+                        .and_then(|message| self.queues.queue_of(message))
+                        .unwrap_or_else(|| self.queue.whole().to_owned()),
+                    class: MessageClass::NORMAL.0,
+                    reason: "imported by an operator".to_owned(),
+                    at: self.queues.clock.unix_now(),
+                },
+            }),
+        }
+    }
+}
+
+impl Drop for Import {
+    fn drop(&mut self) {
+        if self.imported.messages > 0 {
+            tracing::info!(
+                event = "queue_imported", queue = %self.queue.name, count = self.imported.messages,
+                bytes = self.imported.bytes, duplicates = self.imported.duplicates,
+                "an operator imported messages into a queue"
+            );
+        }
+    }
+}

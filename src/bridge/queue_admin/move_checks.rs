@@ -1,0 +1,170 @@
+//! Checks which messages an operator may move or import into which queue.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::naming::{QueueKind, ResolvedQueue, destination};
+use super::{Condition, QueueAdmin, QueueError};
+use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE};
+use crate::mqqb::wire::{FormatName, UserMessage};
+use crate::store::SetAside;
+
+/// Placeholder for the local address that the sender connected to, which is not stored. It was checked at admission.
+const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+impl QueueAdmin {
+    /// Checks that messages may be moved from one queue to the other.
+    pub(super) fn check_move(&self, from: &ResolvedQueue, to: &ResolvedQueue) -> Result<(), QueueError> {
+        let no = |why: String| Err(QueueError::Senseless(why));
+        if from.id == to.id {
+            return no(format!("{} is both the source and the target", to.name));
+        }
+        match (from.kind, to.kind) {
+            (_, QueueKind::Journal) => {
+                no(format!("{} is a journal and holds only copies of forwarded messages", to.name))
+            }
+            (_, QueueKind::NoRoute) => {
+                no(format!("no route has the queue {}, so the messages would never be forwarded", to.name))
+            }
+            (_, QueueKind::Sent) => {
+                no(format!("{} holds only messages that were already sent to another machine", to.name))
+            }
+            (QueueKind::Sent, QueueKind::Outgoing) => {
+                no(format!("the messages in {} have already arrived at their destination", from.name))
+            }
+            (QueueKind::Outgoing | QueueKind::Sent, QueueKind::Route | QueueKind::SubQueue) => no(format!(
+                "the messages in {} are for another machine and cannot be moved to a local queue",
+                from.name
+            )),
+            (QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute | QueueKind::Journal, QueueKind::Outgoing) => {
+                no(format!(
+                    "the messages in {} are for this machine and cannot be moved to an outgoing queue",
+                    from.name
+                ))
+            }
+            (QueueKind::Journal, QueueKind::DeadLetter) => no(format!(
+                "{} holds copies of messages that were forwarded; they cannot become dead letters",
+                from.name
+            )),
+            (_, QueueKind::SubQueue) if self.route(to).is_none() => {
+                no(format!("no route has the queue {}", to.whole()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a message may be put into `to`, and returns the reason if not. `from` is `None` for an import.
+    pub(super) fn fits(
+        &self,
+        reason: Option<&SetAside>,
+        message: Option<&UserMessage>,
+        from: Option<&ResolvedQueue>,
+        to: &ResolvedQueue,
+        conditions: &[Condition],
+    ) -> Result<(), String> {
+        let Some(message) = message else {
+            let is_kept = to.kind == QueueKind::DeadLetter && to.name != TRANSACTIONAL_DEAD_LETTERS;
+            return if is_kept { Ok(()) } else { Err("it can't be read".to_owned()) };
+        };
+        if to.name == UNREADABLE {
+            return Err(format!("it is readable, and {UNREADABLE} is only for unreadable packets"));
+        }
+        let is_transactional = message.transaction().is_some();
+        if is_transactional && to.kind == QueueKind::Outgoing {
+            if from.is_none_or(|from| from.kind != QueueKind::DeadLetter) {
+                return Err(format!(
+                    "it is transactional and may have arrived; to send it again, put it into {TRANSACTIONAL_DEAD_LETTERS} first"
+                ));
+            }
+            // Acknowledgments go to the queue manager that a message names as its source.
+            if message.id().source != self.admission.own_guid() {
+                return Err("it is transactional, and only the machine that sent it can send it again".to_owned());
+            }
+        }
+        match to.kind {
+            QueueKind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {
+                (true, false) => Err(format!("it is transactional; use {TRANSACTIONAL_DEAD_LETTERS}")),
+                (false, true) => {
+                    Err(format!("it is not transactional, and {} is only for transactional messages", to.name))
+                }
+                _ => Ok(()),
+            },
+            QueueKind::Route | QueueKind::SubQueue => {
+                // An admitted message may use a name that the bridge, or a foreign computer, had only when the message
+                // arrived.
+                let was_admitted = from.is_some_and(|from| from.kind != QueueKind::DeadLetter);
+                if !was_admitted && !self.is_for_us(message) {
+                    return Err("it is for a queue of another machine".to_owned());
+                }
+                if from.is_none()
+                    && let Some(queue) = self.queue_of(message).filter(|queue| queue != to.whole())
+                {
+                    return Err(format!("it is for {queue}"));
+                }
+                let names_origin = conditions.iter().any(|condition| matches!(condition, Condition::Origin(_)));
+                match reason {
+                    Some(why) if from.is_none_or(|from| from.kind == QueueKind::DeadLetter) && !names_origin => {
+                        let origin = why.origin.to_lowercase();
+                        if origin == to.whole() { Ok(()) } else { Err(format!("it comes from {origin}")) }
+                    }
+                    _ => Ok(()),
+                }
+            }
+            QueueKind::Outgoing => {
+                let destination = destination(&to.name).map_err(|error| error.to_string())?;
+                let name = message.destination();
+                if !name.as_ref().is_some_and(|name| is_same_queue(name, &destination)) {
+                    return Err("it is for another queue".to_owned());
+                }
+                let is_elsewhere = name.is_some_and(|name| !is_same_name(&name, &destination));
+                if is_elsewhere && message.is_signed() {
+                    return Err(
+                        "its signature covers the name of the original machine, so it would be refused".to_owned()
+                    );
+                }
+                if is_elsewhere && message.is_encrypted() {
+                    return Err("it is encrypted for the original machine, and no other can decrypt it".to_owned());
+                }
+                Ok(())
+            }
+            QueueKind::Journal | QueueKind::NoRoute | QueueKind::Sent => Ok(()),
+        }
+    }
+
+    /// Returns the route queue that a message is addressed to, if any.
+    pub(super) fn queue_of(&self, message: &UserMessage) -> Option<String> {
+        let (name, routes) = (message.destination()?, self.admission.routes());
+        let route = match &name {
+            FormatName::Direct(direct) => routes.of_path(&routes.path_of(direct)).cloned(),
+            _ => self.admission.find(&name, CALLED).ok(),
+        };
+        route.map(|route| route.path())
+    }
+
+    fn is_for_us(&self, message: &UserMessage) -> bool {
+        let Some(name) = message.destination() else { return false };
+        match &name {
+            FormatName::Direct(direct) => {
+                self.admission.is_ours(&name, CALLED)
+                    // A foreign computer's name with a domain suffix.
+                    || self.admission.find(&name, CALLED).is_ok() && self.admission.routes().foreign().of_direct(direct).is_some()
+                    || (direct.address.parse::<IpAddr>().is_ok()
+                        && self.admission.routes().by_path(&direct.queue).is_some())
+            }
+            _ => self.admission.is_ours(&name, CALLED) || self.admission.find(&name, CALLED).is_ok(),
+        }
+    }
+}
+
+fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
+    one.to_string().eq_ignore_ascii_case(&other.to_string())
+}
+
+/// Whether two format names have the same queue name, possibly on different machines.
+fn is_same_queue(one: &FormatName, other: &FormatName) -> bool {
+    match (one, other) {
+        (FormatName::Direct(one), FormatName::Direct(other)) => {
+            one.queue.to_string().eq_ignore_ascii_case(&other.queue.to_string())
+        }
+        _ => is_same_name(one, other),
+    }
+}

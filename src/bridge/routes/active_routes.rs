@@ -1,0 +1,89 @@
+//! The set of routes and connectors that is currently active.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use connector_api::{Connector, Status};
+use tokio::sync::watch;
+
+use super::RouteTable;
+use super::return_entry::ReturnEntry;
+use crate::config::Acknowledge;
+
+/// The routes and connectors that a bridge currently runs. A reload replaces the whole set.
+#[derive(Default)]
+pub(crate) struct ActiveRoutes {
+    pub(crate) routes: Arc<RouteTable>,
+    pub(crate) return_routes: Vec<Arc<ReturnEntry>>,
+    pub(crate) connectors: BTreeMap<String, Arc<dyn Connector>>,
+    /// The status of each connector's publishing connection; `inlets` has that of its consuming connection.
+    outlets: BTreeMap<String, watch::Receiver<Status>>,
+    inlets: BTreeMap<String, watch::Receiver<Status>>,
+}
+
+impl ActiveRoutes {
+    /// Creates the set and subscribes to the status of the connections that its routes need.
+    pub(crate) fn new(
+        routes: Arc<RouteTable>,
+        return_routes: Vec<Arc<ReturnEntry>>,
+        connectors: BTreeMap<String, Arc<dyn Connector>>,
+    ) -> Self {
+        let sends = |name: &str| routes.entries().iter().any(|route| route.config.to.connector == name);
+        let receives = |name: &str| return_routes.iter().any(|route| route.config.from.connector == name);
+        // Open only the connections that routes use. An unused connector still gets a publishing connection, so that it
+        // has a status.
+        let outlets = connectors.iter().filter(|(name, _)| sends(name) || !receives(name));
+        let inlets = connectors.iter().filter(|(name, _)| receives(name));
+        Self {
+            outlets: outlets.map(|(name, connector)| (name.clone(), connector.status())).collect(),
+            inlets: inlets.map(|(name, connector)| (name.clone(), connector.inlet_status())).collect(),
+            routes,
+            return_routes,
+            connectors,
+        }
+    }
+
+    /// Returns the status of a connector's publishing connection.
+    pub(crate) fn outlet(&self, connector: &str) -> Option<Status> {
+        self.outlets.get(connector).map(|status| status.borrow().clone())
+    }
+
+    /// Returns the status of a connector's consuming connection.
+    pub(crate) fn inlet(&self, connector: &str) -> Option<Status> {
+        self.inlets.get(connector).map(|status| status.borrow().clone())
+    }
+
+    /// Whether routes from MSMQ exist, and all of them have `acknowledge = "confirmed"` and an unreachable broker.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let routes = self.routes.entries();
+        !routes.is_empty()
+            && routes.iter().all(|route| {
+                route.config.from.acknowledge == Acknowledge::Confirmed
+                    && !self.outlet(&route.config.to.connector).is_some_and(|status| status.is_connected())
+            })
+    }
+
+    /// Returns the status of every connection, with its connector's name.
+    pub(crate) fn statuses(&self) -> impl Iterator<Item = (&String, &watch::Receiver<Status>)> {
+        self.outlets.iter().chain(&self.inlets)
+    }
+
+    /// Returns one status for each connector: of its publishing connection if it has one, else of its consuming
+    /// connection.
+    pub(crate) fn connections(&self) -> Vec<(&str, Status)> {
+        let inlets = self.inlets.iter().filter(|(name, _)| !self.outlets.contains_key(*name));
+        let all = self.outlets.iter().chain(inlets);
+        all.map(|(name, status)| (name.as_str(), status.borrow().clone())).collect()
+    }
+}
+
+impl fmt::Debug for ActiveRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ActiveRoutes")
+            .field("routes", &self.routes.entries().len())
+            .field("return_routes", &self.return_routes.len())
+            .field("connectors", &self.connectors.keys())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,143 @@
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::connector::{Amqp10Config, AnyConnector, UriSource};
+use super::directory::PasswordSource;
+use super::files::{self, Fingerprint};
+use super::{Config, LogConfig, QueueManagerConfig, StoreConfig};
+
+/// Fingerprints of the files that connectors and routes load at start, used to detect changes on reload. Files that are
+/// read on demand are not included.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileFingerprints(BTreeMap<PathBuf, Option<Fingerprint>>);
+
+impl FileFingerprints {
+    /// Fingerprints the files that `config` refers to.
+    pub fn read(config: &Config) -> Self {
+        let connectors = config.all_connectors();
+        let of_connectors = connectors.values().flat_map(AnyConnector::files);
+        let of_routes = config.routes.iter().flat_map(|route| route.from.trust.iter().map(PathBuf::as_path));
+        Self(of_connectors.chain(of_routes).map(|path| (path.to_owned(), files::fingerprint(path))).collect())
+    }
+
+    /// Returns whether any of `paths` differs in `other`. An unreadable file counts as changed.
+    fn differ<'a>(&self, other: &Self, mut paths: impl Iterator<Item = &'a Path>) -> bool {
+        let of = |contents: &Self, path: &Path| contents.0.get(path).copied().flatten();
+        paths.any(|path| of(self, path).is_none() || of(self, path) != of(other, path))
+    }
+}
+
+impl AnyConnector {
+    /// Returns the files that the connector's settings refer to.
+    fn files(&self) -> impl Iterator<Item = &Path> {
+        let connector_api::BrokerConfig { uris, tls, .. } = self.broker();
+        let password = match self {
+            Self::Amqp10(Amqp10Config { login: Some((_, PasswordSource::File(path))), .. }) => Some(path),
+            _ => None,
+        };
+        let uris = match uris {
+            UriSource::File(path) => Some(path),
+            UriSource::Given(_) => None,
+        };
+        let client = tls.client.as_ref().into_iter().flat_map(|client| [&client.cert_file, &client.key_file]);
+        uris.into_iter().chain(&tls.ca_file).chain(client).chain(password).map(PathBuf::as_path)
+    }
+}
+
+/// The active configuration, with fingerprints of the files that it refers to.
+#[derive(Clone, Debug)]
+pub struct ActiveConfig {
+    /// The configuration. Settings that need a restart keep their values from the start.
+    pub config: Config,
+    /// Fingerprints of its files.
+    pub contents: FileFingerprints,
+}
+
+impl ActiveConfig {
+    /// Returns the names of the connectors that are new or changed in `next`.
+    pub fn other_connectors<'a>(&self, next: &'a Self) -> Vec<&'a str> {
+        let (before, after) = (self.config.all_connectors(), next.config.all_connectors());
+        let is_same = |name: &str| {
+            after.get(name).is_some_and(|connector| {
+                before.get(name) == Some(connector) && !self.contents.differ(&next.contents, connector.files())
+            })
+        };
+        let names = next.config.connectors.keys().chain(next.config.other_connectors.keys());
+        names.map(String::as_str).filter(|name| !is_same(name)).collect()
+    }
+
+    /// Returns the names of the routes in `next` whose `from.trust` files have changed.
+    pub fn other_routes<'a>(&self, next: &'a Self) -> Vec<&'a str> {
+        let files = |route: &'a super::Route| route.from.trust.iter().map(PathBuf::as_path);
+        let others = next.config.routes.iter().filter(|route| self.contents.differ(&next.contents, files(route)));
+        others.map(|route| route.name.as_str()).collect()
+    }
+
+    /// Applies the settings that can change at run time. Returns the changed keys that need a restart.
+    pub fn take_over(&mut self, next: Self) -> Vec<&'static str> {
+        let waiting = self.waiting(&next);
+        let Config { queue_manager, store, key_cache, directory, admin, http, log, .. } = self.config.clone();
+        let accept_as = next.config.queue_manager.accept_as.clone();
+        let queue_manager = QueueManagerConfig { accept_as, ..queue_manager };
+        let log = LogConfig { level: next.config.log.level, ..log };
+        let config = Config { queue_manager, store, key_cache, directory, admin, http, log, ..next.config };
+        *self = Self { config, contents: next.contents };
+        waiting
+    }
+
+    /// Returns the keys that differ in `next` and need a restart.
+    fn waiting(&self, next: &Self) -> Vec<&'static str> {
+        let (old, new) = (&self.config, &next.config);
+        let (one, other) = (&old.queue_manager, &new.queue_manager);
+        // Destructure fully, so that a new key must be classified as reloadable or not.
+        let QueueManagerConfig {
+            name,
+            accept_as: _,
+            state_dir,
+            listen,
+            ping,
+            max_sessions,
+            max_message,
+            clock_skew,
+            handshake_timeout,
+            slow_sender_timeout,
+            idle_timeout,
+            retry_interval,
+            retry_interval_max,
+            ping_first,
+            connect_timeout,
+            insecure_nacks,
+            shutdown_timeout,
+        } = one;
+        let StoreConfig { quota, journal_quota, dead_letter_quota } = old.store;
+        let LogConfig { format, level: _, repeat_limit } = old.log;
+        let compared = [
+            ("queue_manager.name", *name == other.name),
+            ("queue_manager.state_dir", *state_dir == other.state_dir),
+            ("queue_manager.listen", *listen == other.listen),
+            ("queue_manager.ping", *ping == other.ping),
+            ("queue_manager.max_sessions", *max_sessions == other.max_sessions),
+            ("queue_manager.max_message", *max_message == other.max_message),
+            ("queue_manager.clock_skew", *clock_skew == other.clock_skew),
+            ("queue_manager.handshake_timeout", *handshake_timeout == other.handshake_timeout),
+            ("queue_manager.slow_sender_timeout", *slow_sender_timeout == other.slow_sender_timeout),
+            ("queue_manager.idle_timeout", *idle_timeout == other.idle_timeout),
+            ("queue_manager.retry_interval", *retry_interval == other.retry_interval),
+            ("queue_manager.retry_interval_max", *retry_interval_max == other.retry_interval_max),
+            ("queue_manager.ping_first", *ping_first == other.ping_first),
+            ("queue_manager.connect_timeout", *connect_timeout == other.connect_timeout),
+            ("queue_manager.insecure_nacks", *insecure_nacks == other.insecure_nacks),
+            ("queue_manager.shutdown_timeout", *shutdown_timeout == other.shutdown_timeout),
+            ("store.quota", quota == new.store.quota),
+            ("store.journal_quota", journal_quota == new.store.journal_quota),
+            ("store.dead_letter_quota", dead_letter_quota == new.store.dead_letter_quota),
+            ("key_cache", old.key_cache == new.key_cache),
+            ("directory", old.directory == new.directory),
+            ("admin.socket", old.admin == new.admin),
+            ("http", old.http == new.http),
+            ("log.format", format == new.log.format),
+            ("log.repeat_limit", repeat_limit == new.log.repeat_limit),
+        ];
+        compared.into_iter().filter(|(_, is_same)| !is_same).map(|(key, _)| key).collect()
+    }
+}

@@ -1,0 +1,147 @@
+//! Requests that cannot be processed yet. They wait in lanes, so each blocks only the requests that must not overtake
+//! it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+
+use super::pending::{EACH, MEMORY};
+use crate::store::batch::WriterState;
+use crate::store::request_queue::Request;
+use crate::store::{QueueId, SequenceKey, Stream};
+
+/// Key of a FIFO of parked requests: stream identity and destination queue.
+pub(in crate::store) type ParkingKey = (Option<usize>, QueueId);
+
+#[derive(Default)]
+pub(in crate::store) struct ParkedRequests {
+    /// The waiting requests, each with a serial number.
+    lanes: BTreeMap<ParkingKey, VecDeque<(u64, Request)>>,
+    parked: u64,
+    bytes: u64,
+    bytes_by_queue: BTreeMap<QueueId, u64>,
+}
+
+impl Request {
+    /// Returns the stream, for the request kinds that can be parked.
+    pub(in crate::store) fn stream(&self) -> Option<&Stream> {
+        match self {
+            Self::Offer(offer) => offer.message.stream.as_ref(),
+            Self::Refuse { refusal, .. } => refusal.stream.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Returns the transactional sequence, for the request kinds that can be parked.
+    pub(in crate::store) fn sequence(&self) -> Option<SequenceKey> {
+        match self {
+            Self::Offer(offer) => offer.message.sequence.map(|part| part.key),
+            Self::Refuse { refusal, .. } => Some(refusal.sequence.key),
+            _ => None,
+        }
+    }
+}
+
+impl WriterState {
+    /// Returns the lane in which a request would be parked, or `None` if it never waits. A refusal has no queue, so it
+    /// uses the lane of its sequence.
+    pub(in crate::store) fn lane_of(&self, request: &Request) -> Option<ParkingKey> {
+        let stream = request.stream().map(Stream::identity);
+        match request {
+            Request::Offer(offer) => Some((stream, offer.message.queue)),
+            Request::Refuse { refusal, .. } => {
+                let mut lanes = self.parked.lanes.range((stream, QueueId(0))..=(stream, QueueId(u32::MAX)));
+                let parked =
+                    lanes.find(|(_, lane)| lane.iter().any(|(_, other)| other.sequence() == request.sequence()));
+                parked.map(|(lane, _)| *lane).or_else(|| Some((stream, self.pending.queue_of(&refusal.sequence)?)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether this request must wait behind a parked one.
+    pub(in crate::store) fn is_behind_parked(&self, request: &Request) -> bool {
+        !self.parked.is_empty() && self.lane_of(request).is_some_and(|lane| self.parked.lanes.contains_key(&lane))
+    }
+}
+
+impl ParkedRequests {
+    pub(in crate::store) fn is_empty(&self) -> bool {
+        self.lanes.is_empty()
+    }
+
+    /// Returns whether parked requests have reached their memory limit, which equals that of the heads.
+    pub(in crate::store) const fn is_full(&self) -> bool {
+        self.bytes >= MEMORY
+    }
+
+    /// Returns the lanes, longest waiting first, so that none starves while memory is short.
+    pub(in crate::store) fn lanes(&self) -> Vec<ParkingKey> {
+        let mut lanes: Vec<_> =
+            self.lanes.iter().filter_map(|(lane, requests)| Some((requests.front()?.0, *lane))).collect();
+        lanes.sort_unstable();
+        lanes.into_iter().map(|(_, lane)| lane).collect()
+    }
+
+    pub(in crate::store) fn push(&mut self, lane: ParkingKey, request: Request) {
+        self.bytes += memory(&request);
+        *self.bytes_by_queue.entry(lane.1).or_default() += memory(&request);
+        self.lanes.entry(lane).or_default().push_back((self.parked, request));
+        self.parked += 1;
+    }
+
+    pub(in crate::store) fn front(&self, lane: &ParkingKey) -> Option<&Request> {
+        self.lanes.get(lane)?.front().map(|(_, request)| request)
+    }
+
+    pub(in crate::store) fn pop(&mut self, lane: &ParkingKey) -> Option<Request> {
+        let (_, request) = self.lanes.get_mut(lane)?.pop_front()?;
+        self.release(lane, &request);
+        Some(request)
+    }
+
+    /// Frees memory for `request` by evicting the newest request of the queue that uses the most. Returns `None` if the
+    /// limit is not reached, or if `queue` would then use the most itself.
+    pub(in crate::store) fn evict_for(&mut self, queue: QueueId, request: &Request) -> Option<Request> {
+        if !self.is_full() {
+            return None;
+        }
+        let own = self.bytes_by_queue.get(&queue).map_or(0, |bytes| bytes + memory(request));
+        let (largest, _) =
+            self.bytes_by_queue.iter().filter(|(_, bytes)| **bytes > own).max_by_key(|(_, bytes)| **bytes)?;
+        let lanes = self.lanes.iter_mut().filter(|(lane, _)| lane.1 == *largest);
+        let (&lane, requests) = lanes.max_by_key(|(_, requests)| requests.back().map(|(number, _)| *number))?;
+        let (_, evicted) = requests.pop_back()?;
+        self.release(&lane, &evicted);
+        Some(evicted)
+    }
+
+    fn release(&mut self, lane: &ParkingKey, request: &Request) {
+        if self.front(lane).is_none() {
+            self.lanes.remove(lane);
+        }
+        self.bytes -= memory(request);
+        if let Some(bytes) = self.bytes_by_queue.get_mut(&lane.1) {
+            *bytes -= memory(request);
+            if *bytes == 0 {
+                self.bytes_by_queue.remove(&lane.1);
+            }
+        }
+    }
+
+    pub(in crate::store) fn take_all(&mut self) -> Vec<Request> {
+        std::mem::take(self).lanes.into_values().flatten().map(|(_, request)| request).collect()
+    }
+}
+
+fn memory(request: &Request) -> u64 {
+    request.bytes() as u64 + EACH
+}
+
+impl fmt::Debug for ParkedRequests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ParkedRequests")
+            .field("lanes", &self.lanes.len())
+            .field("bytes", &self.bytes)
+            .finish_non_exhaustive()
+    }
+}

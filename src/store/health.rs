@@ -1,0 +1,148 @@
+//! Store health: usage, quota, free space on the volume, and whether writes succeed.
+
+use std::sync::PoisonError;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+
+use super::Store;
+
+/// Snapshot of the store's usage and health.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreCondition {
+    /// Bytes of the messages in all queues.
+    pub used: u64,
+    /// [`StoreOptions::quota`](super::StoreOptions::quota).
+    pub quota: u64,
+    /// Disk space allocated to the file, in bytes; it never shrinks. 0 if the store is not backed by a file.
+    pub file: u64,
+    /// Space on the file's volume; `None` if unknown.
+    pub volume: Option<VolumeSpace>,
+    /// Commits since the store was opened.
+    pub commits: u64,
+    /// Failed writes since the store was opened.
+    pub failures: u64,
+    /// Whether the file is still at its path and the last write succeeded.
+    pub is_writable: bool,
+}
+
+/// Size and free space of a volume, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VolumeSpace {
+    /// Total size.
+    pub size: u64,
+    /// Space available to this process, including the space held in `store.spare`.
+    pub free: u64,
+    /// Free space reserved for removals. New messages are refused when only this much is left.
+    pub reserve: u64,
+}
+
+/// Commit and failure counters that the writer updates.
+#[derive(Debug)]
+pub(super) struct WriteCounters {
+    quota: u64,
+    commits: AtomicU64,
+    failures: AtomicU64,
+    is_failing: AtomicBool,
+}
+
+impl WriteCounters {
+    pub(super) const fn new(quota: u64) -> Self {
+        Self { quota, commits: AtomicU64::new(0), failures: AtomicU64::new(0), is_failing: AtomicBool::new(false) }
+    }
+
+    pub(super) fn committed(&self) {
+        self.commits.fetch_add(1, Ordering::Relaxed);
+        self.is_failing.store(false, Ordering::Relaxed);
+    }
+
+    /// Records a failed batch.
+    pub(super) fn failed(&self) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        self.is_failing();
+    }
+
+    /// Clears the failure flag after the database was reopened with no write pending.
+    pub(super) fn reopened(&self) {
+        self.is_failing.store(false, Ordering::Relaxed);
+    }
+
+    /// Sets the failure flag. Used when a batch's messages failed, even if its other requests succeeded on retry.
+    pub(super) fn is_failing(&self) {
+        self.is_failing.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Store {
+    /// Returns the store's usage and health. Queries the file system.
+    pub fn condition(&self) -> StoreCondition {
+        let shared = &self.writer.shared;
+        StoreCondition {
+            used: shared.queues.depth().bytes,
+            quota: shared.record.quota,
+            file: shared.place.allocated(),
+            volume: shared.place.space(),
+            commits: self.commits(),
+            failures: shared.record.failures.load(Ordering::Relaxed),
+            is_writable: !shared.record.is_failing.load(Ordering::Relaxed) && self.look_for_file().is_ok(),
+        }
+    }
+
+    /// Returns the number of commits since the store was opened.
+    pub fn commits(&self) -> u64 {
+        self.writer.shared.record.commits.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the writer thread has exited although the store is open. Only a bug can cause this; nothing is
+    /// written afterwards.
+    pub fn has_lost_its_writer(&self) -> bool {
+        let handle = self.writer.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        handle.as_ref().is_some_and(JoinHandle::is_finished) && !self.writer.shared.closed.load(Ordering::Acquire)
+    }
+
+    /// Simulates an unexpected exit of the writer thread.
+    #[cfg(test)]
+    pub(crate) fn lose_its_writer(&self) {
+        let ended = std::thread::spawn(|| {});
+        while !ended.is_finished() {
+            std::thread::yield_now();
+        }
+        *self.writer.handle.lock().unwrap_or_else(PoisonError::into_inner) = Some(ended);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
+
+    use std::time::Duration;
+    use std::{fs, thread};
+
+    use super::super::StoreOptions;
+    use super::*;
+
+    fn eventually(what: &str, is_so: impl Fn() -> bool) {
+        let comes = (0..12_000).any(|_| {
+            thread::sleep(Duration::from_millis(10));
+            is_so()
+        });
+        assert!(comes, "not in 120 s: {what}");
+    }
+
+    /// A failed reopen (for example after a read error) makes the store report itself unwritable, even with no write
+    /// pending.
+    #[test]
+    fn a_store_that_can_not_be_opened_again_says_so_before_anything_is_to_be_stored() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, elsewhere) = (directory.path().join("store.redb"), directory.path().join("elsewhere"));
+        let options = StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
+        let store = Store::open(&file, options).unwrap();
+        let before = store.condition();
+        assert!(before.is_writable && before.failures == 0, "{before:?}");
+        fs::rename(&file, &elsewhere).unwrap();
+        store.writer.shared.suspect();
+        eventually("it has failed", || store.condition().failures > 0);
+        assert!(!store.condition().is_writable);
+        fs::rename(&elsewhere, &file).unwrap();
+        eventually("it can write again", || store.condition().is_writable);
+    }
+}

@@ -1,0 +1,359 @@
+//! The writer's request queue. The next batch accumulates here while the current one is synced.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::{self, ThreadId};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::deferred::reservations::IdBlock;
+use super::{
+    DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, Offer, OverflowAction, Position, QueueId, Refusal,
+    RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
+};
+
+/// Maximum number of queued messages. Removals are not counted: they are bounded by the messages that readers have
+/// returned.
+const MOST_MESSAGES: usize = 8192;
+/// Maximum frame bytes in the request queue.
+const MOST_BYTES: usize = 32 << 20;
+/// Limits of one batch: number of requests and frame bytes.
+const BATCH_REQUESTS: usize = 4096;
+const BATCH_BYTES: usize = 16 << 20;
+/// Deliveries accumulate up to these limits before the writer is woken. Committing the first of a burst alone would
+/// delay the rest.
+const BURST_MESSAGES: usize = 128;
+const BURST_BYTES: usize = 1 << 20;
+
+/// Called with the outcome on the writer's thread.
+pub(super) type Done<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
+
+/// A request to the store's writer.
+pub(super) enum Request {
+    /// A message that goes into an in-memory head, or is converted to a [`Request::Store`].
+    Offer(Box<Offer>),
+    WriteHead {
+        queue: QueueId,
+        done: Done<()>,
+    },
+    /// Writes in-memory messages to disk. Created by the writer itself.
+    Rows {
+        queue: QueueId,
+        rows: Vec<DeferredRow>,
+        /// Whether `rows` covers the entire head.
+        is_whole: bool,
+    },
+    /// Reserves id blocks, each with the arrival time of one of its messages. Created by the writer itself.
+    Reserve {
+        blocks: HashMap<IdBlock, u64>,
+    },
+    Store {
+        message: NewMessage,
+        may_be_repeated: bool,
+        done: Done<Enqueued>,
+    },
+    StoreDelivery {
+        message: NewMessage,
+        record: Box<DeliveryRecord>,
+        is_retry: bool,
+        done: Done<Enqueued>,
+    },
+    UpdateDeliveries {
+        update: DeliveryUpdate,
+        done: Done<()>,
+    },
+    Refuse {
+        refusal: Refusal,
+        /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
+        has_queue: bool,
+        done: Done<Enqueued>,
+    },
+    /// Stores the acknowledgments and dead letter for a refused message.
+    Replace {
+        instead: OverflowAction,
+        stream: Option<Stream>,
+        done: Done<Enqueued>,
+    },
+    Remove {
+        queue: QueueId,
+        positions: Vec<Position>,
+        companions: Vec<NewMessage>,
+        /// Queue that receives the removed messages.
+        keep: Option<RetentionQueue>,
+        /// Receives the number of messages that were not kept.
+        done: Done<u64>,
+    },
+    Transfer {
+        transfer: Transfer,
+        done: Done<Transferred>,
+    },
+    /// Stores a message that was queued before.
+    Restore {
+        message: NewMessage,
+        reason: Option<SetAside>,
+        done: Done<Enqueued>,
+    },
+    /// Moves a message to the same position in another queue.
+    Shift {
+        from: QueueId,
+        position: Position,
+        to: QueueId,
+        done: Done<Result<(), StoreError>>,
+    },
+    BeginEpoch {
+        now: u32,
+        done: Done<Vec<(u64, u32)>>,
+    },
+    TakeOrdinals {
+        from: Option<u32>,
+        count: u32,
+        done: Done<u32>,
+    },
+    OpenQueue {
+        name: String,
+        done: Done<QueueId>,
+    },
+    DropQueues {
+        queues: Vec<QueueId>,
+        /// Final check, called only if all other conditions hold.
+        unused: Box<dyn Fn() -> bool + Send>,
+        done: Done<bool>,
+    },
+    Expire {
+        now: u64,
+        done: Done<usize>,
+    },
+    Note {
+        notes: Vec<Note>,
+        done: Done<()>,
+    },
+}
+
+/// An in-memory message that is to be written at its existing position.
+pub(super) struct DeferredRow {
+    pub(super) position: Position,
+    pub(super) message: NewMessage,
+    pub(super) may_be_repeated: bool,
+}
+
+impl Request {
+    fn messages(&self) -> usize {
+        usize::from(matches!(
+            self,
+            Self::Offer(_) | Self::Store { .. } | Self::StoreDelivery { .. } | Self::Restore { .. }
+        ))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Offer(offer) => offer.message.frame.len(),
+            Self::Store { message, .. } | Self::StoreDelivery { message, .. } | Self::Restore { message, .. } => {
+                message.frame.len()
+            }
+            _ => 0,
+        }
+    }
+}
+
+/// A request to close the store.
+pub(super) struct CloseRequest {
+    pub(super) clean: bool,
+    pub(super) done: Done<()>,
+}
+
+/// What the writer does next.
+pub(super) enum WriterWork {
+    /// Requests to apply in order. May be empty if the writer was only woken.
+    Batch(Vec<Request>),
+    /// The queue is closed and empty.
+    Close(Option<CloseRequest>),
+}
+
+#[derive(Default)]
+pub(super) struct RequestQueue {
+    waiting: Mutex<RequestQueueState>,
+    /// Signals the writer that there is work.
+    work: Condvar,
+    /// Signals free capacity to blocked threads; `capacity_for_tasks` does the same for async tasks.
+    room: Condvar,
+    capacity_for_tasks: Notify,
+    writer: OnceLock<ThreadId>,
+}
+
+#[derive(Default)]
+struct RequestQueueState {
+    requests: VecDeque<Request>,
+    messages: usize,
+    bytes: usize,
+    /// Deliveries are queued, but the writer has not been woken for them yet.
+    is_gathering: bool,
+    nudged: bool,
+    closed: bool,
+    closing: Option<CloseRequest>,
+}
+
+impl RequestQueueState {
+    fn has_room(&self) -> bool {
+        self.closed || (self.messages < MOST_MESSAGES && self.bytes < MOST_BYTES)
+    }
+
+    fn pop(&mut self) -> Option<Request> {
+        let request = self.requests.pop_front()?;
+        self.messages -= request.messages();
+        self.bytes -= request.bytes();
+        Some(request)
+    }
+}
+
+impl RequestQueue {
+    /// Registers the calling thread as the writer. It never waits for capacity, since only it can free any.
+    pub(super) fn serve_on_this_thread(&self) {
+        let _ = self.writer.set(thread::current().id());
+    }
+
+    pub(super) fn is_writer_thread(&self) -> bool {
+        self.writer.get() == Some(&thread::current().id())
+    }
+
+    /// Enqueues a message, blocking until there is capacity. Returns the request if the store is closed.
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
+    pub(super) fn push_blocking(&self, request: Request) -> Result<(), Request> {
+        let mut waiting = self.lock();
+        if !self.is_writer_thread() {
+            while !waiting.has_room() {
+                waiting = self.room.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            }
+        }
+        self.push_locked(waiting, request)
+    }
+
+    /// Enqueues a small request without waiting for capacity. Returns the request if the store is closed.
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
+    pub(super) fn push(&self, request: Request) -> Result<(), Request> {
+        self.push_locked(self.lock(), request)
+    }
+
+    #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
+    fn push_locked(&self, mut waiting: MutexGuard<'_, RequestQueueState>, request: Request) -> Result<(), Request> {
+        if waiting.closed {
+            return Err(request);
+        }
+        waiting.messages += request.messages();
+        waiting.bytes += request.bytes();
+        let is_unnoticed = waiting.requests.is_empty() || waiting.is_gathering;
+        let may_wait = matches!(request, Request::StoreDelivery { .. }) && waiting.bytes < BURST_BYTES;
+        waiting.requests.push_back(request);
+        waiting.is_gathering = is_unnoticed && may_wait && waiting.messages < BURST_MESSAGES;
+        let wakes = is_unnoticed && !waiting.is_gathering;
+        drop(waiting);
+        if wakes {
+            self.work.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Wakes the writer for the accumulated deliveries.
+    pub(super) fn end_burst(&self) {
+        if std::mem::take(&mut self.lock().is_gathering) {
+            self.work.notify_one();
+        }
+    }
+
+    /// Resolves when there is capacity or the store is closed.
+    pub(super) async fn room(&self) {
+        loop {
+            let mut notified = std::pin::pin!(self.capacity_for_tasks.notified());
+            notified.as_mut().enable();
+            if self.lock().has_room() {
+                return;
+            }
+            notified.await;
+        }
+    }
+
+    /// Stops accepting requests; queued ones are still processed. Only the first call takes effect.
+    pub(super) fn close(&self, closing: Option<CloseRequest>) -> Result<(), Option<CloseRequest>> {
+        let mut waiting = self.lock();
+        if waiting.closed {
+            return Err(closing);
+        }
+        waiting.closed = true;
+        waiting.closing = closing;
+        drop(waiting);
+        self.work.notify_one();
+        self.room.notify_all();
+        self.capacity_for_tasks.notify_waiters();
+        Ok(())
+    }
+
+    /// Wakes the writer without a request, so that it rechecks the database and parked requests.
+    pub(super) fn nudge(&self) {
+        self.lock().nudged = true;
+        self.work.notify_one();
+    }
+
+    /// Returns whether the queue is open and empty.
+    pub(super) fn is_idle(&self) -> bool {
+        let waiting = self.lock();
+        waiting.requests.is_empty() && !waiting.closed
+    }
+
+    /// Waits for work.
+    pub(super) fn wait(&self) {
+        let mut waiting = self.lock();
+        while waiting.requests.is_empty() && !waiting.closed && !waiting.nudged {
+            waiting = self.work.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Dequeues the next batch, up to the limits of one transaction.
+    pub(super) fn take(&self) -> WriterWork {
+        let mut waiting = self.lock();
+        let was_nudged = std::mem::take(&mut waiting.nudged);
+        let batch = Self::take_locked(&mut waiting);
+        if batch.is_empty() && waiting.closed && !was_nudged {
+            return WriterWork::Close(waiting.closing.take());
+        }
+        drop(waiting);
+        self.notify_capacity();
+        WriterWork::Batch(batch)
+    }
+
+    /// Dequeues a batch without blocking, and returns whether the store is closing.
+    pub(super) fn drain(&self) -> (Vec<Request>, bool) {
+        let mut waiting = self.lock();
+        let batch = Self::take_locked(&mut waiting);
+        let closed = waiting.closed;
+        drop(waiting);
+        self.notify_capacity();
+        (batch, closed)
+    }
+
+    /// Sleeps for `how_long`, or until the store is closed.
+    pub(super) fn pause(&self, how_long: Duration) {
+        let waiting = self.lock();
+        let result = self.work.wait_timeout_while(waiting, how_long, |waiting| !waiting.closed);
+        drop(result.unwrap_or_else(PoisonError::into_inner));
+    }
+
+    fn take_locked(waiting: &mut RequestQueueState) -> Vec<Request> {
+        let mut batch = Vec::with_capacity(waiting.requests.len().min(BATCH_REQUESTS));
+        let mut bytes = 0;
+        while batch.len() < BATCH_REQUESTS && bytes < BATCH_BYTES {
+            let Some(request) = waiting.pop() else { break };
+            bytes += request.bytes();
+            batch.push(request);
+        }
+        batch
+    }
+
+    fn notify_capacity(&self) {
+        self.room.notify_all();
+        self.capacity_for_tasks.notify_waiters();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, RequestQueueState> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
