@@ -1,4 +1,4 @@
-//! What can be typed, and what is said to what can't.
+//! Parsing of the command line, and its error messages.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A queue manager has one identity, whatever happens while it is made.
+//! A queue manager gets exactly one identity, even if its creation races or crashes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -29,7 +29,7 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// A key of the vectors as a private file.
+/// Copies a test vector key to a file that only its owner can read.
 fn key_file(dir: &Path, name: &str) -> PathBuf {
     let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
     let path = dir.join(name);
@@ -90,7 +90,7 @@ fn two_that_start_at_once_become_one() {
         assert_eq!(names(&state_dir), ["identity"]);
         fs::remove_dir_all(&state_dir).unwrap();
     }
-    // The key, too.
+    // The key is also created only once.
     let barrier = Barrier::new(2);
     let identities: Vec<_> = std::thread::scope(|scope| {
         let start = || {
@@ -108,7 +108,7 @@ fn two_that_start_at_once_become_one() {
 fn a_crash_while_it_is_made_does_no_harm() {
     let dir = TempDir::new().unwrap();
     let state_dir = dir.path();
-    // Written, but not in its place; and the key was there first.
+    // Simulate a crash that left temporary files behind, after the key was stored.
     fs::write(state_dir.join(".identity.0123456789abcdef.new"), "format = 1\nguid = \"c778").unwrap();
     fs::write(state_dir.join(".qm.pem.0123456789abcdef.new"), "").unwrap();
     let key = PrivateKey::generate(&mut rand::rng()).unwrap();
@@ -201,7 +201,7 @@ fn a_state_directory_that_can_not_be_made_is_named() {
     assert!(matches!(error, IdentityError::StateDirectory { .. }), "{error:?}");
 }
 
-/// What a command prints on stdout and stderr, and how it ends.
+/// Runs `command` and returns its exit status, stdout and stderr.
 fn run(command: impl FnOnce(&mut CommandContext<'_>) -> Exit) -> (Exit, String, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let exit = command(&mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: NOW });
@@ -263,7 +263,7 @@ fn commands_make_and_show_the_identity() {
     assert!(!out.contains("PRIVATE"), "{out}");
 }
 
-/// A container whose volume was forgotten must not become another machine to its senders.
+/// A container started without its volume must not appear to senders as a different machine.
 #[test]
 fn with_require_state_nothing_is_made_in_place_of_a_state_that_is_not_there() {
     let dir = TempDir::new().unwrap();
@@ -296,7 +296,7 @@ fn with_require_state_nothing_is_made_in_place_of_a_state_that_is_not_there() {
     missing("store");
 }
 
-/// Who asks the running bridge has not its environment, and may be in the middle of a change of its configuration.
+/// A client command lacks the running bridge's environment, and the configuration may be in the middle of an edit.
 #[test]
 fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     let dir = TempDir::new().unwrap();
@@ -314,7 +314,7 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
         });
         (exit, err, socket)
     };
-    // Nobody runs with it: what is wrong is what whoever asks has to know.
+    // With no bridge running, the configuration errors are reported.
     let (exit, err, _) = find();
     assert_eq!(exit, Exit::Configuration);
     assert!(err.contains("RABBIT_URI") && err.contains("nonsense"), "{err}");
@@ -324,7 +324,7 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     let _listener = UnixListener::bind(&socket).unwrap();
     assert_eq!(find(), (Exit::Done, String::new(), Some(socket.clone())));
 
-    // Whoever says where, and says it wrong, does not mean the bridge that is found without that.
+    // An invalid socket setting must not fall back to the default socket, which may be another bridge's.
     let says = |text: &str| {
         fs::write(&file, text).unwrap();
         mqbridge::config::control_socket(&file, |_| None)
@@ -342,12 +342,12 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
     let given = format!("{named}state_dir = 5\n[admin]\nsocket = \"{}\"\n", socket.display());
     assert_eq!(says(&given), Some(socket), "where it is given, the other key does not matter");
 
-    // What can't be read says nothing.
+    // A file that cannot be parsed is a configuration error.
     fs::write(&file, "[queue_manager").unwrap();
     assert_eq!(find().0, Exit::Configuration);
 }
 
-/// Who signs with another certificate is another sender: it is made once, and replaced only by whoever says so.
+/// A new certificate changes the sender's identity, so it is created once and replaced only on request.
 #[test]
 fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     let dir = TempDir::new().unwrap();
@@ -383,7 +383,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     assert_eq!((json["key"]["bits"].as_u64(), json["certificate"]["md5"].as_str()), (Some(2048), Some(md5.as_str())));
     assert!(!out.contains("PRIVATE"), "{out}");
 
-    // With another key it would prove nothing.
+    // The certificate is rejected if it does not match the key.
     let other = key_file(dir.path(), "user-a-1024.pem");
     let other = Identity::open(&state, Some(&other)).unwrap();
     let error = other.certificate_or_create(&state, "bridge01", &mut rand::rng(), NOW).unwrap_err().to_string();
@@ -408,7 +408,7 @@ fn check_shows_all_problems_or_what_the_configuration_comes_to() {
     assert_eq!((exit, err.as_str()), (Exit::Done, ""));
     assert!(out.contains("route orders: DIRECT=OS:bridge01\\private$\\orders\n"), "{out}");
 
-    // Right as it is, but a file that it names is not there.
+    // The configuration is valid, but refers to a missing file.
     let dir = TempDir::new().unwrap();
     let text = fs::read_to_string(&config).unwrap() + "[keys]\nprivate_key_file = \"absent.pem\"\n";
     fs::write(dir.path().join("mqbridge.toml"), text).unwrap();

@@ -1,5 +1,5 @@
-//! Under systemd the log goes to the journal with its fields. The journal here is a socket, read by a parser of the tests'
-//! own, written after systemd's description of the protocol.
+//! Under systemd the log goes to the journal as structured fields. These tests read a socket with their own parser,
+//! based on systemd's description of the protocol.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,8 +15,8 @@ use mqbridge::telemetry::log;
 
 type Entry = BTreeMap<String, Vec<u8>>;
 
-/// An entry of the journal's native protocol: `NAME=value` and a newline, or `NAME`, a newline, the length in 64 bits,
-/// little end first, the value, a newline.
+/// Parses an entry of the journal's native protocol. A field is either `NAME=value` and a newline, or `NAME`, a
+/// newline, a 64-bit little-endian length, the value and a newline.
 fn parse(mut rest: &[u8]) -> Entry {
     let mut entry = Entry::new();
     while !rest.is_empty() {
@@ -53,7 +53,7 @@ fn journal_at(path: &Path) -> UnixDatagram {
     journal
 }
 
-/// Runs [`the_log_of_a_process`] with its stderr in a file, and gives what is in that.
+/// Runs [`the_log_of_a_process`] in a child process and returns its stderr.
 fn run(folder: &Path, format: &str, stream: Option<&str>) -> String {
     let stderr = folder.join("stderr");
     let mut command = Command::new(std::env::current_exe().unwrap());
@@ -96,7 +96,7 @@ fn the_log_of_a_process() {
     tracing::error!(event = "store_failed");
     tracing::debug!(event = "message_stored", r#type = "x", "ä");
     tracing::info!(target: "lapin::a", { error.code = 5 }, "it says");
-    // Each waits for two seconds at most, and the thread that writes may be held up for longer.
+    // Each flush waits at most two seconds, and the writer thread may be delayed for longer.
     (0..30).for_each(|_| handle.flush());
     std::process::exit(42);
 }
@@ -136,7 +136,7 @@ fn each_field_arrives_under_its_name() {
     }
 }
 
-/// `JOURNAL_STREAM` is inherited by whatever a service starts, whose stderr may be elsewhere.
+/// Child processes of a service inherit `JOURNAL_STREAM` even if their stderr is redirected.
 #[test]
 fn the_journal_is_written_to_only_where_stderr_is_read_by_it_or_the_configuration_says_so() {
     let folder = tempfile::tempdir().unwrap();
@@ -162,17 +162,18 @@ fn the_journal_is_written_to_only_where_stderr_is_read_by_it_or_the_configuratio
 #[test]
 fn without_the_journal_lines_are_on_stderr() {
     let folder = tempfile::tempdir().unwrap();
-    // Nothing is there.
+    // The socket does not exist.
     assert_eq!(run(folder.path(), "journald", None).lines().count(), 4);
     assert_eq!(run(folder.path(), "auto", Some("this")).lines().count(), 4);
-    // A socket of a journal that is gone.
+    // The socket is stale.
     drop(journal_at(&folder.path().join("socket")));
     let text = run(folder.path(), "journald", Some("this"));
     assert_eq!(text.lines().count(), 4, "{text}");
     assert!(text.contains("Z  WARN message_refused route=orders"), "{text}");
 }
 
-/// Starts a journal of its own in a file system of its own, has [`the_log_of_a_process`] write to it, and asks it.
+/// A script that starts a private journald in its own mount namespace, runs [`the_log_of_a_process`] and queries the
+/// journal.
 const WITH_JOURNALD: &str = r#"
 set -e
 mount -t tmpfs none /run
@@ -187,7 +188,7 @@ journalctl --namespace=mqbridge --sync >&2
 journalctl --namespace=mqbridge --no-pager -o json MQBRIDGE_ROUTE=orders + MQBRIDGE_EVENT=store_failed
 "#;
 
-/// systemd's own journal as a judge, on a machine that has it and lets this process have a file system of its own.
+/// Checks against the real journald, if it is installed and this process may create a mount namespace.
 #[test]
 fn the_real_journal_takes_it_as_it_is_meant() {
     let mut command = Command::new("timeout");

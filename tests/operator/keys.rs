@@ -27,7 +27,7 @@ fn public_keys_are_written_as_windows_writes_them() {
             openssl_fingerprint(&blob_file.with_file_name(format!("{stem}.pem")))
         );
         let expected = fs::read_to_string(&blob_file).unwrap();
-        // Keys of queue managers are for key exchange; those of users say CALG_RSA_SIGN in the second four bytes.
+        // Queue manager keys are for key exchange, whereas user keys have `CALG_RSA_SIGN` in bytes 4 to 7.
         let compared = if stem.starts_with("qm-") { 0 } else { 16 };
         assert_eq!(hex[compared..], expected.trim()[compared..], "{stem}");
         assert_eq!(key.public().bits(), stem.rsplit('-').next().unwrap().parse::<usize>().unwrap());
@@ -36,7 +36,7 @@ fn public_keys_are_written_as_windows_writes_them() {
     assert_eq!(seen, 11, "every key of the vectors has a blob");
 }
 
-/// The beginning of what `openssl pkey -pubout -outform DER | sha256sum` prints.
+/// Returns a prefix of the output of `openssl pkey -pubout -outform DER | sha256sum`.
 fn openssl_fingerprint(private_key: &Path) -> String {
     let der =
         Command::new("openssl").args(["pkey", "-pubout", "-outform", "DER", "-in"]).arg(private_key).output().unwrap();

@@ -1,4 +1,4 @@
-//! The log is the monitor: one event, one line, whatever is in it.
+//! Logging: each event is exactly one line, whatever its content.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 
-/// A log in virtual time, in memory.
+/// An in-memory log with a virtual clock.
 struct Log {
     handle: LogHandle,
     memory: Memory,
@@ -24,7 +24,7 @@ struct Log {
 #[derive(Clone)]
 struct Memory {
     lines: Arc<Mutex<Vec<String>>>,
-    /// Lines it has room for.
+    /// The remaining capacity in lines.
     room: Arc<Mutex<usize>>,
 }
 
@@ -44,7 +44,8 @@ impl Sink for Memory {
 
 impl Log {
     fn new(config: LogConfig) -> Self {
-        // With a single subscriber in the process, one thread decides for all what is of interest, and without a lock.
+        // With only one subscriber in the process, `tracing` lets one thread decide for all which call sites are
+        // enabled, without a lock. A second subscriber prevents that.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry().with(LevelFilter::OFF)));
         let memory = Memory { lines: Arc::default(), room: Arc::new(Mutex::new(usize::MAX)) };
@@ -63,7 +64,7 @@ impl Log {
         Self::new(LogConfig { format: LogFormat::Json, ..LogConfig::default() })
     }
 
-    /// Does something that logs, and gives the lines.
+    /// Runs `act` and returns the lines that it logged.
     fn lines(&self, act: impl FnOnce()) -> Vec<String> {
         tracing::dispatcher::with_default(&self.dispatch, act);
         self.taken()
@@ -116,7 +117,7 @@ fn text_is_one_readable_line() {
     );
 }
 
-/// A name that is copied from the log is the name.
+/// Backslashes are not doubled, so a name can be copied from the log unchanged.
 #[test]
 fn backslashes_are_single_and_a_value_ends_where_it_ends() {
     for (value, shown) in [
@@ -203,7 +204,7 @@ fn fields_can_not_take_the_place_of_ours() {
 
 #[test]
 fn long_values_are_cut() {
-    /// Writes for ever, unless it is stopped.
+    /// A value whose `Debug` output continues until the writer fails.
     struct Endless;
     impl std::fmt::Debug for Endless {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -286,31 +287,31 @@ fn repeats_are_counted_by_event_and_route() {
             "2026-11-30T06:22:33.123Z  WARN message_refused route=orders  refused a message",
         ]
     );
-    // A window that nothing was left out of ends without a word.
+    // A window with no suppressed lines ends without a summary.
     log.pass(SignedDuration::from_secs(60));
     assert_eq!(log.lines(|| refuse("orders")).len(), 1);
 }
 
-/// As interface.md has it: `repeat_limit` lines per event and route in ten seconds, then one line with `suppressed`.
+/// At most `repeat_limit` lines are logged per event and route in ten seconds, followed by one line with `suppressed`.
 #[test]
 fn the_limit_is_exact_at_its_edges() {
     for limit in [1, 10] {
         let log = Log::new(LogConfig { repeat_limit: limit, ..LogConfig::default() });
         let count = |lines: &[String]| lines.iter().filter(|line| line.contains("suppressed=")).count();
         let refuse_times = |times: u32| log.lines(|| (0..times).for_each(|_| refuse("orders")));
-        // Exactly as many as are shown: nothing was left out, and nothing is said of it.
+        // Exactly at the limit nothing is suppressed, so there is no summary.
         assert_eq!(refuse_times(limit).len() as u32, limit);
         log.pass(SignedDuration::from_secs(10));
         let lines = refuse_times(limit);
         assert_eq!((lines.len() as u32, count(&lines)), (limit, 0));
-        // One more: one is left out, and the line that says so is one.
+        // One line over the limit is suppressed and reported in a summary.
         assert_eq!(refuse_times(1).len(), 0);
         log.pass(SignedDuration::from_secs(10));
         log.handle.settle();
         let lines = log.taken();
         assert_eq!((lines.len(), count(&lines)), (1, 1), "{lines:?}");
         assert!(lines[0].contains("route=orders suppressed=1 "), "{lines:?}");
-        // The window begins with its first line, and not with the clock.
+        // The window starts at its first line, not at a fixed clock boundary.
         log.pass(SignedDuration::from_secs(7));
         assert_eq!(refuse_times(limit + 2).len() as u32, limit);
         log.pass(SignedDuration::from_millis(9_999));
@@ -322,7 +323,7 @@ fn the_limit_is_exact_at_its_edges() {
     }
 }
 
-/// A flood of one kind hides nothing of another kind, and what has no route is a kind of its own.
+/// A flood of one event does not suppress others. Events without a route have their own limit.
 #[test]
 fn events_and_routes_do_not_share_a_limit() {
     let log = Log::new(LogConfig { repeat_limit: 1, ..LogConfig::default() });
@@ -435,8 +436,8 @@ fn lines_that_find_no_room_are_counted() {
     );
 }
 
-/// Runs the test below in a process of its own, with this standard error. At its end it waits so many times as long as a process
-/// does for whoever reads that.
+/// Runs `the_log_of_a_process` in a child process with the given stderr. Before exiting, the child flushes the log the
+/// given number of times.
 fn in_own_process(stderr: Stdio, patience: u32) -> std::process::Child {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "logs::the_log_of_a_process", "--nocapture"])
@@ -461,10 +462,10 @@ fn the_log_of_a_process() {
         tracing::info!(event = "counted", number, filler = %"x".repeat(400), "a line");
     }
     (0..patience).for_each(|_| handle.flush());
-    // The last ones may have found no room: that is said with the next line that does.
+    // The last lines may have been dropped, which is reported with the next line that is written.
     tracing::info!(event = "last");
     (0..patience).for_each(|_| handle.flush());
-    // Tells the parent by the exit code that nothing panicked and nothing hung.
+    // The exit code shows the parent that nothing panicked or hung.
     std::process::exit(42);
 }
 
@@ -487,14 +488,14 @@ fn a_process_logs_to_stderr_and_loses_nothing_that_is_read() {
 
 #[test]
 fn a_stderr_that_is_broken_stops_nothing() {
-    // Nobody at the other end.
+    // The read end of the pipe is closed.
     let (reader, writer) = io::pipe().unwrap();
     drop(reader);
     assert_eq!(in_own_process(writer.into(), 1).wait().unwrap().code(), Some(42));
     // No space left.
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     assert_eq!(in_own_process(full.into(), 1).wait().unwrap().code(), Some(42));
-    // Somebody who doesn't read: 20 000 lines are far more than a pipe holds.
+    // The reader never reads, and 20,000 lines far exceed the pipe's capacity.
     let (reader, mut writer) = io::pipe().unwrap();
     writer.write_all(b"x").unwrap();
     assert_eq!(in_own_process(writer.into(), 1).wait().unwrap().code(), Some(42));

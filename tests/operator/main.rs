@@ -1,5 +1,5 @@
-//! What an operator types, writes and reads: the command line, the configuration, the directory of users and machines, the
-//! keys, and the log.
+//! The operator's interface: the command line, the configuration, the directory of users and machines, the keys and the
+//! log.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -1,5 +1,4 @@
-//! What every command says of itself: an example that can be typed, `--json`, a manual page, completions, and its place in
-//! docs/command-line.md.
+//! Every command has a valid example, `--json`, a manual page, completions and an entry in docs/command-line.md.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,7 +9,7 @@ use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
 use mqbridge::commands::Invocation;
 use test_support::shell;
 
-/// All commands with their full names, those that only hold others among them.
+/// Returns all commands with their full names, including those that only group subcommands.
 fn commands() -> Vec<(String, Command)> {
     let mut root = Invocation::definition().disable_help_subcommand(true);
     root.build();
@@ -54,7 +53,7 @@ fn every_command_has_an_example_and_every_example_can_be_typed() {
     );
 }
 
-/// Who runs, and who prints what is made for another program, has nothing to say in JSON.
+/// Commands without `--json`: the daemon itself, and those that generate files for other programs.
 const WITHOUT_JSON: [&str; 3] = ["mqbridge run", "mqbridge completions", "mqbridge man"];
 
 #[test]
@@ -65,7 +64,7 @@ fn every_command_that_shows_or_does_something_says_so_in_json() {
     }
 }
 
-/// Read from the sentence that says so.
+/// The exceptions are parsed from the sentence in the document that lists them.
 #[test]
 fn every_command_takes_a_configuration_but_those_that_the_document_names() {
     let document = fs::read_to_string(DOCUMENT).unwrap();
@@ -112,7 +111,7 @@ fn every_command_has_a_manual_page_that_the_tools_find_no_fault_with() {
         }
         let checked = Process::new("mandoc").args(["-T", "lint", "-W", "warning"]).arg(&file).output().unwrap();
         let said = String::from_utf8_lossy(&checked.stdout).into_owned();
-        // What is made of one source is the same on every day; what is listed is set by the library.
+        // The date is omitted to keep the pages reproducible, and the `br` macros come from the library.
         let faults = said.lines().filter(|line| !line.contains("missing date") && !line.contains("macro: br"));
         assert_eq!(faults.collect::<Vec<_>>(), [""; 0], "{name}");
         let checked = Process::new("groff").args(["-man", "-Tutf8", "-ww", "-z"]).arg(&file).output().unwrap();
@@ -143,8 +142,8 @@ const DOCUMENT: &str = "docs/command-line.md";
 const BEGIN: &str = "<!-- made of the definitions -->\n";
 const END: &str = "<!-- end -->\n";
 
-/// The reference in the document. To write it anew after a change:
-/// `MQBRIDGE_WRITE_REFERENCE=1 cargo test --test operator reference`.
+/// Checks the generated reference in the document. To regenerate it, run `MQBRIDGE_WRITE_REFERENCE=1 cargo test --test
+/// operator reference`.
 #[test]
 fn the_document_has_every_command_as_it_is() {
     let document = fs::read_to_string(DOCUMENT).unwrap();
@@ -168,7 +167,7 @@ fn reference() -> String {
         let usage = command.render_usage().to_string();
         let usage = usage.strip_prefix("Usage: ").unwrap();
         let _ = write!(text, "\n### `{name}`\n\n{}\n\n    {usage}\n", about.trim_end());
-        // What nearly every command has is explained once, above the reference.
+        // Common options are documented once, above the reference.
         let is_own = |id: &clap::Id| !["help", "config", "json"].contains(&id.as_str());
         let arguments: Vec<_> = command.get_arguments().filter(|argument| is_own(argument.get_id())).collect();
         if !arguments.is_empty() {

@@ -1,4 +1,4 @@
-//! `decode --report` says which reading of each open point the packets show.
+//! `decode --report` shows which interpretation of each ambiguity in the specification the packets follow.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// The exit code and the output.
+/// Runs `decode --report` on `content` and returns the exit code and output.
 pub(crate) fn report(content: &[u8], options: &[&str]) -> (i32, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();

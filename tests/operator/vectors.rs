@@ -1,11 +1,11 @@
-//! Every published test vector is shown with every field that a decoder can know, as the vector states it.
+//! The decoder's output matches every decodable field of every published test vector.
 
 use bytes::Bytes;
 use mqbridge::admin::describe::{decode_file, packet_to_json, ping_to_json};
 use mqbridge::mqqb::wire::{Frame, Packet, Ping};
 use serde_json::Value;
 
-/// The fields under `expect` that are not compared with what the decoder finds, and why. Everything else is.
+/// The fields under `expect` that are not compared with the decoder's output, each with the reason.
 const NOT_DECODED: [(&str, &str); 11] = [
     ("verdict", "what this test concludes"),
     ("error", "compared by `malformed_packets_are_refused_for_the_field_that_is_wrong`"),
@@ -20,7 +20,7 @@ const NOT_DECODED: [(&str, &str); 11] = [
     ("remarks", "words for people"),
 ];
 
-/// How the vectors shorten a long byte string; size and SHA-256 are there as well.
+/// The key with which vectors abbreviate a long byte string. Its size and SHA-256 are given too.
 const REPEATED_UNIT: &str = "repeat";
 
 struct Vector {
@@ -46,7 +46,7 @@ fn vectors() -> Vec<Vector> {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "json")).map(vector).collect()
 }
 
-/// A message that security refuses later is shown like any other.
+/// Messages that would fail the security checks are decoded like any other.
 #[test]
 fn every_field_is_found_as_stated() {
     for vector in vectors() {
@@ -86,7 +86,7 @@ fn a_harmed_packet_can_be_shown() {
     assert!(count > 2000, "{count}");
 }
 
-/// The first place where two values are not the same.
+/// Describes the first difference between two JSON values.
 fn difference(path: &str, stated: &Value, found: &Value) -> Option<String> {
     match (stated, found) {
         (Value::Object(stated), Value::Object(found)) => {

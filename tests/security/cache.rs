@@ -1,4 +1,4 @@
-//! The key cache saves RSA operations and nothing else: it has bounds, forgets, and gives nobody another one's key.
+//! The key cache saves RSA operations. It is bounded, expires entries and keeps each machine's keys separate.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ fn at(seconds: u64) -> Moment {
     Moment::from_start(Duration::from_secs(seconds))
 }
 
-/// The shortest keys: their RSA operations take the least time.
+/// Uses the shortest key to keep RSA operations fast.
 fn keyring() -> Keyring {
     Keyring::new(&key("qm-local-512"))
 }
@@ -37,7 +37,7 @@ fn sealing_key() -> BodyEncryptionKey {
     BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes128, key("qm-local-512").public(), &mut rand::rng()).unwrap()
 }
 
-/// A message of the machine with that number.
+/// Returns an encrypted message from the machine with the given number.
 fn sealed(machine: u32, key: &BodyEncryptionKey) -> UserMessage {
     let mut message = message(b"the body");
     message.user.source_queue_manager = Guid::derived(Guid::NULL, &machine.to_string());
@@ -45,7 +45,7 @@ fn sealed(machine: u32, key: &BodyEncryptionKey) -> UserMessage {
     message
 }
 
-/// Receives a message as a caller without threads does.
+/// Decrypts a message synchronously through the cache.
 fn receive(cache: &KeyCache, keyring: &Keyring, message: &UserMessage, now: Moment) -> Option<Bytes> {
     let sealed = EncryptedBody::of(message, &any_cipher()).unwrap();
     let opened = match cache.look_up(&sealed, now) {
@@ -72,7 +72,7 @@ fn a_key_costs_one_rsa_operation_while_it_lives() {
         assert!(receive(&cache, &keyring, &message, at(second)).is_some());
     }
     assert_eq!((cache.figures().rsa_operations, cache.figures().hits), (1, 2));
-    // Use does not make it younger.
+    // Using a key does not extend its lifetime.
     assert!(receive(&cache, &keyring, &message, at(LIFETIME.as_secs())).is_some());
     let figures = cache.figures();
     assert_eq!((figures.rsa_operations, figures.hits, figures.evictions, figures.keys), (2, 2, 1, 1));
@@ -96,7 +96,7 @@ fn a_machine_that_floods_loses_its_own_keys() {
     let figures = cache.figures();
     assert_eq!((figures.machines, figures.keys, figures.evictions), (2, 5, 6));
     receive(&cache, &keyring, &quiet, at(2)).unwrap();
-    // The four newest are there, the one before is not.
+    // The four newest keys are cached; the one before them was evicted.
     for message in &mine[6..] {
         receive(&cache, &keyring, message, at(2)).unwrap();
     }
@@ -112,7 +112,7 @@ fn a_key_in_use_outlives_those_that_are_not() {
     receive(&cache, &keyring, &in_use, at(0)).unwrap();
     for second in 1..10 {
         receive(&cache, &keyring, &sealed(1, &sealing_key()), at(second)).unwrap();
-        // Twice: the second time nothing has to change.
+        // The second use finds the key already marked as most recent.
         receive(&cache, &keyring, &in_use, at(second)).unwrap();
         receive(&cache, &keyring, &in_use, at(second)).unwrap();
     }
@@ -137,14 +137,14 @@ fn beyond_the_machines_the_quietest_goes() {
     assert_eq!((cache.figures().machines, cache.figures().keys, cache.figures().evictions), (0, 0, 4));
 }
 
-/// Guesses never get in, not even for a moment.
+/// A key that fails to decrypt its body is never cached, even briefly.
 #[test]
 fn only_keys_that_opened_a_body_are_kept() {
     let (cache, keyring) = (cache(4, 4), keyring());
     let mut bad = sealed(1, &sealing_key());
     let mut body = bad.properties.body.to_vec();
     body[0] ^= 1;
-    // One block of something else: with this key it has no padding, or the key is another one next time.
+    // Replace the body with one arbitrary block. If its padding happens to be valid, retry with another key.
     bad.properties.body = body.into();
     let mut tried = 0;
     while receive(&cache, &keyring, &bad, at(0)).is_some() {
@@ -165,13 +165,13 @@ fn the_key_of_one_machine_is_not_another_ones() {
     receive(&cache, &keyring, &sealed(1, &key), at(0)).unwrap();
     receive(&cache, &keyring, &sealed(2, &key), at(0)).unwrap();
     assert_eq!((cache.figures().hits, cache.figures().rsa_operations), (0, 2));
-    // Nor is it found for another cipher, whatever the message says.
+    // The key is not used for another cipher either, whatever the message declares.
     let mut lying = sealed(1, &key);
     lying.properties.encryption_algorithm = Cipher::Aes256.calg();
     assert!(EncryptedBody::of(&lying, &any_cipher()).is_err());
 }
 
-/// As the daemon does it: RSA where blocking is allowed, behind as few permits as one likes.
+/// Decrypts as the daemon does, with RSA on a blocking thread behind a semaphore.
 async fn receive_among_others(
     cache: Arc<KeyCache>,
     keyring: Arc<Keyring>,

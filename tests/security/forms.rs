@@ -1,5 +1,5 @@
-//! Signatures that are not alone in their field. What the runtime of Windows hands to its queue manager is a 1.0 signature, or
-//! four zero octets, with a 2.0 signature behind it (MS-MQMP 3.1.5.2); whether packets have the same nobody has published.
+//! Signature fields with extra data. The Windows runtime passes its queue manager a 1.0 signature or four zero bytes,
+//! followed by a 2.0 signature (MS-MQMP 3.1.5.2). Whether packets use the same layout is undocumented.
 
 use SignatureVersion::{V1, V2, V3};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ fn verify(message: &UserMessage, policy: &SignaturePolicy) -> Result<Authenticit
     Authenticity::of(message, &mut ClearBody::of(message).unwrap(), policy)
 }
 
-/// The version that is found, and where.
+/// Returns the version and position of the verified signature.
 fn found(message: &UserMessage) -> (SignatureVersion, String) {
     let authenticity = verify(message, &ANY_HASH).unwrap();
     let proof = authenticity.proof().unwrap();
@@ -44,7 +44,7 @@ fn a_signature_is_found_beside_something_else_and_the_strongest_counts() {
         let sizes: Vec<_> = parts.iter().map(|part| part.len()).collect();
         assert_eq!(found(&with_signature(parts)), (version, format!("queues=property{place}")), "{sizes:?}");
     }
-    // Whoever asks for 2.0 is not put off by the 1.0 signature beside it.
+    // A policy that requires 2.0 ignores the accompanying 1.0 signature.
     let strong = SignaturePolicy { min_version: V2, ..ANY_HASH };
     assert!(verify(&with_signature(&[&one, &two]), &strong).is_ok());
     let weak = BadSignature::WeakVersion { found: V1, least: V2 };
@@ -61,7 +61,7 @@ fn the_signature_of_the_lists_is_found_in_the_same_places() {
     assert!(reading.ends_with(" place=end"), "{reading}");
 }
 
-/// Nothing is said against a message by octets of which nobody knows what they are.
+/// Bytes in an unknown format are not evidence that a message was altered.
 #[test]
 fn what_no_key_opens_is_unread_and_what_opens_and_is_of_another_message_is_wrong() {
     let unread = |message: &UserMessage, length| {
@@ -72,7 +72,7 @@ fn what_no_key_opens_is_unread_and_what_opens_and_is_of_another_message_is_wrong
     for length in [1, 4, 127, 129, 132, 256, 260, 0xFFFF] {
         unread(&with_signature(&[&vec![0; length]]), length);
     }
-    // Nobody has ever heard of these.
+    // Unknown layouts.
     unread(&with_signature(&[&signature(V2), &[0; 4]]), 132);
     unread(&with_signature(&[&[0, 0, 0, 1], &signature(V2)]), 132);
     unread(&with_signature(&[&[7; 256], &signature(V2)]), 384);
@@ -82,9 +82,9 @@ fn what_no_key_opens_is_unread_and_what_opens_and_is_of_another_message_is_wrong
         assert_eq!(wrong, BadSignature::HashDiffers);
         assert!(!wrong.is_unread());
     }
-    // As long as it has to be: it is a signature, and a wrong one.
+    // A field of exactly the key's length is treated as a signature, here an invalid one.
     assert!(!verify(&with_signature(&[&[7; 128]]), &ANY_HASH).unwrap_err().is_unread());
-    // It covers what it covers wherever it stands.
+    // The signature detects changes regardless of its position in the field.
     let mut altered = with_signature(&[&[0; 4], &signature(V2)]);
     altered.properties.app_specific += 1;
     assert_eq!(verify(&altered, &ANY_HASH), Err(BadSignature::HashDiffers));

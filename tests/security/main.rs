@@ -1,5 +1,4 @@
-//! What is genuine, what it contains, and what must not be believed: against the vectors, against OpenSSL, and for all
-//! messages there can be.
+//! Signatures, encryption and access control, tested with the published vectors, OpenSSL and generated messages.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

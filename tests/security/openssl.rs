@@ -1,4 +1,4 @@
-//! An independent judge: the command line of OpenSSL verifies signatures and opens bodies that we made.
+//! Cross-checks with the OpenSSL command line, which verifies our signatures and decrypts our bodies.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -31,7 +31,7 @@ fn reversed(bytes: &[u8]) -> Vec<u8> {
     bytes.iter().rev().copied().collect()
 }
 
-/// What a signature in the property form covers, written down from MS-MQMQ 2.5 once more.
+/// Returns the bytes that a signature in the property form covers, implemented independently from MS-MQMQ 2.5.
 fn covered(message: &UserMessage, version: SignatureVersion) -> Vec<u8> {
     let wide = |text: &str| [&WideText::from_text(text).as_wire()[..], &[0, 0]].concat();
     let properties = &message.properties;
@@ -132,7 +132,7 @@ fn our_certificates_are_what_msmq_makes() {
     ] {
         assert!(shown.contains(line), "{line} is not in\n{shown}");
     }
-    // Self-signed, and valid when it was made.
+    // The certificate is self-signed and was valid when it was created.
     openssl(folder, &["x509", "-inform", "DER", "-in", "certificate.der", "-out", "certificate.pem"]);
     openssl(
         folder,
@@ -181,7 +181,7 @@ fn our_encrypted_bodies_open() {
     }
 }
 
-/// Windows makes keys of whole multiples of 64 bits, but certificates come from everywhere.
+/// Windows key sizes are multiples of 64 bits, but external certificates may have any size.
 #[test]
 fn keys_of_odd_sizes_sign_and_open() {
     let folder = tempfile::tempdir().unwrap();
@@ -212,8 +212,8 @@ fn keys_of_odd_sizes_sign_and_open() {
     }
 }
 
-/// The key of a JWE by RSA-OAEP-256; the body by the counter mode inside GCM, whose first counter is 2. The tag is what
-/// OpenSSL's command line can't judge.
+/// Decrypts the JWE key with RSA-OAEP-256 and the body with GCM's counter mode, which starts at 2. The OpenSSL command
+/// line cannot check the tag.
 #[test]
 fn our_jwes_open() {
     let folder = tempfile::tempdir().unwrap();
@@ -244,7 +244,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// RFC 4648 5, without padding; by hand, since it is the judge's.
+/// Decodes unpadded base64url (RFC 4648, 5), independently of the code under test.
 fn from_base64url(text: &str) -> Vec<u8> {
     const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let (mut out, mut bits, mut count) = (Vec::new(), 0_u32, 0);

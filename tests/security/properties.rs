@@ -1,4 +1,4 @@
-//! What holds for all messages: what is signed verifies, what is sealed opens, and no input does harm.
+//! Property tests: signed messages verify, encrypted bodies decrypt, and no input causes a panic.
 
 use std::sync::LazyLock;
 
@@ -21,7 +21,7 @@ fn config(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
-/// Any message, but nothing of it signed or encrypted yet.
+/// Generates messages that are neither signed nor encrypted.
 fn plain_message() -> impl Strategy<Value = UserMessage> {
     strategies::user_message().prop_map(|mut message| {
         if let Some(security) = &mut message.security {
@@ -118,7 +118,7 @@ proptest! {
         let opened = ClearBody::open(&message, &ring, &any_cipher(), &mut rand::rng()).unwrap();
         let with = opened.sealed_with().unwrap();
         prop_assert_eq!((with.provider, with.cipher, with.key_bits), (provider, cipher, 512));
-        // RC2 has two readings: once in 100,000 times the other one has the longer padding.
+        // RC2 keys have two interpretations, and about once in 100,000 cases the other one yields longer padding.
         if with.form == KeyForm::AsTransported {
             prop_assert_eq!(opened.plaintext(), &body);
         } else {
@@ -131,7 +131,7 @@ proptest! {
         security::security(&[&[kind][..], &bytes].concat());
     }
 
-    /// Bytes of the corpus with a few of them changed get further.
+    /// Mutated corpus entries reach deeper code than random bytes.
     #[test]
     fn no_change_does_harm(input in corpus::damaged("security")) {
         security::security(&input);

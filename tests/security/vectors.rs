@@ -1,4 +1,4 @@
-//! Every published vector that needs keys gets its verdict, opens, and is made again where nothing in it is chance.
+//! Every published vector that needs keys gets the expected verdict, is decrypted and, if deterministic, is reproduced.
 
 use std::convert::Infallible;
 
@@ -14,7 +14,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use test_support::vectors::{ANY_HASH, Directory, Vector, any_cipher, certificate, from_hex, key, keyring, vectors};
 
-/// What security makes of a message.
+/// The result of the security checks on a message.
 #[derive(Debug)]
 enum Outcome {
     Genuine { body: ClearBody, authenticity: Authenticity, owner: SenderIdentity },
@@ -39,7 +39,7 @@ fn examine(message: &UserMessage) -> Outcome {
     }
 }
 
-/// Hashes that are refused on purpose, with a reason of their own: the only vectors that don't get their verdict.
+/// Hash algorithms that are deliberately refused. Only their vectors deviate from the stated verdict.
 const OBSOLETE: [(&str, HashAlgorithm); 2] = [("md2", HashAlgorithm::Md2), ("md4", HashAlgorithm::Md4)];
 
 #[test]
@@ -75,7 +75,7 @@ fn every_vector_gets_its_verdict() {
                     (Authenticity::Proven(_), true) => "sender".into(),
                     (Authenticity::Proven(_), false) => "certificate".into(),
                 };
-                // Acknowledgments and the like say nothing of it.
+                // The field is absent for acknowledgments and similar messages.
                 assert_eq!(expect.get("authenticated_as").unwrap_or(&Value::Null), &authenticated, "{name}");
             }
             _ => refused += 1,
@@ -84,7 +84,7 @@ fn every_vector_gets_its_verdict() {
     assert_eq!((signed, encrypted, refused, obsolete), (SIGNED, ENCRYPTED, 59, 2));
 }
 
-/// How many vectors have a signature, and how many an encrypted body.
+/// The number of signed vectors and, below, of encrypted ones.
 const SIGNED: usize = 109;
 const ENCRYPTED: usize = 64;
 
@@ -125,7 +125,8 @@ fn signature_is_as_stated(vector: &Vector, authenticity: &Authenticity) {
     assert!(forms(&stated["form"]).contains(&proof.reading()), "{name}: {}", proof.reading());
 }
 
-/// The readings that a vector's form may be: the property form is also the wire form of a message without queues.
+/// Returns the layouts that match a vector's form. For a message without queues, the property and wire forms are
+/// identical.
 fn forms(form: &Value) -> Vec<SignatureLayout> {
     let queue_names = match form["queue_names"].as_str().unwrap() {
         "field" => vec![QueueNames::Wire, QueueNames::Property],
@@ -156,7 +157,7 @@ fn forms(form: &Value) -> Vec<SignatureLayout> {
     queue_names.into_iter().map(reading).collect()
 }
 
-/// PKCS#1 v1.5 signatures have no chance in them.
+/// PKCS#1 v1.5 signatures are deterministic.
 #[test]
 fn signatures_are_made_again() {
     let mut made = 0;
@@ -203,10 +204,10 @@ fn signatures_are_made_again() {
     assert_eq!(made, MADE_AGAIN);
 }
 
-/// Signatures in a form that we make.
+/// The number of vectors whose signature format the bridge can produce.
 const MADE_AGAIN: usize = 56;
 
-/// Chance that was written down: first the symmetric key, then the padding of the RSA block.
+/// A random number generator that replays recorded bytes: the symmetric key, then the RSA padding.
 struct Script(std::vec::IntoIter<u8>);
 
 impl TryRng for Script {
@@ -237,7 +238,7 @@ fn encrypted_bodies_are_made_again() {
             continue;
         }
         let mut body = ClearBody::open(&message, &keyring(), &any_cipher(), &mut rand::rng()).unwrap();
-        // Which plaintext of two it is.
+        // Verifying the signature selects between the two candidate plaintexts.
         let _ = Authenticity::of(&message, &mut body, &ANY_HASH);
         let with = body.sealed_with().unwrap();
         if with.form != KeyForm::AsTransported {
@@ -258,7 +259,7 @@ fn encrypted_bodies_are_made_again() {
         sealing.seal(&mut again).unwrap();
 
         let (was, is) = (message.security.as_ref().unwrap(), again.security.as_ref().unwrap());
-        // Some were filled up with zeros, or name the provider otherwise.
+        // Some vectors pad the key with zeros or use another provider name.
         let padded = was.encryption_key.data.strip_prefix(&is.encryption_key.data[..]);
         assert!(padded.is_some_and(|rest| rest.iter().all(|byte| *byte == 0)), "{name}");
         let other_provider = ["enc-by-application", "sig-encrypted-provider", "sig-alt-ciphertext"];
@@ -278,14 +279,14 @@ fn encrypted_bodies_are_made_again() {
     assert_eq!(made, SEALED_AGAIN);
 }
 
-/// Encrypted bodies in the form that we make.
+/// The number of vectors whose encryption format the bridge can produce.
 const SEALED_AGAIN: usize = 39;
 
 fn hex(value: &Value) -> Vec<u8> {
     from_hex(value.as_str().unwrap()).to_vec()
 }
 
-/// The vectors of the key cache, in their order, by a receiver that begins with an empty one.
+/// Replays the key cache vectors in order, starting with an empty cache.
 #[test]
 fn the_key_cache_hits_and_misses_as_stated() {
     let mut steps: Vec<Vector> =

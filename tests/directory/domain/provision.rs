@@ -1,4 +1,4 @@
-//! The domain itself: that it is one, as far as MSMQ is concerned.
+//! Checks that the test domain supports what MSMQ needs from Active Directory.
 
 use std::sync::mpsc;
 use std::thread;
@@ -13,7 +13,7 @@ use super::world::{base64, domain, escaped};
 fn a_user_is_found_by_the_digest_of_a_registered_certificate() {
     let Some(domain) = domain() else { return };
     domain.add_user("zoe").unwrap();
-    // Any bytes will do for the directory.
+    // The directory does not validate the certificate.
     let certificate = [0x30, 0x03, 0x02, 0x01, 0xFF];
     let digest = digest(&certificate).0;
     let changes = format!(
@@ -46,7 +46,7 @@ fn a_domain_keeps_its_entries_over_a_crash_and_leaves_nothing_behind() {
     assert!(domain.ldapsearch("(cn=yves)", &["cn"]).is_err(), "it still answers");
     controller.start().unwrap();
     assert!(domain.ldapsearch("(cn=yves)", &["cn"]).unwrap().contains("cn: yves"));
-    // Frozen it answers nobody, and everybody afterwards.
+    // A paused controller answers no query until it is resumed.
     controller.pause().unwrap();
     let (told, outcome) = mpsc::channel();
     let asked = domain.clone();

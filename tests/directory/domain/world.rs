@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Shared helpers for the domain tests.
 
 use std::fmt::Write as _;
 use std::sync::OnceLock;
@@ -12,12 +12,12 @@ pub(crate) fn domain() -> Option<Domain> {
     require("samba", SharedDomain::open().unwrap())
 }
 
-/// A binary value as LDIF has it, behind the name and two colons.
+/// Encodes a binary value for an LDIF line of the form `name:: value`.
 pub(crate) fn base64(bytes: &[u8]) -> String {
     Base64::encode_string(bytes)
 }
 
-/// A value in a search filter.
+/// Escapes a binary value for an LDAP search filter.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in bytes {
@@ -26,12 +26,12 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// As the vectors write bytes.
+/// Formats bytes as hexadecimal, as the test vectors do.
 pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     escaped(bytes).replace('\\', "")
 }
 
-/// A message that nobody will read.
+/// Returns a placeholder message for `queue`.
 pub(crate) fn message(queue: QueueId) -> NewMessage {
     NewMessage {
         queue,
@@ -50,7 +50,7 @@ pub(crate) fn message(queue: QueueId) -> NewMessage {
     }
 }
 
-/// Sees to it that somebody in the domain has a registered certificate.
+/// Ensures that at least one user in the domain has a registered certificate.
 pub(crate) fn somebody_signs(domain: &Domain) {
     static DONE: OnceLock<()> = OnceLock::new();
     DONE.get_or_init(|| {

@@ -1,6 +1,6 @@
-//! The little of BER that LDAP messages need (RFC 4511, 5.1).
+//! The subset of BER that LDAP messages need (RFC 4511, 5.1).
 
-/// An element with its tag and length.
+/// Encodes an element with its tag and length.
 pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut bytes = vec![tag, 0x84];
     bytes.extend_from_slice(&u32::try_from(content.len()).unwrap().to_be_bytes());
@@ -8,7 +8,7 @@ pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The first element: its tag, its content, and what is behind it. `None` when it is not all there.
+/// Splits off the first element. Returns its tag, its content and the remaining bytes, or `None` if it is incomplete.
 pub(crate) fn first(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = bytes.split_first()?;
     let (&length, rest) = rest.split_first()?;
@@ -22,7 +22,7 @@ pub(crate) fn first(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, rest))
 }
 
-/// All elements of a content.
+/// Returns the tag and content of each element in `bytes`.
 pub(crate) fn all(mut bytes: &[u8]) -> Vec<(u8, &[u8])> {
     let mut elements = Vec::new();
     while let Some((tag, content, rest)) = first(bytes) {
@@ -32,7 +32,7 @@ pub(crate) fn all(mut bytes: &[u8]) -> Vec<(u8, &[u8])> {
     elements
 }
 
-/// A `SearchResultEntry`.
+/// Encodes a `SearchResultEntry`.
 pub(crate) fn entry(dn: &str, attributes: &[(&str, &[&[u8]])]) -> Vec<u8> {
     let attributes: Vec<u8> = attributes
         .iter()
@@ -44,12 +44,12 @@ pub(crate) fn entry(dn: &str, attributes: &[(&str, &[&[u8]])]) -> Vec<u8> {
     element(0x64, &[element(0x04, dn.as_bytes()), element(0x30, &attributes)].concat())
 }
 
-/// A `SearchResultReference`.
+/// Encodes a `SearchResultReference`.
 pub(crate) fn reference(uri: &str) -> Vec<u8> {
     element(0x73, &element(0x04, uri.as_bytes()))
 }
 
-/// The end of an answer: `tag` says of which.
+/// Encodes an `LDAPResult` for the operation identified by `tag`.
 pub(crate) fn result(tag: u8, code: u8, text: &str, referral: Option<&str>) -> Vec<u8> {
     let mut content = [element(0x0A, &[code]), element(0x04, b""), element(0x04, text.as_bytes())].concat();
     if let Some(uri) = referral {

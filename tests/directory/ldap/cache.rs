@@ -1,4 +1,4 @@
-//! The cache: one question instead of many, and nothing that went stale. In virtual time.
+//! The directory cache saves lookups and never returns expired entries. These tests run in virtual time.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -19,7 +19,7 @@ use super::world::{alice, path, senders, win01};
 
 const LIFETIME: Duration = Duration::from_mins(20);
 
-/// What the directory behind does when it is asked for a user.
+/// How the fake directory responds to a lookup.
 #[derive(Clone, Copy, Debug)]
 enum Mood {
     Knows,
@@ -28,11 +28,11 @@ enum Mood {
     Hangs,
 }
 
-/// A directory that counts.
+/// A fake directory that counts lookups.
 #[derive(Debug)]
 struct Scripted {
     mood: Mutex<Mood>,
-    /// How long an answer takes.
+    /// The latency of each lookup.
     delay: Duration,
     asked: AtomicUsize,
     of_user: Mutex<BTreeMap<Sid, usize>>,
@@ -146,7 +146,7 @@ async fn an_entry_serves_for_its_lifetime_and_not_a_moment_longer() {
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
     assert_eq!(behind.asked(), 1);
     advance(Duration::from_millis(1)).await;
-    // The directory is down, and what it said once is worth nothing now.
+    // The directory is down, and the expired entry is not used as a fallback.
     assert!(cached.user_by_sid(&alice()).await.is_err());
     assert_eq!(behind.asked(), 2);
 }
@@ -180,7 +180,7 @@ async fn a_dead_directory_is_asked_ever_less_and_never_makes_anybody_absent() {
     let cached = behind.cached();
     let mut asked_after = Vec::new();
     let mut last = 0;
-    // Two minutes of messages, ten a second.
+    // Simulate ten messages a second for two minutes.
     for tenth in 0..1200_u32 {
         assert!(cached.user_by_sid(&alice()).await.is_err());
         if behind.asked() > last {
@@ -193,7 +193,7 @@ async fn a_dead_directory_is_asked_ever_less_and_never_makes_anybody_absent() {
     behind.set(Mood::Knows);
     advance(Duration::from_secs(30)).await;
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
-    // The next failure begins at the beginning.
+    // The backoff starts over at the next failure.
     behind.set(Mood::Fails);
     advance(LIFETIME).await;
     assert!(cached.user_by_sid(&alice()).await.is_err());
@@ -246,7 +246,7 @@ async fn a_directory_that_hangs_is_unavailable_after_a_minute_and_holds_up_nobod
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
 }
 
-/// Senders choose the users and machines that are asked for, and the bridge its queues.
+/// Senders control which users and machines are looked up, so those lookups must not starve the bridge's queue lookups.
 #[tokio::test(start_paused = true)]
 async fn senders_who_are_not_found_for_long_keep_nobody_from_asking_for_queues() {
     let behind = Scripted::new(Mood::Hangs);
@@ -268,7 +268,7 @@ async fn senders_who_are_not_found_for_long_keep_nobody_from_asking_for_queues()
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
 
-/// Users who hang keep no machine from being found, nor machines a user.
+/// Hanging user lookups do not block machine lookups, and vice versa.
 #[tokio::test(start_paused = true)]
 async fn users_and_machines_do_not_wait_for_each_other() {
     for is_about_users in [true, false] {
@@ -303,7 +303,7 @@ async fn what_is_forgotten_is_asked_anew_and_what_was_on_its_way_is_not_kept() {
     let (asker, sid) = (cached.clone(), alice());
     let on_its_way = tokio::spawn(async move { asker.user_by_sid(&sid).await });
     tokio::task::yield_now().await;
-    // Alice is removed, and the operator says so, while an answer from before is on its way.
+    // Alice is removed and the cache is cleared while an earlier lookup is still in flight.
     behind.set(Mood::KnowsNobody);
     cached.forget();
     assert!(on_its_way.await.unwrap().unwrap().is_some());
@@ -329,7 +329,7 @@ async fn those_who_ask_for_nobody_drive_no_entry_out() {
     assert_eq!(behind.asked(), asked);
 }
 
-/// Whoever is about to refuse a message asks once more; strangers choose how often that is.
+/// A lookup is repeated before a message is refused. Untrusted senders can trigger that, so it is rate-limited.
 #[tokio::test(start_paused = true)]
 async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
     for (before, after) in [(Mood::Knows, Mood::KnowsNobody), (Mood::KnowsNobody, Mood::Knows)] {
@@ -337,17 +337,17 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
         let cached = behind.cached();
         let is_known = |mood| matches!(mood, Mood::Knows);
         assert_eq!(cached.user_by_sid(&alice()).await.unwrap().is_some(), is_known(before));
-        // That was a moment ago.
+        // The entry is too recent to be refreshed.
         assert_eq!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some(), is_known(before));
         assert_eq!(behind.asked(), 1);
         behind.set(after);
         advance(Duration::from_secs(31)).await;
         assert_eq!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some(), is_known(after));
-        // What was learnt counts for everybody.
+        // The refreshed entry also serves ordinary lookups.
         assert_eq!(cached.user_by_sid(&alice()).await.unwrap().is_some(), is_known(after));
         assert_eq!(behind.asked(), 2);
     }
-    // Five minutes of refusals, ten a second.
+    // Simulate ten refusals a second for five minutes.
     let behind = Scripted::new(Mood::Knows);
     let cached = behind.cached();
     for _ in 0..3000 {
@@ -356,7 +356,7 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
         advance(Duration::from_millis(100)).await;
     }
     assert_eq!(behind.asked(), 10);
-    // That it can't be asked is no answer to that, and takes nothing from the others.
+    // A failed refresh is an error, and leaves the cached entry in place for other lookups.
     behind.set(Mood::Fails);
     advance(Duration::from_secs(30)).await;
     assert!(cached.user_by_sid_anew(&alice()).await.is_err());
@@ -364,7 +364,7 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
     assert!(cached.machine_by_guid(win01()).await.is_err() && cached.machine_by_guid_anew(win01()).await.is_err());
 }
 
-/// Names are one name in any case; each kind has its own place and its own counts.
+/// Names are case-insensitive. Each kind of entry has its own cache and counters.
 #[tokio::test(start_paused = true)]
 async fn every_kind_is_kept_and_counted() {
     let behind = Scripted::new(Mood::Knows);

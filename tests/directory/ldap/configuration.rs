@@ -1,4 +1,4 @@
-//! What `[directory] kind = "ldap"` has to say, and what it may not.
+//! Validation of the `[directory]` section with `kind = "ldap"`.
 
 use std::fs;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn read(directory: &str) -> LdapConfig {
     }
 }
 
-/// The errors, without the file's name.
+/// Returns the configuration errors without the file name.
 fn wrong(directory: &str) -> Vec<String> {
     let problems = load(directory).unwrap_err();
     let text = |problem: &config::Problem| {
@@ -87,7 +87,7 @@ fn no_password_goes_out_in_clear_or_is_none() {
         let found = wrong(&GOOD.replacen(from, to, 1));
         assert!(found.contains(&expected.to_owned()), "{from}: {found:?}");
     }
-    // A typing error is told with what was meant.
+    // A misspelled key gets a suggestion.
     let found = wrong(&GOOD.replace("bind_password", "bind_pasword"));
     assert!(found.iter().any(|problem| problem.contains("did you mean \"bind_password\"?")), "{found:?}");
 }
@@ -119,7 +119,7 @@ fn what_is_missing_or_makes_no_sense_is_told_at_once() {
     }
 }
 
-/// Only a directory knows whose name that is.
+/// Only a directory can resolve a name of the form `DOMAIN\name`.
 #[test]
 fn senders_may_be_called_with_their_domain_where_there_is_a_directory() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A real domain controller (Samba), asked by an account that may read and no more.
+//! Lookups against a real domain controller (Samba) with a read-only account.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -18,11 +18,11 @@ use testkit::{Domain, SharedDomain, require};
 
 use super::world::{certificate, descriptor, key, keys, path};
 
-/// An account that nobody has given any rights.
+/// An account with only the default rights.
 const READER: &str = "ldapreader";
 const LONG: &str = "ldap-orders-of-the-department-for-everything-that-has-a-longer-name-than-others";
 
-/// A name of more letters than an account has.
+/// A computer name that is too long for an account name.
 const LONG_COMPUTER: &str = "ldapwinlongname01";
 const LONG_HOST: &str = "ldapwinlongname01.test.lan";
 
@@ -76,7 +76,7 @@ fn fill(domain: &Domain) {
         registered(&[certificate("ldap-win01")]),
         Base64::encode_string(&keys())
     );
-    // Objects that are called like others, as far as those who make them may choose: each with a queue manager and a queue.
+    // Computers whose freely chosen names collide with those of others, each with a queue manager and a queue.
     let _ = write!(ldif, "dn: OU=LdapMallory,{base}\nobjectClass: organizationalUnit\n\n");
     for (cn, account, host) in [
         ("LDAPWIN1", "LDAPEVIL1", "ldapwin1.test.lan"),
@@ -123,7 +123,7 @@ fn registered(certificates: &[Bytes]) -> String {
     format!("mSMQSignCertificates:: {}\n", Base64::encode_string(&write_sign_certificates(certificates)))
 }
 
-/// The value of an attribute of the object with this name.
+/// Returns the attribute `name` of the object that matches `filter`.
 fn attribute(domain: &Domain, filter: &str, name: &str) -> Vec<u8> {
     let text = domain.ldapsearch(filter, &[name]).unwrap();
     let value = text.lines().find_map(|line| line.strip_prefix(&format!("{name}:: ")));
@@ -175,7 +175,7 @@ async fn a_user_has_its_certificates_and_all_its_groups() {
     }
     assert_eq!(directory.user_by_certificate(digest(b"nobody's")).await, Ok(None));
     assert_eq!(directory.user_by_sid(&"S-1-5-21-1-2-3-4".parse().unwrap()).await, Ok(None));
-    // A computer sends as itself; a group is no user.
+    // A computer account can be a sender; a group cannot.
     let computer = directory.user_by_sid(&sid_of(domain, "LDAPWIN1$")).await.unwrap().unwrap();
     assert_eq!((computer.name.as_str(), computer.certificates.len()), (r"TEST\LDAPWIN1$", 1));
     assert_eq!(directory.user_by_sid(&sid_of(domain, "ldapouter")).await, Ok(None));
@@ -219,7 +219,7 @@ async fn a_machine_has_its_keys_and_certificates() {
     assert_eq!(directory.machine_by_name("LDAPwin1.TEST.lan").await.unwrap().unwrap(), by_name);
     assert_eq!(by_name.guid, guid);
     assert_eq!(directory.machine_by_guid(guid).await.unwrap().unwrap(), by_name);
-    // A computer without a queue manager is no machine, and neither is its identifier.
+    // A computer without a queue manager is not found as a machine, by name or by GUID.
     assert_eq!(directory.machine_by_name("ldapbare").await, Ok(None));
     assert_eq!(directory.machine_by_guid(guid_of(domain, "(sAMAccountName=LDAPBARE$)")).await, Ok(None));
 }
@@ -238,7 +238,7 @@ async fn a_computer_that_is_called_like_another_one_takes_nobody_s_place() {
         assert_eq!(directory.machine_by_name(name).await, Ok(None), "{name}");
         assert_eq!(directory.queue_by_path(&path(&format!(r"{name}\LdapOrders"))).await, Ok(None), "{name}");
     }
-    // Not even under the name of its own account one that is called otherwise in DNS.
+    // A computer with a different DNS name is not found by a host name derived from its account name.
     assert_eq!(directory.machine_by_name("ldapevil1.test.lan").await, Ok(None));
     let cut = manager("CN=LDAPWINLONGNAME,CN=Computers");
     for name in ["ldapwinlongname", LONG_COMPUTER, LONG_HOST] {
@@ -289,7 +289,7 @@ async fn start_tls_leads_to_the_same_answers() {
     wrong.password = PasswordSource::Given(Password::new("wrong").unwrap());
     let reason = LdapDirectory::new(wrong, Clock::start()).user_by_sid(&sid).await.unwrap_err().reason;
     assert!(reason.contains("invalidCredentials"), "{reason}");
-    // Whose certificate is from elsewhere is not asked.
+    // A server whose certificate is from an untrusted CA is not queried.
     let mut stranger = config(domain, &domain.plain_uri());
     stranger.ca_file = Some(super::world::pki().path("root"));
     let reason = LdapDirectory::new(stranger, Clock::start()).user_by_sid(&sid).await.unwrap_err().reason;

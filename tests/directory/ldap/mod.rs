@@ -1,7 +1,7 @@
-//! Active Directory as the directory: what is absent, what is not known, and that the two are never mixed up.
+//! The LDAP directory, which must never confuse "absent" with "unavailable".
 //!
-//! Most tests have a server of their own that says what they want; those in `domain` ask a real domain controller (Samba),
-//! and are skipped if this machine cannot run one.
+//! Most tests use a scripted server. Those in `domain` query a real domain controller (Samba), and are skipped if this
+//! machine cannot run one.
 
 mod answers;
 mod ber;

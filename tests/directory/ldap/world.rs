@@ -1,4 +1,4 @@
-//! A domain as a server would tell of it.
+//! The contents of the fake domain, as LDAP responses.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -48,7 +48,7 @@ pub(crate) fn path(text: &str) -> PathName {
     text.parse().unwrap()
 }
 
-/// Bytes with the outline of X.509, different for each name.
+/// Returns a dummy certificate with the outer structure of X.509, distinct for each name.
 pub(crate) fn certificate(name: &str) -> Bytes {
     let tbs = [&[0x30, name.len() as u8 + 2, 0x0C, name.len() as u8][..], name.as_bytes()].concat();
     let algorithm = [0x30, 0x03, 0x06, 0x01, 0x2A];
@@ -62,10 +62,10 @@ pub(crate) fn key() -> PublicKey {
     mqbridge::security::PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
 }
 
-/// A self-relative descriptor whose list allows one SID to send to a queue, and all to read it.
+/// Returns a self-relative descriptor that lets `sid` send to a queue and authenticated users read its object.
 pub(crate) fn descriptor(sid: &Sid) -> Vec<u8> {
     let authenticated: Sid = "S-1-5-11".parse().unwrap();
-    // MQSEC_WRITE_MESSAGE; what ADS_RIGHT_GENERIC_READ stands for.
+    // `MQSEC_WRITE_MESSAGE`, and the rights that `ADS_RIGHT_GENERIC_READ` maps to.
     let entries: Vec<u8> = [(0x0000_0004_u32, sid), (0x0002_0094, &authenticated)]
         .into_iter()
         .flat_map(|(mask, sid)| {
@@ -78,7 +78,7 @@ pub(crate) fn descriptor(sid: &Sid) -> Vec<u8> {
     [&header[..], &[2, 0], &list_size.to_le_bytes(), &[2, 0, 0, 0], &entries].concat()
 }
 
-/// Everything as it should be.
+/// Answers a request as the healthy domain does.
 pub(crate) fn domain(asked: &Asked) -> Answer {
     match asked {
         Asked::Login { dn, password } if dn == BIND_DN && password == PASSWORD => Answer::Welcome,
@@ -90,7 +90,7 @@ pub(crate) fn domain(asked: &Asked) -> Answer {
     }
 }
 
-/// What is found of the good domain.
+/// Returns the entries that `search` finds in the healthy domain.
 pub(crate) fn search_of_domain(search: &Searched) -> Vec<Vec<u8>> {
     let Searched { base, .. } = search;
     if search.wants("configurationNamingContext") {
@@ -161,7 +161,7 @@ pub(crate) fn queue(descriptor: &[u8]) -> Vec<u8> {
     queue_that_takes(descriptor, "FALSE", "1")
 }
 
-/// The same with these values of `mSMQAuthenticate` and `mSMQPrivacyLevel`.
+/// Returns the queue entry with these values of `mSMQAuthenticate` and `mSMQPrivacyLevel`.
 pub(crate) fn queue_that_takes(descriptor: &[u8], authenticate: &str, privacy: &str) -> Vec<u8> {
     let attributes: &[(&str, &[&[u8]])] = &[
         ("objectGUID", &[&orders().to_wire()]),
@@ -175,7 +175,7 @@ pub(crate) fn queue_that_takes(descriptor: &[u8], authenticate: &str, privacy: &
     entry(QUEUE_DN, attributes)
 }
 
-/// What is asked is as it should be, but for what `exception` says.
+/// Returns a script for the healthy domain in which `exception` can override the response to a search.
 pub(crate) fn but(
     exception: impl Fn(&Searched) -> Option<Answer> + Send + Sync,
 ) -> impl Fn(&Asked) -> Answer + Send + Sync {
@@ -199,7 +199,7 @@ pub(crate) fn config(uris: Vec<LdapUri>, ca_file: &Path) -> LdapConfig {
     }
 }
 
-/// The authorities and certificates of all tests.
+/// Returns the CAs and certificates shared by all tests.
 pub(crate) fn pki() -> &'static Pki {
     static PKI: OnceLock<Pki> = OnceLock::new();
     PKI.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! What a route may ask for, alone and together.
+//! Validation of route options, individually and in combination.
 
 use mqbridge::config::{Framework, Summary, Unpack};
 
@@ -72,7 +72,7 @@ fn an_escape_in_the_name_of_a_sender_is_a_warning() {
     assert!(lines.contains(r"warning: from.senders: in double quotes \b is a backspace"), "{lines}");
 }
 
-/// Other letters behind a backslash are no escapes, and the parser's own sentence does not say what to do.
+/// With other letters after the backslash the escape is invalid, and the TOML parser's own error suggests no fix.
 #[test]
 fn a_backslash_in_double_quotes_is_named_as_the_cause() {
     for name in ["alice", "xavier", "ursula", "Ute", "sam"] {
@@ -83,7 +83,7 @@ fn a_backslash_in_double_quotes_is_named_as_the_cause() {
     }
 }
 
-/// The example of a route to MSMQ in the contract.
+/// The documented example of a route to MSMQ.
 const TO_MSMQ: &str = "\
 [from]
 connector = \"rabbit\"
@@ -114,7 +114,7 @@ fn a_route_to_msmq_may_ask_for_everything() {
     assert_eq!(with_directory(&asking), NOTHING);
 }
 
-/// What is wrong with a route, beside a main file with a directory.
+/// Returns the problems of `route` when the main file configures a directory.
 fn with_directory(route: &str) -> Vec<String> {
     Files::new(&format!("{MAIN}[directory]\nkind = \"file\"\n")).with("routes/orders.toml", route).problems()
 }

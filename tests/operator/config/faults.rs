@@ -1,4 +1,4 @@
-//! A table of faults, and the exact line that each is reported with.
+//! Configuration errors and the exact line that is printed for each.
 
 use super::{Files, MAIN, ROUTE, main_with, route_from, route_to, wrong_in_main, wrong_in_route};
 

@@ -1,4 +1,4 @@
-//! Several files, missing files, files that others can reach.
+//! Configuration files: multiple, missing and with unsafe permissions.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -97,7 +97,8 @@ fn what_looks_like_a_route_and_is_none_is_named_once() {
     assert!(lines[0].contains("\"a\", \"b\", \"c\", \"d\", \"e\" and 4 more"), "{lines:?}");
 }
 
-/// As editors and explorers of Windows save them. The summary ends with them, for the warnings stand far above it.
+/// Windows editors and Explorer can alter file names. The summary lists such files last, because the warnings are far
+/// above it.
 #[test]
 fn a_route_with_the_name_that_windows_gives_it_can_not_be_overlooked() {
     let files = Files::new(MAIN)
@@ -211,7 +212,7 @@ fn vector_key(name: &str) -> String {
     fs::read_to_string(format!("{}/tests/fixtures/vectors/keys/{name}.pem", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// All at once, as for every other file; the base provider's key and former ones may be short.
+/// All errors are reported together. The base provider's key and former keys may be short.
 #[test]
 fn every_key_of_every_provider_is_looked_at() {
     let main = format!(
@@ -267,7 +268,7 @@ fn files_of_windows_editors_are_read() {
     assert!(lines[1].starts_with("routes/orders.toml:5: to.exchnage: unknown key"), "{lines:?}");
 }
 
-/// What the parser says of these is true, and does not say what happened.
+/// The TOML parser's errors for these inputs are correct but do not name the cause.
 #[test]
 fn text_that_was_copied_from_elsewhere_is_recognised() {
     for (main, expected) in [
@@ -297,7 +298,7 @@ fn text_that_was_copied_from_elsewhere_is_recognised() {
     }
 }
 
-/// Opening a pipe lasts until somebody writes to it, and a device is read without an end.
+/// Opening a pipe blocks until it has a writer, and reading a device may never end.
 #[test]
 fn nothing_but_files_is_waited_for() {
     let keys = "[keys]\nprivate_key_file = \"pipe\"\n";

@@ -1,4 +1,4 @@
-//! The configuration is checked whole and all at once; what it asks for and can't have is never passed over.
+//! Configuration validation reports all problems in one pass and never ignores a setting that it cannot honor.
 
 mod bodies;
 mod demands;
@@ -74,14 +74,14 @@ impl Files {
         config::load(&self.dir.path().join("mqbridge.toml"), environment)
     }
 
-    /// What is wrong with the files that it names, without the directory.
+    /// Returns the problems of the files that the configuration refers to, with relative paths.
     fn inspected(&self) -> Vec<String> {
         let prefix = format!("{}/", self.dir.path().display());
         let problems = self.load().unwrap().inspect();
         problems.iter().map(|problem| problem.to_string().replace(&prefix, "")).collect()
     }
 
-    /// The lines that are printed, without the directory.
+    /// Returns the errors and warnings as printed, with relative paths.
     fn problems(&self) -> Vec<String> {
         let problems = match self.load() {
             Ok(config) => config.warnings.iter().map(ToString::to_string).collect(),
@@ -92,12 +92,12 @@ impl Files {
     }
 }
 
-/// What is wrong with a main file, beside a route that is right.
+/// Returns the problems of the main file `text`, combined with a valid route.
 fn wrong_in_main(text: &str) -> Vec<String> {
     Files::new(text).with("routes/orders.toml", ROUTE).problems()
 }
 
-/// What is wrong with a route, beside a main file that is right.
+/// Returns the problems of the route `text`, combined with a valid main file.
 fn wrong_in_route(text: &str) -> Vec<String> {
     Files::new(MAIN).with("routes/orders.toml", text).problems()
 }

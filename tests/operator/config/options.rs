@@ -15,7 +15,7 @@ fn from_msmq(from: &str, rest: &str) -> String {
     ROUTE.replace("[to]", &format!("{from}\n[to]")) + rest
 }
 
-/// The summary, or the problems.
+/// Returns the configuration summary, or the problems if `route` is invalid.
 fn checked(route: &str) -> String {
     let files = Files::new(MAIN).with("routes/r.toml", route);
     let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);

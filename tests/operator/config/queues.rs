@@ -1,4 +1,4 @@
-//! Names of queues in all their spellings.
+//! The accepted and rejected spellings of queue names.
 
 use super::{Files, MAIN, NOTHING, ROUTE, route_from, wrong_in_route};
 
@@ -60,7 +60,7 @@ fn queues_that_this_machine_can_not_have_are_refused() {
     );
 }
 
-/// With these slips another queue would be meant, and a route for it would wait for messages for ever.
+/// These typos would name a different queue, so the route would never receive a message.
 #[test]
 fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     for (queue, meant) in [
@@ -88,7 +88,7 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
             r"routes/orders.toml:5: to.queue: in double quotes \t is a tab; write the name in single quotes: 'DIRECT=OS:win01\private$\test'"
         ]
     );
-    // There are machines with such a name.
+    // "private" is a valid machine name.
     let main = MAIN.replace("bridge01.corp.example", "private");
     assert_eq!(Files::new(&main).with("routes/orders.toml", &ROUTE.replace("private$", "private")).problems(), NOTHING);
 }

@@ -1,4 +1,4 @@
-//! Secrets and control characters stay in the files.
+//! Secrets and control characters from configuration files are never printed.
 
 use mqbridge::config::Summary;
 
@@ -12,7 +12,7 @@ fn secrets_are_printed_nowhere() {
     let config = files.load().unwrap();
     let printed = format!("{config:?}\n{}\n{}", Summary(&config), config.inspect());
     assert!(!printed.contains("s3cret"), "{printed}");
-    // Faults in every place where the password stands.
+    // Put an error in each place that contains the password.
     for (from, to) in [
         ("amqp://", "ampq://"),
         ("5672", "567x"),

@@ -1,4 +1,4 @@
-//! The files that are shipped are right, and say the truth.
+//! The shipped configuration files are valid and show the real defaults.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,14 +29,14 @@ fn every_shipped_configuration_is_right() {
     }
 }
 
-/// Nobody has to change a file for a new version: keys keep their names, and what was right stays right.
+/// An upgrade needs no configuration change: keys keep their names, and valid files stay valid.
 #[test]
 fn the_files_of_the_first_version_are_right() {
     let first = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade/config");
     let nothing = |_: &str| None;
     let config = config::load(&first.join("mqbridge.toml"), nothing).unwrap();
     assert_eq!((config.warnings.as_slice(), config.routes.len()), (&[] as &[config::Problem], 1));
-    // With every key that is shown in them, most of which stand behind a "#".
+    // Also enable the keys that are commented out.
     let all = |name: &str| {
         let text = fs::read_to_string(first.join(name)).unwrap();
         let is_key = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;
@@ -51,7 +51,7 @@ fn the_files_of_the_first_version_are_right() {
 
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
-    /// Shown as examples, because there is no default.
+    /// Keys that have no default, so their values are examples.
     const EXAMPLES: [&str; 18] = [
         "private_key_file",
         "former_key_files",
@@ -78,7 +78,7 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
         let mut skipping = false;
         let lines = text.lines().map(|line| {
             let key = line.strip_prefix('#').filter(|key| !key.is_empty() && !key.starts_with(' ')).unwrap_or("");
-            // The sections that this version has no use for are examples as a whole.
+            // These sections are examples in their entirety.
             skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[http]"]
                 .iter()
                 .any(|section| key.starts_with(section))

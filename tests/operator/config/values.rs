@@ -1,4 +1,4 @@
-//! What is written becomes what runs; what is not written has the documented default.
+//! Configured values are applied, and omitted keys get their documented defaults.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -182,7 +182,7 @@ fn page_as(host: &str, body_preview: usize) -> HttpConfig {
     HttpConfig { listen, page: true, hosts: vec![host.to_owned()], body_preview: Some(body_preview) }
 }
 
-/// Nobody shows bodies by mistake, and whoever shows them to a network is told so.
+/// Body previews are opt-in, and exposing them to the network causes a warning.
 #[test]
 fn bodies_are_shown_to_those_on_this_machine_when_somebody_says_so() {
     let with = |text: &str| Files::new(&format!("{MAIN}[http]\n{text}")).with("routes/orders.toml", ROUTE);

@@ -1,4 +1,4 @@
-//! Who may send to a queue by its security descriptor.
+//! Evaluating the send right in a queue's security descriptor.
 
 use mqbridge::directory::published::{BadDescriptor, access_list};
 use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
@@ -28,7 +28,7 @@ const WRITE: u32 = 0x04;
 /// `MQSEC_QUEUE_GENERIC_ALL`, `MQSEC_QUEUE_GENERIC_READ`.
 const QUEUE_ALL: u32 = 0x000F_003F;
 const QUEUE_READ: u32 = 0x0002_002B;
-/// What the directory lets a control access right be granted by.
+/// The access mask bit with which Active Directory grants a control access right.
 const CONTROL_ACCESS: u32 = 0x0100;
 
 fn sid(text: &str) -> Sid {
@@ -71,7 +71,7 @@ fn acl(aces: &[Vec<u8>]) -> Vec<u8> {
     [&[0x04, 0][..], numbers.as_flattened(), &entries].concat()
 }
 
-/// A descriptor that Anna owns.
+/// Returns a descriptor with Anna as the owner.
 fn descriptor_of(acl: &[u8]) -> Vec<u8> {
     let owner = sid(ANNA);
     let dacl = 20 + owner.as_wire().len() as u32;
@@ -83,7 +83,8 @@ fn descriptor(aces: &[Vec<u8>]) -> Vec<u8> {
     descriptor_of(&acl(aces))
 }
 
-/// Of Anna, who is one of [`SENDERS`], the guest, one without sender id, and a queue manager: who may.
+/// Lists which of these may send: Anna (a member of [`SENDERS`]), the guest, a sender without an ID, and a queue
+/// manager.
 fn who_may(list: &AccessList) -> String {
     let groups = [sid(SENDERS)];
     let of_anna = Groups { names: &[], sids: &groups };
@@ -153,7 +154,7 @@ fn only_the_right_to_send_counts() {
     ]);
 }
 
-/// What MSMQ itself writes for a new queue, MS-MQDMPR 3.1.7.1.3.1.
+/// Uses the descriptors that MSMQ writes for a new queue (MS-MQDMPR 3.1.7.1.3.1).
 #[test]
 fn new_queues_are_as_msmq_makes_them() {
     check(&[
@@ -226,7 +227,7 @@ fn an_entry_for_part_of_the_object_is_of_sending_when_it_says_so() {
     ]);
 }
 
-/// The bit of `MQSEC_WRITE_MESSAGE` is "list contents" in the directory's own rights, which everybody has.
+/// In Active Directory's own rights, the `MQSEC_WRITE_MESSAGE` bit means "list contents", which all users have.
 #[test]
 fn the_directorys_own_rights_are_not_taken_for_those_of_queues() {
     // The schema's default for queues: D:(A;;RPWPCRCCDCLCLORCWOWDSDDTSW;;;DA)(A;;RPLCLORC;;;AU).
@@ -234,7 +235,7 @@ fn the_directorys_own_rights_are_not_taken_for_those_of_queues() {
     check(&[
         ("schema", &[allow(full, ANNA), allow(list, AUTHENTICATED)], "anna"),
         ("list", &[allow(list, EVERYONE)], ""),
-        // LCRP and LCRPRC, as an administrator ticks them; and what MSMQ gives who may send and look.
+        // LCRP and LCRPRC as an administrator selects them, then MSMQ's masks for sending and reading properties.
         ("list contents and read", &[allow(0x14, EVERYONE), allow(0x0002_0014, ANNA)], ""),
         ("send and get properties", &[allow(0x0002_0024, ANNA)], "anna"),
         ("send and all properties", &[allow(0x34, ANNA)], "anna"),
@@ -270,7 +271,7 @@ fn what_cannot_be_judged_lets_nobody_in_and_says_so() {
     );
 }
 
-/// Conditions can't be evaluated; an entry of another right need not be.
+/// Conditional entries cannot be evaluated, which matters only if they concern the send right.
 #[test]
 fn conditions_are_not_evaluated() {
     let condition = b"artx\xF8\x02\0\0\0x\0\0";

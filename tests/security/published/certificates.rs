@@ -1,4 +1,4 @@
-//! MQUSERSIGNCERTS.
+//! Reading and writing the `MQUSERSIGNCERTS` structure.
 
 use bytes::Bytes;
 use mqbridge::directory::digest;
@@ -21,7 +21,7 @@ fn certificate(name: &str) -> Bytes {
     key_file(&format!("{name}.der")).into()
 }
 
-/// An entry with these bytes where the certificate is.
+/// Encodes an entry that contains `certificate`.
 fn entry(certificate: &[u8]) -> Vec<u8> {
     let mut entry = digest(certificate).0.to_vec();
     entry.extend([0x11; 16]);
@@ -52,7 +52,7 @@ fn the_vectors_are_read_and_written_again_byte_for_byte() {
         }
         assert_eq!(again.as_ref(), Some(&published), "{file}");
 
-        // Without the identifiers, which are made up, those that are written at once are the same.
+        // Apart from the generated identifiers, writing the whole list gives the same bytes.
         let mut written = write_sign_certificates(&certificates);
         for identifier in identifiers {
             written[identifier.clone()].copy_from_slice(&published[identifier]);
@@ -90,7 +90,7 @@ fn a_bad_entry_loses_only_itself() {
     assert_eq!(read_sign_certificates(&[]).unwrap_err().to_string(), "MQUSERSIGNCERTS has 0 bytes; the minimum is 4");
 }
 
-/// What others have registered stays as it is, be it damaged, and what is added can be found.
+/// Existing entries are preserved even if damaged, and the added certificate can be found.
 #[test]
 fn adding_changes_nothing_else() {
     let (a, b) = (certificate("user-a-1024-internal"), certificate("user-b-1024-internal"));

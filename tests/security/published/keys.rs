@@ -1,4 +1,4 @@
-//! MQDSPUBLICKEYS.
+//! Reading and writing the `MQDSPUBLICKEYS` structure.
 
 use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::{Malformed, read_public_keys, write_public_keys};

@@ -7,12 +7,12 @@ mod properties;
 
 use std::fs;
 
-/// A file of the vectors' keys.
+/// Reads a key file of the test vectors.
 fn key_file(name: &str) -> Vec<u8> {
     fs::read(format!("{}/tests/fixtures/vectors/keys/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// One with bytes in hexadecimal.
+/// Reads and decodes a hexadecimal key file of the test vectors.
 fn hex_file(name: &str) -> Vec<u8> {
     let text = String::from_utf8(key_file(name)).unwrap();
     let digits = text.trim().as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());

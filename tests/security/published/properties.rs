@@ -1,4 +1,4 @@
-//! What holds for whatever a directory has for a key, for certificates or for an access list.
+//! Property tests for the keys, certificates and access lists stored in Active Directory.
 
 use std::fs;
 
@@ -19,7 +19,7 @@ fn config(cases: u32) -> ProptestConfig {
 
 const SIDS: [&str; 3] = ["S-1-5-21-1-2-3-1104", "S-1-5-21-1-2-3-513", "S-1-1-0"];
 
-/// An entry of MSMQ's own: denied or allowed, whether only inherited, its mask, and whom of [`SIDS`] it is about.
+/// An access control entry: allow or deny, the inherit-only flag, the mask and an index into [`SIDS`].
 #[derive(Clone, Copy, Debug)]
 struct Ace {
     is_denied: bool,
@@ -70,13 +70,13 @@ proptest! {
         published::published(&input);
     }
 
-    /// Bytes of the corpus with a few of them changed get further.
+    /// Mutated corpus entries reach deeper code than random bytes.
     #[test]
     fn no_change_does_harm(input in corpus::damaged("published")) {
         published::published(&input);
     }
 
-    /// In whatever order the entries are, they mean what the access check makes of them.
+    /// For entries in any order, the result matches the reference access check.
     #[test]
     fn lists_mean_what_the_access_check_says(aces in prop::collection::vec(ace(), 0..8)) {
         let list = access_list(&descriptor(&aces)).unwrap();
@@ -113,7 +113,7 @@ fn the_corpus_does_no_harm() {
     }
 }
 
-/// A SEQUENCE of DER around some bytes.
+/// Wraps `content` in a DER SEQUENCE.
 fn framed(content: Vec<u8>) -> Bytes {
     let size = content.len();
     let mut der = match size {
