@@ -1,17 +1,17 @@
-# RabbitMQ and the bridge, for trying both or as a beginning:
+# RabbitMQ and the bridge, for evaluation or as a starting point:
 #
 #     cd packaging
 #     docker compose build
-#     docker compose run --rm mqbridge init      # once: the identity that senders know this queue manager by
+#     docker compose run --rm mqbridge init      # once: creates the queue manager's identity
 #     docker compose up --detach
 #
-# The password is in compose/definitions.json, too. The bridge's configuration is in compose/.
+# The password is also set in compose/definitions.json. The bridge's configuration is in compose/.
 name: mqbridge
 
 services:
   rabbitmq:
     image: rabbitmq:4.2-management
-    # Its data are kept under this name.
+    # RabbitMQ stores its data under the host name, so the name must not change.
     hostname: rabbitmq
     ports:
       - "127.0.0.1:15672:15672"
@@ -37,7 +37,7 @@ services:
     environment:
       RABBIT_URI: amqp://mqbridge:${RABBITMQ_PASSWORD:-change-me}@rabbitmq:5672/%2f
     ports:
-      # The port can't be another one: it can't be written into the name of a queue.
+      # The port must be 1801, because an MSMQ format name cannot contain a port.
       - "1801:1801"
       - "127.0.0.1:9180:9180"
     volumes:
@@ -62,5 +62,5 @@ services:
 
 volumes:
   rabbitmq-data:
-  # Never remove this one: messages that were acknowledged are in it.
+  # Never remove this volume: it holds acknowledged messages.
   mqbridge-state:

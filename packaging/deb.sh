@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Makes the Debian package of a program that is built: packaging/deb.sh PROFILE FOLDER [TARGET [BUILD]], with profile and target
-# that it was built with, and the folder if that is not cargo's; dev is for trying the package.
+# Builds the Debian package from an existing binary: packaging/deb.sh PROFILE FOLDER [TARGET [BUILD]]
+# PROFILE and TARGET are those of the binary; use the profile dev for test packages. FOLDER receives the package. BUILD
+# is the build directory, if it is not cargo's default.
 set -euo pipefail
 
 profile=$1
@@ -11,7 +12,7 @@ cd "$(dirname "$0")/.."
 
 packaging/stage.sh "$build${target:+/$target}/${profile/#dev/debug}/mqbridge" ${target:+"$target"}
 mkdir -p "$folder"
-# What is released has been stripped; what is for trying is not worth a minute of compression.
+# A release binary is already stripped. A test package uses fast compression, which saves a minute.
 how=(--no-strip)
 [[ $profile == dist ]] || how=(--strip --fast)
 CARGO_TARGET_DIR=$build cargo deb --quiet --no-build --profile "$profile" --output "$folder/" ${target:+--target "$target"} "${how[@]}"

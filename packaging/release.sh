@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Makes the files of a release: packaging/release.sh [FOLDER]
+# Builds the release files: packaging/release.sh [FOLDER]
 #
 #     mqbridge-VERSION-TARGET.tar.gz         program, manual pages, completions, documents, configuration, licences
-#     mqbridge-VERSION-TARGET.debug.gz       debug information of the program, for gdb
+#     mqbridge-VERSION-TARGET.debug.gz       debug symbols, for gdb
 #     mqbridge_VERSION-1_ARCHITECTURE.deb    the Debian package
-#     mqbridge-VERSION.cdx.json              what is in the program (SBOM, CycloneDX)
+#     mqbridge-VERSION.cdx.json              software bill of materials (CycloneDX)
 #     SHA256SUMS
 #
-# The same commit and toolchain give the same bytes, wherever and whenever: times are the commit's (or SOURCE_DATE_EPOCH),
-# and no path of this machine is in them. Outside of a work tree of git give MQBRIDGE_COMMIT and SOURCE_DATE_EPOCH. Installs
-# cargo-deb and cargo-cyclonedx when they are missing.
+# The build is reproducible: the same commit and toolchain give identical files. Timestamps come from the commit (or
+# SOURCE_DATE_EPOCH), and local paths are remapped. Outside a git work tree, set MQBRIDGE_COMMIT and SOURCE_DATE_EPOCH.
+# Installs cargo-deb and cargo-cyclonedx if they are missing.
 #
-# The program is a static one with musl where that target is installed (and musl-gcc, which Debian's musl-tools bring), and
-# otherwise one that needs this system's C library; which of them is said on stderr, and is in the names of the files.
-# packaging/release.sh --static [FOLDER] makes a static one with glibc where musl is not installed.
+# The binary is linked statically with musl if that target and musl-gcc (Debian: musl-tools) are installed, and
+# otherwise dynamically with this system's C library. The choice is printed on stderr and appears in the file names.
+# packaging/release.sh --static [FOLDER] links statically with glibc if musl is not installed.
 #
-# packaging/release.sh --try FOLDER puts the files together with the program of target/debug, for trying this script.
+# packaging/release.sh --try FOLDER packages the binary in target/debug, to test this script.
 set -euo pipefail
 shopt -s nullglob
 
@@ -48,14 +48,14 @@ host=$(rustc --version --verbose | sed -n 's/^host: //p')
 target=$host
 musl=${host/gnu/musl}
 if [[ $is_trial ]]; then
-    linked="as target/debug has it: for trying, not for use"
+    linked="the debug build, for testing only"
 elif is_installed "$musl" && command -v musl-gcc >/dev/null; then
     target=$musl
     linked="static, with musl"
 elif [[ $is_static ]]; then
     linked="static, with this system's glibc"
 else
-    linked="not static: it needs a C library no older than this system's. A static one takes \"rustup target add $musl\" and"
+    linked="dynamically linked and needs this system's C library or newer. A static build needs \"rustup target add $musl\" and"
     linked+=" musl-gcc, or --static"
 fi
 if [[ -z ${MQBRIDGE_COMMIT:-} ]]; then
@@ -66,7 +66,7 @@ SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 export MQBRIDGE_COMMIT SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
 umask 022
 mkdir -p "$folder"
-# Those of an earlier release; nothing else that may be there.
+# Remove the files of an earlier release, and nothing else.
 rm -f "$folder"/mqbridge{-,_}* "$folder/SHA256SUMS"
 tool deb
 echo "mqbridge $version, commit $MQBRIDGE_COMMIT, for $target; the program is $linked" >&2
@@ -76,8 +76,8 @@ if [[ $is_trial ]]; then
     deb=(dev "$folder")
     effort=--fast
 else
-    say "the program"
-    # A folder of its own: other flags would have the ordinary one built anew each time.
+    say "building the binary"
+    # Use a separate build directory, because different flags would invalidate the normal one.
     folder_of_build=$here/target/reproducible
     flags=("--remap-path-prefix=$here=/mqbridge" "--remap-path-prefix=$cargo_home=/cargo")
     [[ ! $is_static ]] || flags+=("-Ctarget-feature=+crt-static")
@@ -86,10 +86,10 @@ else
         cargo build --profile dist --locked --package mqbridge --bin mqbridge --target "$target"
     built=$folder_of_build/$target/dist/mqbridge
     objcopy --only-keep-debug "$built" "$folder/mqbridge-$version-$target.debug"
-    # It takes the program's mode over.
+    # objcopy copies the binary's executable mode.
     chmod 644 "$folder/mqbridge-$version-$target.debug"
-    # Names of functions stay, for backtraces.
-    # Cargo keeps the same file under another name, for the next release; so this is to be another one.
+    # Keep function names for backtraces. Strip into a new file, because the binary is a hard link to cargo's cached
+    # copy, which the next release needs intact.
     strip --strip-debug -o "$built.stripped" "$built"
     mv --force "$built.stripped" "$built"
     gzip --best --no-name "$folder/mqbridge-$version-$target.debug"
@@ -97,10 +97,10 @@ else
     effort=--best
 fi
 
-say "the Debian package"
+say "building the Debian package"
 packaging/deb.sh "${deb[@]}"
 
-say "the archive"
+say "building the archive"
 name=mqbridge-$version-$target${is_static:+-static}
 tree=target/package/$name
 rm -rf "$tree"
@@ -108,7 +108,7 @@ mkdir -p "$tree/systemd" "$tree/packaging" "$tree/msmq"
 install --mode 0755 "$built" "$tree/mqbridge"
 [[ ! $is_trial ]] || strip "$tree/mqbridge"
 cp -r target/package/{man,completions,THIRD-PARTY} "$tree"
-# Laid out as they are here, so that their links lead somewhere.
+# Keep the repository's layout so that relative links work.
 cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
 cp -r msmq/README.md msmq/examples "$tree/msmq"
 cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
@@ -117,31 +117,31 @@ cp packaging/mqbridge.service "$tree/systemd"
 tar --create --directory target/package --sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner \
     --mode u=rwX,go=rX "$name" | gzip "$effort" --no-name >"$folder/$name.tar.gz"
 
-say "what is in it"
+say "writing the software bill of materials"
 bill=mqbridge-$version.cdx.json
 if [[ ! $is_trial ]] || cargo cyclonedx --version >/dev/null 2>&1; then
     tool cyclonedx
-    # It writes one beside each package of the workspace.
+    # cargo-cyclonedx writes one file for each workspace package.
     cargo cyclonedx --quiet --format json --spec-version 1.5 --target "$target" --no-build-deps --override-filename release-bill
     sed "s|path+file://$here|path+file:///mqbridge|g" release-bill.json >"$folder/$bill"
     find . -name release-bill.json -not -path './target/*' -delete
 else
-    echo "left out: the SBOM, for cargo-cyclonedx is not installed"
+    echo "skipped the SBOM because cargo-cyclonedx is not installed"
 fi
 
-say "no path of this machine is in it"
+say "checking for local paths"
 paths=(-e "$here/" -e "$cargo_home/" -e "${RUSTUP_HOME:-$HOME/.rustup}/")
-# A program for trying was built with all its paths.
+# The debug binary is built without path remapping.
 skipped=()
 [[ ! $is_trial ]] || skipped=(--exclude mqbridge)
 if grep --recursive --files-with-matches --fixed-strings "${paths[@]}" "${skipped[@]}" "$tree" "$folder"/*.json; then
-    echo "these files name a place on this machine" >&2
+    echo "the files above contain paths of this machine" >&2
     exit 1
 fi
 
-say "none of the files can be executed"
+say "checking that no release file is executable"
 if find "$folder" -maxdepth 1 -name 'mqbridge*' -perm /111 | grep .; then
-    echo "these files have a mode of programs" >&2
+    echo "the files above must not be executable" >&2
     exit 1
 fi
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Makes, in target/package, what packages hold beside the program and what is in the repository: packaging/stage.sh PROGRAM [TARGET]
+# Generates manual pages, shell completions and third-party licences in target/package:
+# packaging/stage.sh PROGRAM [TARGET]
 set -euo pipefail
 
 program=$(realpath "$1")

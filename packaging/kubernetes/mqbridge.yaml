@@ -43,7 +43,7 @@ data:
     exchange = "orders"
     routing_key = "orders.{label}"
 ---
-# For Windows senders. MSMQ can't call another port than 1801.
+# For Windows senders. MSMQ always connects to port 1801.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,7 +51,7 @@ metadata:
 spec:
   type: LoadBalancer
   loadBalancerSourceRanges: [10.0.0.0/8]
-  # Keeps the senders' addresses: order and final acknowledgments go there.
+  # Preserves the senders' source addresses, to which order and final acknowledgments are sent.
   externalTrafficPolicy: Local
   # /readyz fails while the broker is down, but the bridge still accepts and stores messages.
   publishNotReadyAddresses: true
@@ -167,7 +167,7 @@ spec:
         - name: secret
           secret:
             secretName: mqbridge
-            # The bridge refuses the default, 0644.
+            # The bridge refuses a secret file with the default mode, 0644.
             defaultMode: 0440
         - name: run
           emptyDir:

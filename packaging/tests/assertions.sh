@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# What trials say of what they find: each thing that is not as promised, and at the end how many.
+# Assertions for the package tests. Each failure is printed and counted, and the test continues.
 
 failures=0
-# What the last command has said.
+# The file that holds the output of the last command.
 said=/tmp/said
 
 part() {
@@ -11,44 +11,44 @@ part() {
 
 wrong() {
     failures=$((failures + 1))
-    echo "WRONG: $1"
+    echo "FAILED: $1"
 }
 
 # is WHAT EXPECTED ACTUAL
 is() {
-    [[ $2 == "$3" ]] || wrong "$1 is \"$3\" and not \"$2\""
+    [[ $2 == "$3" ]] || wrong "$1: expected \"$2\", got \"$3\""
 }
 
-# ok COMMAND...: succeeds. What it says is in $said.
+# ok COMMAND...: asserts that the command succeeds. Its output is saved in $said.
 ok() {
     "$@" >$said 2>&1 || { wrong "$* failed ($?):" && cat $said; }
 }
 
-# fails COMMAND...
+# fails COMMAND...: asserts that the command fails.
 fails() {
     if "$@" >$said 2>&1; then wrong "$* did not fail:" && cat $said; fi
 }
 
-# says TEXT: the last command has said it.
+# says TEXT: asserts that the output of the last command contains TEXT.
 says() {
-    grep --quiet --fixed-strings -- "$1" $said || { wrong "nothing says \"$1\":" && cat $said; }
+    grep --quiet --fixed-strings -- "$1" $said || { wrong "the output does not contain \"$1\":" && cat $said; }
 }
 
-# eventually COMMAND...: succeeds within ten seconds.
+# eventually COMMAND...: asserts that the command succeeds within ten seconds.
 eventually() {
     local try
     for try in {1..100}; do
         "$@" >$said 2>&1 && return
         sleep 0.1
     done
-    wrong "$* did not come true ($try tries):"
+    wrong "$* still fails after $try attempts:"
     cat $said
 }
 
-# verdict SENTENCE: ends the trial, with the sentence when all was as promised.
+# verdict SENTENCE: exits with 1 if any assertion failed, and otherwise prints SENTENCE.
 verdict() {
     if ((failures > 0)); then
-        echo "$failures things are not as promised"
+        echo "failed assertions: $failures"
         exit 1
     fi
     echo "$1"

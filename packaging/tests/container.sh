@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# What packaging/Dockerfile promises, without a container engine: its user, a disk that can't be written but for the volume
-# and what compose.yaml mounts, no capability. On a machine that machine.sh makes: container.sh PACKAGE COMPOSE-FOLDER
-# shellcheck disable=SC2016 # dollars in single quotes are those of queues and of configurations
+# Tests the setup of packaging/Dockerfile and compose.yaml without a container engine: the same user, no capabilities,
+# and a read-only root file system. Run it through machine.sh: container.sh PACKAGE COMPOSE-FOLDER
+# shellcheck disable=SC2016 # dollar signs in single quotes belong to queue names and configuration values
 set -uo pipefail
 
 # shellcheck source=packaging/tests/assertions.sh
@@ -15,9 +15,9 @@ state=$image/var/lib/mqbridge
 user=10001
 export RABBIT_URI=amqp://mqbridge:change-me@localhost:5679/%2f
 
-# in_container COMMAND...: as "docker run" does it.
+# in_container COMMAND...: runs the command with the container's mounts, user and privileges.
 in_container() {
-    # shellcheck disable=SC2016 # the inner shell is to expand it
+    # shellcheck disable=SC2016 # expanded by the inner shell
     unshare --mount sh -c '
         mount --bind "$0" /var/lib/mqbridge
         mount --bind "$1" /run/mqbridge
@@ -36,13 +36,13 @@ install -d -m 0755 $image/etc
 cp -r "$compose" $image/etc/mqbridge
 install -d -o $user -g $user -m 0700 $state $image/run/mqbridge
 
-part "a forgotten volume: refused, and nothing is made"
+part "an empty volume: the bridge refuses to start and creates nothing"
 fails in_container mqbridge run --require-state
 says "/var/lib/mqbridge holds no identity"
 says "mqbridge init"
-is "what is in the volume" "" "$(ls -A $state)"
+is "the contents of the volume" "" "$(ls -A $state)"
 
-part "init, once; then it runs, with a disk that can't be written"
+part "after init, the bridge runs on a read-only root file system"
 ok in_container mqbridge init
 identity=$(cat $state/identity)
 in_container mqbridge run --require-state >/tmp/log 2>&1 &
@@ -55,7 +55,7 @@ wait $running
 is "the exit code after SIGTERM" "0" "$?"
 fails in_container mqbridge status
 
-part "a store that was lost: refused; another run keeps the identity"
+part "a missing store prevents the start, and a second init keeps the identity"
 mv $state/store.redb /tmp/store.redb
 fails in_container mqbridge run --require-state
 says "/var/lib/mqbridge holds no store"
@@ -63,4 +63,4 @@ mv /tmp/store.redb $state/store.redb
 ok in_container mqbridge init
 is "the identity" "$identity" "$(cat $state/identity)"
 
-verdict "the container does what it promises"
+verdict "all container checks passed"

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# A machine for trying packages: packaging/tests/machine.sh FOLDER PROGRAM [ARGUMENT...]
+# Runs a program on a disposable test machine: packaging/tests/machine.sh FOLDER PROGRAM [ARGUMENT...]
 #
-# Its disk is this machine's, with what it changes kept in memory; processes, mounts, host name and network are its own (a
-# loopback device and nothing else), and systemd is its first process. FOLDER is /shared in it. PROGRAM runs there as root;
-# its output and its exit code are this command's; 124: it did not end in time; 125: no such machine can be made here, and why.
+# The machine's root file system is an in-memory overlay of the host's. It has its own process, mount, host name and
+# network namespaces (loopback only), and systemd is its first process. FOLDER is mounted at /shared.
+# PROGRAM runs as root, and its output and exit code are passed on. Exit code 124 means that it timed out, and 125 that
+# this host cannot run the machine.
 set -euo pipefail
 
 if [[ ${1:-} == --inside ]]; then
@@ -32,7 +33,7 @@ if [[ ${1:-} == --inside ]]; then
     mkdir -p "$root/shared" "$root/before"
     mount --bind "$folder" "$root/shared"
 
-    # Nothing of this machine's own services starts, and packages may start theirs.
+    # Start none of the host's services, but let packages start their own.
     rm -f "$root/usr/sbin/policy-rc.d"
     echo 00000000000000000000000000000001 >"$root/etc/machine-id"
     units=$root/etc/systemd/system
@@ -65,17 +66,17 @@ cannot() {
 
 folder=$(realpath "$1")
 shift
-[[ $EUID == 0 ]] || cannot "it takes root"
+[[ $EUID == 0 ]] || cannot "this script must run as root"
 [[ -x /lib/systemd/systemd ]] || cannot "systemd is not installed"
 unshare --mount --pid --uts --ipc --net --cgroup --fork true || cannot "this process may not create namespaces"
 groups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
-[[ -n $groups ]] || cannot "there is no unified hierarchy of control groups (cgroup2)"
+[[ -n $groups ]] || cannot "cgroup2 is not mounted"
 group=$groups$(awk -F : '$1 == 0 { print $3; exit }' /proc/self/cgroup)/trial-$$
-mkdir "$group" 2>/dev/null || cannot "no control group can be made in $groups"
+mkdir "$group" 2>/dev/null || cannot "cannot create a control group in $groups"
 memory=$(mktemp --directory)
 trap clean EXIT
-# Processes that were killed are gone a moment later.
-# shellcheck disable=SC2317 # by the trap
+# Retries, because killed processes take a moment to leave the control group.
+# shellcheck disable=SC2317 # called by the trap
 clean() {
     rmdir "$memory"
     for _ in {1..50}; do
@@ -95,7 +96,7 @@ touch "$folder/output"
 cat "$folder/output"
 if [[ ! -s $folder/code ]]; then
     [[ -s $folder/output ]] || { echo "systemd did not start" >&2; exit 1; }
-    echo "the trial did not end in time"
+    echo "the test timed out"
     exit 124
 fi
 exit "$(cat "$folder/code")"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The Debian package in the hands of an operator, on a machine that machine.sh makes: trial.sh PACKAGE
-# Installs, purges, installs, configures, runs, reloads, breaks, upgrades, removes. Says each thing that is not as promised.
-# shellcheck disable=SC2016 # dollars in single quotes are those of queues and of configurations
+# Tests the life cycle of the Debian package. Run it through machine.sh: trial.sh PACKAGE
+# Covers installation, configuration, reload, crashes, upgrade, downgrade, restore, removal and purge.
+# shellcheck disable=SC2016 # dollar signs in single quotes belong to queue names and configuration values
 set -uo pipefail
 
 # shellcheck source=packaging/tests/assertions.sh
@@ -12,12 +12,12 @@ config=/etc/mqbridge/mqbridge.toml
 routes=/etc/mqbridge/routes
 state=/var/lib/mqbridge
 
-# logged FIELD=VALUE...: since $since, in fields of the journal.
+# logged FIELD=VALUE...: succeeds if a journal entry since $since has these fields.
 logged() {
     [[ -n $(journalctl --quiet --lines 1 --since "@$since" _SYSTEMD_UNIT=mqbridge.service "${@/#/MQBRIDGE_}") ]]
 }
 
-# printed TEXT: before there is a log.
+# printed TEXT: succeeds if the service has printed TEXT since $since. For errors before logging starts.
 printed() {
     journalctl --quiet --unit mqbridge --output cat --since "@$since" | grep --quiet --fixed-strings -- "$1"
 }
@@ -42,7 +42,7 @@ guid() {
     grep '^guid = ' $state/identity
 }
 
-# repacked REVISION [SED-EXPRESSION]: the package with another revision, and a change of its mqbridge.toml.
+# repacked REVISION [SED-EXPRESSION]: rebuilds the package with a new revision, optionally editing mqbridge.toml.
 repacked() {
     rm -rf /tmp/tree
     dpkg-deb --raw-extract "$package" /tmp/tree
@@ -56,20 +56,20 @@ install() {
     dpkg --install --force-confold "$1"
 }
 
-# The index of manual pages takes longer than all the rest.
+# Updating the manual page index would take longer than the whole test.
 rm -f /var/lib/man-db/auto-update
 
-part "installed and purged: nothing is left"
+part "install and purge: no files remain"
 ok install "$package"
 ok dpkg --purge mqbridge
 for path in /etc/mqbridge /etc/default/mqbridge $state /usr/bin/mqbridge /usr/share/doc/mqbridge \
     /usr/lib/systemd/system/mqbridge.service /etc/systemd/system/multi-user.target.wants/mqbridge.service; do
-    [[ ! -e $path && ! -L $path ]] || wrong "$path is left"
+    [[ ! -e $path && ! -L $path ]] || wrong "$path was not removed"
 done
 
-part "installed: what is where, and whose"
+part "install: paths, owners and modes"
 ok install "$package"
-says "not started, for it has no routes yet"
+says "not started because no routes are configured"
 while read -r path expected; do
     is "$path" "$expected" "$(stat --format '%U:%G %a' "$path" 2>&1)"
 done <<FILES
@@ -100,20 +100,20 @@ FILES
 is "the list of configuration files" "/etc/default/mqbridge /etc/mqbridge/mqbridge.toml" \
     "$(dpkg-query --show --showformat '${Conffiles}' mqbridge | awk '{ print $1 }' | sort | xargs)"
 is "the user" "$state:/usr/sbin/nologin" "$(getent passwd mqbridge | cut -d : -f 6,7)"
-is "its right to log in" "L" "$(passwd --status mqbridge | cut -d ' ' -f 2)"
+is "the user's password status" "L" "$(passwd --status mqbridge | cut -d ' ' -f 2)"
 ok as_bridge mqbridge version
 ok as_bridge mqbridge check
 says "keeps at most 10 GiB in $state"
 says "is controlled by /run/mqbridge/admin.sock"
 ok systemd-analyze verify /usr/lib/systemd/system/mqbridge.service
-is "what is wrong with the unit" "" "$(cat $said)"
-# Ten times the score of "systemd-analyze security", 0 to 10.
+is "the output of systemd-analyze verify" "" "$(cat $said)"
+# The threshold is ten times the exposure score, which ranges from 0 to 10.
 ok systemd-analyze security --threshold=15 mqbridge.service
 exposure=$(grep --only-matching --max-count 1 'Overall exposure.*' $said)
 echo "$exposure"
-# Another systemd may count in another way.
+# Other systemd versions may compute a different score.
 if [[ $(systemctl --version | head -1) == "systemd 252 "* ]]; then
-    is "what the documents say of the exposure" "$(awk '{ print $6 }' <<<"$exposure")" \
+    is "the exposure score in docs/installing.md" "$(awk '{ print $6 }' <<<"$exposure")" \
         "$(sed -n 's/.*systemd-analyze security mqbridge` gives it \([0-9.]*\) .*/\1/p' /usr/share/doc/mqbridge/docs/installing.md)"
 fi
 while IFS='=' read -r property expected; do
@@ -149,7 +149,7 @@ is "the unit" "enabled" "$(systemctl is-enabled mqbridge)"
 ok systemctl start mqbridge
 is "a bridge without routes" "inactive" "$(systemctl is-active mqbridge)"
 
-part "configured: it runs, confined"
+part "configure: the bridge runs in its sandbox"
 mkdir /run/systemd/system/mqbridge.service.d
 printf '[Service]\nRestartSec=100ms\nWatchdogSec=4s\n' >/run/systemd/system/mqbridge.service.d/trial.conf
 ok systemctl daemon-reload
@@ -159,10 +159,10 @@ printf '[from]\nqueue = '"'"'private$\\orders'"'"'\n\n[to]\nconnector = "rabbit"
 since=$(date +%s)
 fails systemctl start mqbridge
 eventually printed "connectors.rabbit.uris: the environment variable RABBIT_URI is not set"
-is "a start with a wrong configuration" "failed" "$(systemctl is-active mqbridge)"
+is "the state after a start with an invalid configuration" "failed" "$(systemctl is-active mqbridge)"
 is "its exit code" "78" "$(systemctl show --property ExecMainStatus --value mqbridge)"
-is "the number of further tries" "0" "$(systemctl show --property NRestarts --value mqbridge)"
-# The broker's port is closed, and its name has to be looked up.
+is "the number of restarts" "0" "$(systemctl show --property NRestarts --value mqbridge)"
+# No broker listens on this port. Using a host name also tests name resolution in the sandbox.
 echo 'RABBIT_URI=amqp://guest:secret&$x@localhost:5679/%2f' >>/etc/default/mqbridge
 since=$(date +%s)
 ok systemctl start mqbridge
@@ -176,40 +176,40 @@ is "its user" "$(id --user mqbridge)" "$(awk '/^Uid/ { print $3 }' "$status")"
 for capabilities in CapEff CapPrm CapBnd CapInh CapAmb; do
     is "$capabilities" "0000000000000000" "$(awk "/^$capabilities/ { print \$2 }" "$status")"
 done
-is "whether it may gain rights" "1" "$(awk '/^NoNewPrivs/ { print $2 }' "$status")"
-is "its filter of system calls" "2" "$(awk '/^Seccomp:/ { print $2 }' "$status")"
+is "its NoNewPrivs flag" "1" "$(awk '/^NoNewPrivs/ { print $2 }' "$status")"
+is "its seccomp mode" "2" "$(awk '/^Seccomp:/ { print $2 }' "$status")"
 most=$(ulimit -Hn)
 is "its limits" "$((most < 65536 ? most : 65536)) 0" "$(awk '/^Max open files/ { files = $5 } /^Max core/ { core = $6 } END { print files, core }' "/proc/$(pid)/limits")"
 for place in / /etc /usr /home /var /etc/mqbridge; do
     fails nsenter --mount --target "$(pid)" touch $place/trial
 done
-is "what others may see of the state" "" "$(find $state /run/mqbridge -mindepth 0 \( -perm /077 -o ! -user mqbridge \))"
+is "state files accessible to other users" "" "$(find $state /run/mqbridge -mindepth 0 \( -perm /077 -o ! -user mqbridge \))"
 ok mqbridge send --to 'DIRECT=TCP:127.0.0.1\private$\orders' --delivery recoverable --label trial --body kept
-is "what waits for the broker" "1" "$(messages)"
+is "the number of queued messages" "1" "$(messages)"
 ok mqbridge status
 
-part "reloaded, with what is right and with what is wrong"
+part "reload with a valid and an invalid configuration"
 running=$(pid)
 ok systemctl reload mqbridge
 cp $config /tmp/right
 echo '[nonsense]' >>$config
 fails systemctl reload mqbridge
-is "the process after a reload that failed" "$running" "$(pid)"
+is "the process id after a failed reload" "$running" "$(pid)"
 is "the bridge" "active" "$(systemctl is-active mqbridge)"
 cp /tmp/right $config
 
-part "killed: it is back, with its message"
+part "kill: the bridge restarts and keeps its message"
 kill -KILL "$running"
 eventually has_another_pid_than "$running"
 eventually test "$(messages)" = 1
 
-part "stuck: systemd ends it, and it is back"
+part "hang: the watchdog restarts the bridge"
 running=$(pid)
 kill -STOP "$running"
 eventually has_another_pid_than "$running"
 eventually test "$(messages)" = 1
 
-part "upgraded: the configuration stays as it was edited, the message stays, the bridge is the new one"
+part "upgrade: the bridge restarts, and keeps the edited configuration and the message"
 identity=$(guid)
 [[ -n $identity ]] || wrong "$state/identity shows no guid"
 running=$(pid)
@@ -218,32 +218,32 @@ since=$(date +%s)
 ok install /tmp/mqbridge-2.deb
 ok cmp $config /tmp/right
 [[ -e $config.dpkg-dist ]] || wrong "the new mqbridge.toml is not beside the edited one"
-has_another_pid_than "$running" || wrong "the former bridge runs on"
+has_another_pid_than "$running" || wrong "the previous process is still running"
 eventually logged EVENT=stopped CLEAN=true
-is "what waits for the broker" "1" "$(messages)"
+is "the number of queued messages" "1" "$(messages)"
 is "the identity" "$identity" "$(guid)"
 
-part "upgraded with a configuration that the new version does not take: the former one runs on, and this is said"
+part "upgrade with an invalid configuration: a warning is printed, and the previous version keeps running"
 running=$(pid)
 echo '[nonsense]' >>$config
 repacked 3
 ok install /tmp/mqbridge-3.deb
 says "nonsense"
-says "The former version runs on"
+says "The previous version is still running"
 is "the process" "$running" "$(pid)"
 cp /tmp/right $config
 ok systemctl restart mqbridge
 
-part "upgraded when it is switched off: it stays off"
+part "upgrade of a disabled service: it stays disabled"
 ok systemctl disable --now mqbridge
 repacked 4
 ok install /tmp/mqbridge-4.deb
 is "the unit" "disabled" "$(systemctl is-enabled mqbridge)"
 is "the bridge" "inactive" "$(systemctl is-active mqbridge)"
 ok systemctl enable --now mqbridge
-is "what waits for the broker" "1" "$(messages)"
+is "the number of queued messages" "1" "$(messages)"
 
-part "upgraded without /etc/default/mqbridge, for what was in it is elsewhere: configured, and no password is an argument"
+part "upgrade with the environment in a drop-in file: it succeeds, and no password appears in a command line"
 mv /etc/default/mqbridge /tmp/default
 elsewhere=/run/systemd/system/mqbridge.service.d/environment.conf
 echo '[Service]' >$elsewhere
@@ -252,7 +252,7 @@ ok systemctl daemon-reload
 ok systemctl restart mqbridge
 running=$(pid)
 repacked 5
-# What an upgrade may call says with which arguments.
+# Wrap the programs that an upgrade may call, to record their arguments.
 mkdir /tmp/spies
 for program in bash env perl runuser sh xargs; do
     printf '#!/bin/bash\necho "$0 $*" >>/tmp/called\nexec %s "$@"\n' "$(command -v $program)" >/tmp/spies/$program
@@ -260,20 +260,20 @@ done
 chmod +x /tmp/spies/*
 PATH=/tmp/spies:$PATH ok install /tmp/mqbridge-5.deb
 is "the package" "install ok installed" "$(dpkg-query --show --showformat '${Status}' mqbridge)"
-[[ ! -e /etc/default/mqbridge ]] || wrong "/etc/default/mqbridge is back"
-# It restarts only after a check that takes the configuration, and that takes RABBIT_URI.
-has_another_pid_than "$running" || wrong "the former bridge runs on"
+[[ ! -e /etc/default/mqbridge ]] || wrong "/etc/default/mqbridge was recreated"
+# The restart proves that the configuration check passed, which requires RABBIT_URI.
+has_another_pid_than "$running" || wrong "the previous process is still running"
 ok grep "mqbridge check" /tmp/called
 fails grep "secret" /tmp/called
 mv /tmp/default /etc/default/mqbridge
 rm $elsewhere
 ok systemctl daemon-reload
 
-part "downgraded"
+part "downgrade"
 ok install /tmp/mqbridge-2.deb
-is "what waits for the broker" "1" "$(messages)"
+is "the number of queued messages" "1" "$(messages)"
 
-part "the state restored from a backup: the same machine, with its message"
+part "restore from a backup: the identity and the message are kept"
 ok systemctl stop mqbridge
 rm -r /run/systemd/system/mqbridge.service.d
 ok systemctl daemon-reload
@@ -283,28 +283,28 @@ mkdir --mode 0700 $state
 chown mqbridge:mqbridge $state
 ok tar --extract --file /tmp/state.tar --directory $state --same-owner
 ok systemctl start mqbridge
-# Known of a process that runs, and here without the trial's own settings.
-is "the time after which systemd ends a bridge that is stuck" "30s" "$(systemctl show --property WatchdogUSec --value mqbridge)"
-is "what waits for the broker" "1" "$(messages)"
+# Checked here because the value needs a running process, and this test's override is now removed.
+is "the watchdog timeout" "30s" "$(systemctl show --property WatchdogUSec --value mqbridge)"
+is "the number of queued messages" "1" "$(messages)"
 is "the identity" "$identity" "$(guid)"
 
-part "removed: configuration and state stay, and an installation takes them up again"
+part "remove: configuration and state are kept, and a reinstallation uses them"
 ok dpkg --remove mqbridge
-[[ ! -e /usr/bin/mqbridge ]] || wrong "the program is left"
+[[ ! -e /usr/bin/mqbridge ]] || wrong "the binary was not removed"
 is "the bridge" "inactive" "$(systemctl is-active mqbridge)"
 ok cmp $config /tmp/right
 ok install "$package"
 eventually systemctl --quiet is-active mqbridge
-is "what waits for the broker" "1" "$(messages)"
+is "the number of queued messages" "1" "$(messages)"
 is "the identity" "$identity" "$(guid)"
 
-part "purged: what is the operator's stays"
+part "purge: state and routes are kept"
 ok dpkg --purge mqbridge
-says "$state stays"
+says "$state was not removed"
 for path in $state/identity $state/qm.pem $state/store.redb $routes/orders.toml; do
-    [[ -e $path ]] || wrong "$path is gone"
+    [[ -e $path ]] || wrong "$path was removed"
 done
-[[ ! -e $config ]] || wrong "$config is left"
+[[ ! -e $config ]] || wrong "$config was not removed"
 is "the unit" "" "$(systemctl list-unit-files --no-legend mqbridge.service)"
 
-verdict "the package does what it promises"
+verdict "all package checks passed"
