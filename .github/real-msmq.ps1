@@ -1,4 +1,4 @@
-# For workflows/windows.yml: the examples of the crate msmq talk to this machine's queue manager.
+# Used by workflows/windows.yml: runs the examples of the msmq crate against this machine's MSMQ service.
 # They run in a container, because Windows delivers to its own addresses without the network.
 
 $ErrorActionPreference = 'Stop'
@@ -9,7 +9,7 @@ function Invoke-Docker([string[]] $Words) {
 }
 
 function Save-ContainerLog([string] $Container, [string] $Path) {
-    # Windows PowerShell makes an error of each redirected line of stderr, and 'Stop' would end at the first.
+    # Windows PowerShell turns each redirected stderr line into an error, so 'Stop' would abort at the first one.
     $ErrorActionPreference = 'Continue'
     docker logs $Container 2>&1 | ForEach-Object { "$_" } | Set-Content -LiteralPath $Path -Encoding UTF8
 }
@@ -23,7 +23,7 @@ try {
     $peer = Invoke-Docker 'inspect', '--format', '{{.NetworkSettings.Networks.nat.IPAddress}}', 'peer'
     $own = Invoke-Docker 'inspect', '--format', '{{.NetworkSettings.Networks.nat.Gateway}}', 'peer'
     Add-Content "$env:SystemRoot\System32\drivers\etc\hosts" "`r`n$peer bridge01"
-    # MSMQ has to learn its address in the container's network.
+    # Restart MSMQ so that it picks up its address on the container network.
     Restart-Service MSMQ -Force
 
     # The receiver checks no signatures.

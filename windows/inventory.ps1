@@ -2,7 +2,7 @@
 .SYNOPSIS
 Writes the MSMQ queues of this machine into a JSON file, for "mqbridge route import".
 .DESCRIPTION
-Run it in Windows PowerShell 5.1, as an administrator. It reads no message and changes no queue. See docs/migrating.md.
+Run it in Windows PowerShell 5.1, as an administrator. It does not read messages or change queues. See docs/migrating.md.
 .EXAMPLE
 .\inventory.ps1 -Path inventory.json
 #>
@@ -18,7 +18,7 @@ $ErrorActionPreference = 'Stop'
 
 $Problems = [Collections.ArrayList]::new()
 
-# What can't be read is noted in the file, and the rest goes on.
+# Runs $Read. A failure is recorded in the inventory, and the script continues.
 function Read-Part([string] $What, [scriptblock] $Read) {
     try {
         & $Read
@@ -34,16 +34,16 @@ function Get-AccountName($Sid) {
     try { $Sid.Translate([Security.Principal.NTAccount]).Value } catch { '' }
 }
 
-# By MQGetQueueSecurity, because the fields that Get-MsmqQueueACL returns are not documented.
+# Uses MQGetQueueSecurity, because the fields that Get-MsmqQueueACL returns are not documented.
 function Get-AccessList([string] $FormatName) {
     $daclInformation = 4
-    # An access list has at most 64 KiB.
+    # An access list is at most 64 KiB.
     $buffer = [byte[]]::new(65KB)
     $needed = 0
     $result = [Mqbridge.Mqrt]::MQGetQueueSecurity($FormatName, $daclInformation, $buffer, $buffer.Length, [ref] $needed)
     if ($result -lt 0) { throw ('MQGetQueueSecurity returned 0x{0:X8}' -f $result) }
     $descriptor = New-Object System.Security.AccessControl.RawSecurityDescriptor $buffer, 0
-    if ($null -eq $descriptor.DiscretionaryAcl) { throw 'there is none, so everybody may send' }
+    if ($null -eq $descriptor.DiscretionaryAcl) { throw 'the queue has no access list, so every user can send' }
     foreach ($entry in $descriptor.DiscretionaryAcl) {
         [ordered]@{
             sid = $entry.SecurityIdentifier.Value
@@ -59,7 +59,7 @@ function Get-QueueEntry($Listed, [bool] $Private) {
     $pathName = if ($Private) { ".\private$\$name" } else { ".\$name" }
     $queue = [System.Messaging.MessageQueue]::new($pathName)
     try {
-        # As methods: PowerShell turns the exception of a property into $null.
+        # Call the getters as methods, because PowerShell turns an exception in a property into $null.
         [ordered]@{
             name = $name
             private = $Private

@@ -16,44 +16,44 @@ param(
     [string] $ReplyTo = $env:COMPUTERNAME,
     # The GUID of the bridge's public queue "pilot". Encrypted messages need it.
     [guid] $PublicQueue = [guid]::Empty,
-    # The bridge's directory has your certificate, so a refused signature is a failure. -PublicQueue implies this.
+    # Your certificate is in the bridge's directory, so a refused signature is a failure. -PublicQueue implies this.
     [switch] $CertificateAdded,
-    # Leaves out the row that asks you to replace the bridge.
+    # Skips the row that asks you to replace the bridge.
     [switch] $SkipRestart,
-    # Leaves out rows by name, such as 'signed*'.
+    # Skips rows by name, such as 'signed*'.
     [string[]] $Skip = @(),
-    # Records the traffic into a pcapng file beside the report. Needs an administrator.
+    # Records the traffic into a pcapng file beside the report. Requires administrator rights.
     [switch] $Capture,
     # How long to wait for each answer.
     [ValidateRange(1, 600)] [int] $TimeoutSeconds = 30,
-    # The file for the report.
+    # The path of the JSON report.
     [string] $Report = 'pilot-report.json'
 )
 
 Set-StrictMode -Version 2.0
 $ErrorActionPreference = 'Stop'
 
-# Probable cause and page, by the kind of failure or the class of a negative acknowledgment.
+# The probable cause and the manual page for each kind of failure and each negative acknowledgment class.
 $Causes = @{
-    Connection = 'The bridge does not run, DNS does not know it, or a firewall blocks TCP 1801.', 'windows.md#the-network'
-    Silence = "The bridge can't find or reach $ReplyTo on TCP 1801 (try -ReplyTo with this machine's address), or does not accept the name that it was called by.", 'troubleshooting.md#nothing-arrives'
-    Broker = 'The bridge has the message, but RabbitMQ is away or lacks one of the queues "pilot*".', 'troubleshooting.md#on-the-side-of-rabbitmq'
-    Answer = 'RabbitMQ has the message, but a route "pilot-answers*" fails, another consumer took it, or Windows refused it.', 'troubleshooting.md#replies-dont-come-back'
-    KeptId = 'Windows drops messages that have one of its own ids. Write message_id = "new" into [to] of routes/pilot-answers.toml.', 'sending.md#message-ids'
-    Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not take it.', 'concepts.md#withheld-acknowledgments'
-    FinalAcknowledgment = 'Windows did not get the final acknowledgment, or did not take it.', 'transactional.md'
-    Changed = 'A route changes messages, or Windows and the bridge read the protocol differently.', 'pilot.md#capture-and-report'
+    Connection = 'The bridge is not running, its name does not resolve, or a firewall blocks TCP 1801.', 'windows.md#the-network'
+    Silence = "The bridge cannot resolve or reach $ReplyTo on TCP 1801 (try -ReplyTo with this machine's address), or does not accept the name given in -Bridge.", 'troubleshooting.md#nothing-arrives'
+    Broker = 'The bridge has the message, but RabbitMQ is unreachable or lacks one of the queues "pilot*".', 'troubleshooting.md#on-the-side-of-rabbitmq'
+    Answer = 'RabbitMQ has the message, but a route "pilot-answers*" is failing, another consumer received it, or Windows refused it.', 'troubleshooting.md#replies-dont-come-back'
+    KeptId = 'Windows drops messages that carry an id it issued itself. Set message_id = "new" in [to] of routes/pilot-answers.toml.', 'sending.md#message-ids'
+    Acknowledgment = 'The bridge withheld an acknowledgment (insecure_nacks), or Windows did not accept it.', 'concepts.md#withheld-acknowledgments'
+    FinalAcknowledgment = 'Windows did not receive or did not accept the final acknowledgment.', 'transactional.md'
+    Changed = 'A route changes messages, or Windows and the bridge interpret the protocol differently.', 'pilot.md#capture-and-report'
     Order = 'A queue "pilot*" in RabbitMQ has a second consumer.', 'troubleshooting.md#messages-are-out-of-order'
-    Refused = 'The routes are not those of the pilot, or the bridge has another name. Its log gives the reason.', 'troubleshooting.md#refused'
-    BadSignature = "The bridge's directory does not have this user's certificate, or the bridge computes another hash than Windows. Its log says which.", 'pilot.md#signed-and-encrypted-messages'
+    Refused = 'The bridge does not have the pilot routes, or has a different name. Its log gives the reason.', 'troubleshooting.md#refused'
+    BadSignature = "The bridge's directory does not have this user's certificate, or the bridge and Windows compute different hashes. Its log gives the reason.", 'pilot.md#signed-and-encrypted-messages'
     BadEncryption = 'Active Directory has an old key of the bridge, or the route does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     CouldNotEncrypt = 'Windows found no key of the bridge, or does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     ReachQueueTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
     ReceiveTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
-    Windows = 'Windows refused the call: a right is missing, a quota is full, or a policy forbids it.', 'windows.md'
+    Windows = 'Windows refused the call: a permission is missing, a quota is full, or a policy forbids it.', 'windows.md'
 }
 
-# As escapes, because Windows PowerShell reads a file without a byte-order mark as ANSI.
+# Text in many writing systems. Escaped, because Windows PowerShell reads a file without a byte-order mark as ANSI.
 $AllScripts = [regex]::Unescape('\u00e4\u00df \u03a9\u03bb \u0416\u044f \u05e9\u05dc \u0645\u0631 \u0939\u093f \u0e44\u0e17 \u6f22\u5b57 \u304b\u30ca \ud55c\uae00 \ud83d\ude00')
 
 $RunId = [guid]::NewGuid().ToString()
@@ -61,7 +61,7 @@ $AnswerPath = "private$\mqbridge-pilot-$($RunId.Substring(0, 8))"
 $TransactionalPath = "$AnswerPath-transactional"
 $Timeout = [timespan]::FromSeconds($TimeoutSeconds)
 $Rows = [Collections.ArrayList]::new()
-# The queues for answers, by path.
+# The local response queues, by path.
 $Queues = @{}
 $State = @{
     Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false
@@ -81,7 +81,7 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
     $watch = [Diagnostics.Stopwatch]::StartNew()
     try {
         if ($State.GivenUp) { Exit-Row Skipped $State.GivenUp }
-        # powershell -File passes a list as one text.
+        # powershell -File passes a list as a single string.
         if ($Skip -split ',' | Where-Object { $What -like $_.Trim() }) { Exit-Row Skipped '-Skip' }
         $null = & $Check
     } catch {
@@ -101,7 +101,7 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
     if ($row.cause) { "    Probable cause: $($row.cause)", "    See $($row.page)" }
 }
 
-# MSMQ's name for an error. Unlike the message, it is the same in every language.
+# Returns the MSMQ error code, which, unlike the message, is not localized.
 function Get-ErrorCode($Record) {
     $inner = $Record.Exception.GetBaseException()
     if ($inner -is [System.Messaging.MessageQueueException]) { [string] $inner.MessageQueueErrorCode } else { '' }
@@ -116,7 +116,7 @@ function Open-Queue([string] $FormatName) {
     , [System.Messaging.MessageQueue]::new("FormatName:$FormatName")
 }
 
-# The row is skipped before it sends if it could not remove its message afterwards.
+# Opens a system queue. Skips the row if this user could not remove the test message from it afterwards.
 function Open-SystemQueue([string] $Suffix) {
     $queue = Open-Queue (Get-DirectName $env:COMPUTERNAME "SYSTEM$;$Suffix")
     try {
@@ -128,7 +128,7 @@ function Open-SystemQueue([string] $Suffix) {
     , $queue
 }
 
-# Removes one message from a system queue, and says whether it was there.
+# Removes one message from a system queue, and returns whether it was found.
 function Receive-Copy($Queue, [string] $Id, [timespan] $Wait) {
     try {
         $null = $Queue.ReceiveById($Id, $Wait)
@@ -139,7 +139,7 @@ function Receive-Copy($Queue, [string] $Id, [timespan] $Wait) {
     }
 }
 
-# What must come back unchanged.
+# Returns the message properties that must survive the round trip unchanged.
 function Get-Fingerprint($Message) {
     $body = $Message.BodyStream
     $body.Position = 0
@@ -156,7 +156,7 @@ function Get-Fingerprint($Message) {
     }
 }
 
-# Sends one message, and returns what Wait-Answer needs to know of it.
+# Sends one test message, and returns the record that Wait-Answer matches answers against.
 function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bridge 'private$\pilot'), [int] $Size = 100, $Formatter, $Transaction) {
     $State.Serial += 1
     $message = [System.Messaging.Message]::new()
@@ -174,7 +174,7 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bri
     $message.CorrelationId = "$RunId\$($State.Serial)"
     $message.AppSpecific = $State.Serial
     $message.Recoverable = $true
-    # So that a failed pilot's messages leave the outgoing queue by themselves.
+    # Lets the messages of a failed pilot expire from the outgoing queue.
     $message.TimeToReachQueue = [timespan]::FromHours(1)
     $message.ResponseQueue = Open-Queue (Get-DirectName $ReplyTo $AnswerPath)
     $message.AdministrationQueue = Open-Queue (Get-DirectName $ReplyTo $AnswerPath)
@@ -186,14 +186,14 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bri
     } finally {
         $queue.Close()
     }
-    # Only now has the formatter run. Reading BodyStream earlier can replace its output with an empty body.
+    # The formatter runs during Send. Reading BodyStream earlier can replace its output with an empty body.
     $sent = Get-Fingerprint $message
     # MSMQ gives every transactional message this priority.
     if ($null -ne $Transaction) { $sent['priority'] = 'Lowest' }
     @{ Id = $message.Id; Sent = $sent; Awaited = @('ReachQueue', 'Receive', 'echo'); Echo = $null }
 }
 
-# Waits for the echo and the acknowledgments of each probe. Repeats, and late answers to other rows, are dropped.
+# Waits for the echo and the acknowledgments of each probe. Drops duplicates and late answers.
 function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout, [string] $Path = $AnswerPath) {
     while ($open = @($Probes | Where-Object { $_.Awaited })) {
         try {
@@ -206,10 +206,10 @@ function Wait-Answer([hashtable[]] $Probes, [timespan] $Wait = $Timeout, [string
     }
 }
 
-# What is missing tells how far the message came.
+# Fails the row after a timeout. The missing answers show how far the message got.
 function Exit-SilentRow([string[]] $Missing, [timespan] $Wait) {
     $State.Timeouts += 1
-    if ($State.Echoes -eq 0 -and $State.Timeouts -ge 2) { $State.GivenUp = 'no message comes back' }
+    if ($State.Echoes -eq 0 -and $State.Timeouts -ge 2) { $State.GivenUp = 'no message has come back' }
     $kind = if ($State.NewIdWorks -and $State.Echoes -eq 0) { 'KeptId' } else { 'Answer' }
     if ($Missing -contains 'Receive') { $kind = 'Broker' }
     if ($Missing -contains 'ReachQueue') { $kind = 'Silence' }
@@ -234,7 +234,7 @@ function Confirm-Echo([hashtable[]] $Probes, $Answer) {
     $ahead = 0
     foreach ($probe in $Probes) {
         if ($null -ne $probe.Echo) { continue }
-        # Either field identifies the message, so that a change of the other one shows.
+        # Either field identifies the message, so that a change to the other one is detected.
         if ($got['correlation id'] -ne $probe.Sent['correlation id'] -and $got['application value'] -ne $probe.Sent['application value']) {
             $ahead += 1
             continue
@@ -262,7 +262,8 @@ function Test-Bridge {
     }
 }
 
-# Other answers keep the id that Windows gave the message. This row comes first, to show whether Windows minds that.
+# The other rows' answers keep the id that Windows assigned. This row uses a new id and runs first, so that a later
+# failure can be attributed to the kept id.
 function Test-NewId {
     $probe = Send-Probe -To (Get-DirectName $Bridge 'private$\pilot-new-id')
     Wait-Answer $probe
@@ -271,12 +272,12 @@ function Test-NewId {
     $State.Echoes = 0
 }
 
-# A transactional queue takes no other messages, so an answer in it was transactional.
+# A transactional queue accepts only transactional messages, so any answer in it was sent transactionally.
 function Test-TransactionalAnswer {
     $to = Get-DirectName $Bridge 'private$\pilot-transactional'
     $with = @{ ResponseQueue = Open-Queue (Get-DirectName $ReplyTo $TransactionalPath) }
     $probes = 1..5 | ForEach-Object { Send-Probe $with -To $to -Transaction $Single }
-    # Acknowledgments are not transactional, and come to the other queue.
+    # Acknowledgments are not transactional, so they arrive in the other queue.
     foreach ($probe in $probes) { $probe.Awaited = @('ReachQueue', 'Receive') }
     Wait-Answer $probes
     foreach ($probe in $probes) { $probe.Awaited = @('echo') }
@@ -290,7 +291,7 @@ function Test-Delivery {
             Invoke-Row "$mode by DIRECT=$protocol" {
                 $machine = if ($protocol -eq 'OS') { $Bridge } else { [string] $State.Address }
                 $name = Get-DirectName $machine 'private$\pilot'
-                if ($name -notlike "DIRECT=${protocol}:*") { Exit-Row Skipped '-Bridge gives no such name' }
+                if ($name -notlike "DIRECT=${protocol}:*") { Exit-Row Skipped '-Bridge gives no name or address for this protocol' }
                 $transaction = $null
                 if ($mode -eq 'transactional') { $transaction = $Single }
                 Wait-Answer (Send-Probe @{ Recoverable = $mode -ne 'express' } -To $name -Transaction $transaction)
@@ -314,7 +315,7 @@ function Test-Delivery {
 function Test-Content {
     Invoke-Row 'XML formatter' { Wait-Answer (Send-Probe -Formatter ([System.Messaging.XmlMessageFormatter]::new())) }
     Invoke-Row 'ActiveX formatter' { Wait-Answer (Send-Probe -Formatter ([System.Messaging.ActiveXMessageFormatter]::new())) }
-    # Only its bytes are compared: anybody may send to the queue, and deserializing can run code.
+    # Only its bytes are compared: any user can send to the queue, and deserializing can run code.
     Invoke-Row 'binary formatter' { Wait-Answer (Send-Probe -Formatter ([System.Messaging.BinaryMessageFormatter]::new())) }
     Invoke-Row 'label in all scripts' { Wait-Answer (Send-Probe @{ Label = "$($State.Row): $AllScripts".PadRight(249, '.') }) }
     Invoke-Row 'extension in all scripts' { Wait-Answer (Send-Probe @{ Extension = [Text.Encoding]::Unicode.GetBytes($AllScripts * 10) }) }
@@ -336,7 +337,7 @@ function Test-Option {
         $limit = [timespan]::FromMinutes(10)
         $probe = Send-Probe @{ TimeToReachQueue = $limit; TimeToBeReceived = $limit }
         Wait-Answer $probe
-        # The bridge adds its tolerance for clocks.
+        # The bridge adds its clock skew tolerance.
         if ($probe.Echo.TimeToBeReceived.TotalHours -gt 1) { Exit-Row Changed 'changed: time to be received' }
     }
     Invoke-Row 'journal' {
@@ -359,9 +360,9 @@ function Test-Option {
     }
 }
 
-# Writes the certificate that Windows signs with into a file, and returns the commands that give it to the bridge.
+# Saves the user's MSMQ signing certificate to a file, and returns the commands that add it to the bridge.
 function Export-SigningCertificate {
-    # A signed message to this machine shows both the certificate and the SID.
+    # A signed message sent to a local queue carries both the certificate and the SID.
     $message = [System.Messaging.Message]::new()
     $message.Label = $State.Row
     $message.UseAuthentication = $true
@@ -376,7 +377,7 @@ function Export-SigningCertificate {
     $sid = (New-Object System.Security.Principal.SecurityIdentifier $signed.SenderId, 0).Value
     $file = Join-Path ([IO.Path]::GetDirectoryName($ReportFile)) "$sid.der"
     [IO.File]::WriteAllBytes($file, $signed.SenderCertificate)
-    # For single quotes in the bridge's shell.
+    # Escape the name for single quotes in a POSIX shell.
     $name = "$env:USERDOMAIN\$env:USERNAME".Replace("'", "'\''")
     ''
     "For the signed rows, copy $file into the pilot's folder on the bridge, and run there:"
@@ -385,7 +386,7 @@ function Export-SigningCertificate {
     'Then run this script again with -CertificateAdded.'
 }
 
-# $Optional: Windows may be set up not to sign like this.
+# $Optional: skip the row instead of failing it if Windows refuses to sign with these settings.
 function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
     $unknown = "the bridge's directory needs your certificate: see below"
     if ($State.Advice) { Exit-Row Skipped $unknown }
@@ -410,7 +411,7 @@ function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
 }
 
 function Test-Security {
-    # SHA-512 is the default of Windows. The others may be switched off (MS-MQQB, note 1).
+    # SHA-512 is the default of Windows. The others may be disabled (MS-MQQB, note 1).
     $hashes = [ordered]@{ 'SHA-512' = 'Sha512'; 'SHA-256' = 'Sha256'; 'SHA-1' = 'Sha'; 'MD5' = 'Md5' }
     foreach ($hash in $hashes.Keys) {
         Invoke-Row "signed with $hash" {
@@ -424,7 +425,7 @@ function Test-Security {
             Wait-Answer (Send-Probe @{ UseEncryption = $true; EncryptionAlgorithm = $cipher } -To "PUBLIC=$PublicQueue")
         }
     }
-    # With the hash and cipher that a program gets if it names none.
+    # Uses the default hash and cipher.
     Invoke-Row 'signed and encrypted' {
         if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
         Test-Signature @{ UseEncryption = $true } "PUBLIC=$PublicQueue" $false
@@ -444,13 +445,13 @@ function Test-Replacement {
 
 function Invoke-PacketMonitor([string[]] $Words) {
     $said = pktmon @Words
-    if ($LASTEXITCODE -ne 0) { throw "pktmon $Words failed: $said -Capture needs an administrator, and the pktmon of Windows Server 2022 or later." }
+    if ($LASTEXITCODE -ne 0) { throw "pktmon $Words failed: $said -Capture requires administrator rights and the pktmon of Windows Server 2022 or later." }
     $said
 }
 
 function Start-Capture {
     # Other filters would widen the capture, and pktmon can only remove all of them.
-    if (@(Invoke-PacketMonitor 'filter', 'list') -match '^\s*\d+\s') { throw 'pktmon has filters already. If nobody needs them, run: pktmon filter remove' }
+    if (@(Invoke-PacketMonitor 'filter', 'list') -match '^\s*\d+\s') { throw 'pktmon already has filters. If they are not needed, run: pktmon filter remove' }
     $null = Invoke-PacketMonitor 'filter', 'add', 'mqbridge-pilot', '-t', 'TCP', '-p', '1801'
     try {
         $null = Invoke-PacketMonitor 'start', '--capture', '--comp', 'nics', '--pkt-size', '0', '--file-name', $TraceFile
@@ -472,10 +473,10 @@ function Open-AnswerQueue([string] $Path, [bool] $Transactional) {
     try {
         $queue = [System.Messaging.MessageQueue]::Create(".\$Path", $Transactional)
     } catch {
-        throw "No private queue can be made. Does the service Message Queuing run? $($_.Exception.GetBaseException().Message)"
+        throw "Cannot create a private queue. Is the Message Queuing service running? $($_.Exception.GetBaseException().Message)"
     }
     $Queues[$Path] = $queue
-    # Beyond the default filter. PowerShell reads a property that is not in the filter as $null.
+    # These properties are not in the default filter, and PowerShell would read them as $null.
     foreach ($property in 'AppSpecific', 'CorrelationId', 'Extension', 'Priority', 'SenderCertificate', 'SenderId', 'TimeToBeReceived') {
         $queue.MessageReadPropertyFilter.$property = $true
     }
@@ -509,7 +510,7 @@ try {
     }
     $ReportFile = $ExecutionContext.SessionState.Path.GetUnresolvedProviderPathFromPSPath($Report)
     $TraceFile = [IO.Path]::ChangeExtension($ReportFile, 'etl')
-    # A file that can't be written should show now, not after the last row.
+    # Fail now if the report cannot be written, not after the last row.
     Save-Report
     try {
         Open-AnswerQueue $AnswerPath $false

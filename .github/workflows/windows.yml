@@ -29,7 +29,7 @@ jobs:
       - run: rustup toolchain install
       - run: cargo build --locked --package msmq --examples
         env:
-          # The container has no runtime of Visual C++.
+          # The container has no Visual C++ runtime.
           RUSTFLAGS: -C target-feature=+crt-static
       - name: Send, receive and run the pilot
         run: .\.github\real-msmq.ps1
@@ -39,7 +39,7 @@ jobs:
           name: pilot
           path: target/pilot
 
-  # The program mqbridge builds only on Linux.
+  # The mqbridge binary builds only on Linux.
   report:
     needs: msmq
     if: ${{ !cancelled() }}

@@ -1,4 +1,4 @@
-# What each alert does: when it fires, and when it does not. promtool test rules alerts.test.yml
+# Tests when each alert fires and when it does not. Run: promtool test rules alerts.test.yml
 rule_files:
   - alerts.yml
 evaluation_interval: 1m

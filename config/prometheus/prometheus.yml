@@ -1,10 +1,10 @@
-# How Prometheus reads a bridge whose mqbridge.toml says
+# A Prometheus configuration that scrapes a bridge with this in mqbridge.toml:
 #
 #   [http]
 #   listen = "127.0.0.1:9180"
 #
-# The port has no password. Prometheus on another machine needs it on an address that it reaches: let a firewall, or a proxy
-# with TLS and a password, keep everybody else out.
+# The endpoint has no authentication. If Prometheus runs on another machine, listen on an address that it can reach, and
+# restrict access with a firewall, or with a proxy that adds TLS and a password.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -13,7 +13,7 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # The alerts and the dashboard go by this name.
+  # The alerts and the dashboard depend on this job name.
   - job_name: mqbridge
     static_configs:
       - targets: ['127.0.0.1:9180']

@@ -1,5 +1,5 @@
 // The Windows program: it writes an order and reads the receipt, with the formatters of System.Messaging.
-// Mono has the formatters but no MSMQ, so standard output and input stand for MessageQueue.Send and Receive.
+// Mono has the formatters but no MSMQ, so standard output and input replace MessageQueue.Send and Receive.
 //
 //     mcs -r:System.Messaging Shop.cs
 //     mono Shop.exe xml|binary > order

@@ -5,7 +5,7 @@ function readOrder({ content, properties }) {
   const json = JSON.parse(content);
   // XML has a root element around the members, and all its values are strings.
   const order = properties.headers['msmq-body-form'] === 'xml' ? json.Order : json;
-  if (order.Id === undefined) throw new Error('it has no Id');
+  if (order.Id === undefined) throw new Error('the Id is missing');
   return order;
 }
 
@@ -19,7 +19,7 @@ async function main(uri, orders, receipts) {
     try {
       order = readOrder(message);
     } catch (error) {
-      console.error(`${message.properties.messageId} is no order: ${error.message}`);
+      console.error(`${message.properties.messageId} is not a valid order: ${error.message}`);
       channel.reject(message, false);
       return;
     }

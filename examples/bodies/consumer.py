@@ -21,7 +21,7 @@ for delivery, properties, body in channel.consume(orders):
             order = order["Order"]
         receipt = {"Receipt": {"OrderId": int(order["Id"]), "Text": f"Python thanks {order['Customer']}"}}
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        print(f"{properties.message_id} is no order: {error!r}", file=sys.stderr)
+        print(f"{properties.message_id} is not a valid order: {error!r}", file=sys.stderr)
         channel.basic_reject(delivery.delivery_tag, requeue=False)
         continue
     print(order, flush=True)

@@ -4,7 +4,7 @@ Each line of input is a command in JSON:
 
   queue: NAME    declares a queue or changes its behaviour, which the other keys set:
                    max_size     announces this max-message-size
-                   hidden_size  closes the link over a larger message
+                   hidden_size  closes the link on a larger message, without announcing the limit
                    answer       "release", "modify", "silence", or a condition to reject with
                    sessions     rejects messages without a group-id
                    rights       "send" or "listen", if not both
@@ -47,7 +47,7 @@ def encode(descriptor, fields):
 
 
 def decode(raw):
-    """The fields of the first described list, and the bytes after it."""
+    """Returns the fields of the first described list, and the remaining bytes."""
     data = Data()
     size = data.decode(raw)
     data.rewind()
@@ -75,7 +75,7 @@ class Queue:
         heapq.heappush(self.messages, (number, raw))
 
     def store(self, raw):
-        """Gives the answer, unless the message is accepted."""
+        """Stores the message and returns None, or returns the condition to reject it with."""
         message = Message()
         message.decode(raw)
         if self.habits.get("sessions") and not message.group_id:
@@ -200,7 +200,7 @@ class Client:
 
 
 async def log_in(reader, writer):
-    """Debian's Proton has no server side of SASL PLAIN."""
+    """Runs the server side of SASL PLAIN, which Debian's Proton lacks. Returns whether the login is valid."""
     await reader.readexactly(len(SASL_HEADER))
     writer.write(SASL_HEADER + sasl_frame(SASL_MECHANISMS, Array(UNDESCRIBED, Data.SYMBOL, symbol("PLAIN"))))
     size, _ = struct.unpack(">II", await reader.readexactly(8))

@@ -1,5 +1,5 @@
-"""Opens the encrypted messages of a transparent route with nothing but their headers and the receiver's private key, and
-prints the plaintext of each as a line."""
+"""Decrypts the messages of a transparent route using only their headers and the receiver's private key, and prints
+each plaintext on its own line."""
 
 import sys
 
@@ -12,14 +12,14 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 uri, queue, key_file, count = sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])
 with open(key_file, "rb") as file:
     private_key = load_pem_private_key(file.read(), password=None)
-# Seconds for whatever has to happen, on a machine that does other things as well.
+# Timeout in seconds, generous enough for a busy machine.
 PATIENCE = 120
 AES = {0x660E: 16, 0x660F: 24, 0x6610: 32}
 
 
 def opened(headers, body):
     assert headers["msmq-encrypted"] is True, headers
-    # SIMPLEBLOB: eight bytes of header, four of the key exchange algorithm, then the RSA ciphertext, least byte first.
+    # SIMPLEBLOB: an 8-byte header, a 4-byte key exchange algorithm, then the little-endian RSA ciphertext.
     blob = headers["msmq-dest-symm-key"]
     key = private_key.decrypt(blob[12:][::-1], padding.PKCS1v15())
     assert len(key) == AES[headers["msmq-encryption-alg"]], headers
@@ -35,7 +35,7 @@ channel = connection.channel()
 seen = 0
 for method, properties, body in channel.consume(queue, inactivity_timeout=PATIENCE):
     if method is None:
-        sys.exit(f"only {seen} of {count} messages came")
+        sys.exit(f"only {seen} of {count} messages arrived")
     print(opened(properties.headers, body).decode(), flush=True)
     channel.basic_ack(method.delivery_tag)
     seen += 1

@@ -15,7 +15,7 @@ def plain(value):
     return value
 
 
-# Seconds for whatever has to happen, on a machine that does other things as well.
+# Timeout in seconds, generous enough for a busy machine.
 PATIENCE = 120
 uri, queue, count = sys.argv[1], sys.argv[2], int(sys.argv[3])
 parameters = pika.URLParameters(uri)
@@ -25,7 +25,7 @@ channel = connection.channel()
 seen = 0
 for method, properties, body in channel.consume(queue, inactivity_timeout=PATIENCE):
     if method is None:
-        sys.exit(f"only {seen} of {count} messages came")
+        sys.exit(f"only {seen} of {count} messages arrived")
     print(json.dumps({
         "routing_key": method.routing_key,
         "body": base64.b64encode(body).decode(),

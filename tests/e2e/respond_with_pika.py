@@ -4,7 +4,7 @@ import sys
 
 import pika
 
-# Seconds for whatever has to happen, on a machine that does other things as well.
+# Timeout in seconds, generous enough for a busy machine.
 PATIENCE = 120
 uri, queue, count = sys.argv[1], sys.argv[2], int(sys.argv[3])
 parameters = pika.URLParameters(uri)
@@ -15,7 +15,7 @@ channel.basic_qos(prefetch_count=100)
 answered = set()
 for method, properties, body in channel.consume(queue, inactivity_timeout=PATIENCE):
     if method is None:
-        sys.exit(f"only {len(answered)} of {count} requests came")
+        sys.exit(f"only {len(answered)} of {count} requests arrived")
     channel.basic_publish(
         "", properties.reply_to, b"answer to " + body,
         pika.BasicProperties(

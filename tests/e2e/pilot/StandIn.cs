@@ -1,4 +1,4 @@
-// The part of System.Messaging that the scripts use, with the names, values, defaults and exceptions of the real one.
+// A fake of the parts of System.Messaging that the scripts use, with the real names, values, defaults and exceptions.
 // The queues themselves are in queue_manager.rs.
 using System;
 using System.Collections;
@@ -15,7 +15,7 @@ using System.Text.Json.Nodes;
 
 namespace Mqbridge
 {
-    // A call and its answer are JSON and a body, each behind its length.
+    // Each request and response consists of length-prefixed JSON and a length-prefixed body.
     public static class QueueManager
     {
         static readonly Lazy<Stream> Connection = new(() =>
@@ -113,7 +113,7 @@ namespace System.Messaging
     {
         static readonly TimeSpan Infinite = TimeSpan.FromSeconds(uint.MaxValue);
 
-        // Only these reach MSMQ, which has its own defaults for the others.
+        // The properties that were set explicitly. Only these are passed to MSMQ, which has defaults for the others.
         internal readonly Dictionary<string, object> Given = new();
         // Null unless the message was received.
         internal MessagePropertyFilter Filter;
@@ -132,7 +132,7 @@ namespace System.Messaging
         public EncryptionAlgorithm EncryptionAlgorithm { get => Get(EncryptionAlgorithm.Rc2); set => Set(Defined(value)); }
         public byte[] Extension { get => Get(new byte[0]); set => Set(value); }
         public IMessageFormatter Formatter { get; set; }
-        // What a program for .NET Framework 4.7 or older reads, although Windows signs with its own default.
+        // The default reported on .NET Framework 4.7 and older, although Windows signs with its own default.
         public HashAlgorithm HashAlgorithm { get => Get(HashAlgorithm.Md5); set => Set(Defined(value)); }
         public string Id => Get($"{Guid.Empty}\\0");
         public string Label { get => Get(""); set => Set(value); }
@@ -225,7 +225,7 @@ namespace System.Messaging
 
     public class ActiveXMessageFormatter : IMessageFormatter
     {
-        // Unlike the other formatters, it writes a string past BodyStream.
+        // Unlike the other formatters, it writes a string without going through BodyStream.
         public void Write(Message message, object obj) => (message.Bytes, message.Type) = (Encoding.Unicode.GetBytes((string)obj), 31);
     }
 

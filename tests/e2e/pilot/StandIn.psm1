@@ -1,4 +1,4 @@
-# The commands of Windows that the scripts use, for PowerShell on Linux. StandIn.cs has the types.
+# Fakes of the Windows commands that the scripts use, for PowerShell on Linux. The fake types are in StandIn.cs.
 
 Microsoft.PowerShell.Utility\Add-Type -Path $env:STAND_IN_TYPES
 

@@ -46,7 +46,7 @@ pub(super) const FAULTS: [(&str, Fault, &str, &str); 32] = [
     ("recoverable by DIRECT=OS", SLOW_CLOCK, "refused: ReachQueueTimeout", "clocks"),
     ("transactional by DIRECT=OS", Fault::Lost(&[ECHO]), "s: echo", "pilot-answers"),
     ("express by DIRECT=TCP", SILENCE, "s: ReachQueue, Receive, echo", "-ReplyTo"),
-    ("recoverable by DIRECT=TCP", Fault::Lost(&[ECHO, MessageClass::ACK_RECEIVE]), "s: Receive, echo", "is away"),
+    ("recoverable by DIRECT=TCP", Fault::Lost(&[ECHO, MessageClass::ACK_RECEIVE]), "s: Receive, echo", "unreachable"),
     ("transactional by DIRECT=TCP", Fault::Lost(&[MessageClass::ACK_RECEIVE]), "s: Receive", "withheld"),
     ("20 in one transaction", Fault::Gap(19), "overtook 1 before it", "consumer"),
     ("transactional to Windows", Fault::Gap(2), "overtook 1 before it", "consumer"),
