@@ -1,4 +1,4 @@
-//! What holds for whatever stands in an extension.
+//! Parsing of framework headers must be safe for any content of the extension field.
 
 use proptest::prelude::*;
 use test_support::corpus;
@@ -9,7 +9,7 @@ fn the_corpus_does_no_harm() {
     let corpus = corpus::read("frameworks");
     assert!(corpus.len() > 30);
     for input in corpus {
-        // As what it is, and as the other one.
+        // Parse each input in both framework formats.
         for kind in [0, 1] {
             frameworks(&[&[kind], input.get(1..).unwrap_or_default()].concat());
         }
@@ -19,7 +19,7 @@ fn the_corpus_does_no_harm() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Bytes of the corpus with a few of them changed get further than random ones.
+    /// Mutated corpus files reach deeper into the parser than random bytes.
     #[test]
     fn nothing_that_is_almost_a_list_does_harm(
         file in prop::sample::select(corpus::read("frameworks")),
