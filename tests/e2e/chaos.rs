@@ -1,5 +1,5 @@
-//! Messages flow while bridges, brokers and connections break. None is lost, none is out of order, repeats are marked, and each
-//! sender is told of each of its messages. `to_msmq` has the direction from RabbitMQ to MSMQ.
+//! Kills bridges, brokers and connections under load. No message may be lost or reordered, duplicates must be marked,
+//! and every message must be acknowledged to its sender. `to_msmq` covers the direction from RabbitMQ to MSMQ.
 //!
 //! `cargo xtask chaos` makes the runs longer through the environment:
 //!
@@ -41,7 +41,7 @@ fn includes(direction: &str) -> bool {
     std::env::var_os("MQBRIDGE_CHAOS_DIRECTION").is_none_or(|chosen| chosen == direction)
 }
 
-/// Prints a table for a single run, a line for one of many.
+/// Prints the results: a table for a single run, or one line if there are several runs.
 fn report(title: &str, faults: &BTreeMap<String, u32>, figures: &[(&str, u32)]) {
     if number("MQBRIDGE_CHAOS_RUNS", 1) > 1 {
         let figures: Vec<_> = figures.iter().map(|(what, count)| format!("{count} {what}")).collect();
@@ -53,7 +53,7 @@ fn report(title: &str, faults: &BTreeMap<String, u32>, figures: &[(&str, u32)]) 
     }
 }
 
-/// One for each run.
+/// Returns one random seed for each run.
 fn seeds() -> Range<u64> {
     let first = u64::from(number("MQBRIDGE_CHAOS_SEED", 0));
     first..first + u64::from(number("MQBRIDGE_CHAOS_RUNS", 1))

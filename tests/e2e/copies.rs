@@ -1,14 +1,13 @@
-//! Copies of one message in RabbitMQ.
+//! Tracks duplicate copies of messages in RabbitMQ.
 //!
-//! The bridge publishes a message once without its mark, and marks every copy after that. They need not arrive in this order:
-//! what a killed bridge or a broken connection has left on its way may be read by the broker, or get into the log of a quorum
-//! queue, when the marked copy is there already.
+//! The bridge publishes a message unmarked once, and marks every later copy as redelivered. The unmarked copy can
+//! arrive last: the broker may process data from a killed bridge or a broken connection after the marked copy.
 
 use std::collections::HashMap;
 
 use crate::broker::Received;
 
-/// The copies that have arrived, by their messages' identifiers.
+/// The copies that have arrived, keyed by message ID.
 #[derive(Default)]
 pub(crate) struct Copies(HashMap<String, Arrived>);
 
@@ -16,12 +15,12 @@ pub(crate) struct Copies(HashMap<String, Arrived>);
 struct Arrived {
     copies: u32,
     unmarked: u32,
-    /// The one without a mark came after another one.
+    /// Whether the unmarked copy arrived after a marked one.
     is_late: bool,
 }
 
 impl Copies {
-    /// Fails when two copies have no mark: whoever reads them could not tell that they are one message.
+    /// Records a copy. Panics on a second unmarked copy, which a consumer could not recognize as a duplicate.
     pub(crate) fn add(&mut self, message: &Received) {
         self.note(&message.id(), message.redelivered()).unwrap_or_else(|wrong| panic!("{wrong}"));
     }
@@ -37,12 +36,12 @@ impl Copies {
         Ok(())
     }
 
-    /// How many came besides the first of each message.
+    /// Returns the number of duplicates, not counting the first copy of each message.
     pub(crate) fn repeats(&self) -> u32 {
         self.0.values().map(|arrived| arrived.copies - 1).sum()
     }
 
-    /// Of how many messages the first one published came later than another.
+    /// Returns the number of messages whose unmarked copy arrived after a marked one.
     pub(crate) fn late(&self) -> usize {
         self.0.values().filter(|arrived| arrived.is_late).count()
     }
@@ -50,10 +49,10 @@ impl Copies {
 
 #[test]
 fn of_the_copies_of_a_message_one_may_be_unmarked_whichever_comes_first() {
-    // What comes is marked or not; how many repeats there are, and how many originals came late.
+    // Each case lists the marks of the arriving copies, then the expected numbers of duplicates and late originals.
     for (arriving, expected) in [
         (vec![false], Some((0, 0))),
-        // Published before a crash that kept it from arriving.
+        // The unmarked original was lost in a crash.
         (vec![true], Some((0, 0))),
         (vec![false, true, true], Some((2, 0))),
         (vec![true, false, true], Some((2, 1))),

@@ -1,5 +1,5 @@
-//! Three bridges with `acknowledge = "confirmed"` share a name before three RabbitMQ nodes with a quorum queue. Senders go to
-//! the next address when one fails.
+//! Three bridges with `acknowledge = "confirmed"` share one machine name and publish to a quorum queue on three
+//! RabbitMQ nodes. Senders fail over to the next address.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ enum Fault {
     BridgeSetToConfirmed(usize),
 }
 
-/// One test, because a cluster takes long to start.
+/// All scenarios share one test, because the cluster is slow to start.
 #[test]
 fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
     let Some(()) = require("rabbitmq-4", Release::Newest.install_if_missing()) else { return };
@@ -63,7 +63,7 @@ fn begin(cluster: &PrivateCluster, title: &str, messages: u32) -> Run {
     Run::new(title.to_owned(), Senders::new(&[QUEUE], messages), Sink::declare(&cluster.nodes()[0], Release::Newest))
 }
 
-/// A running bridge that knows all nodes and tries this one first.
+/// Starts a bridge that is configured with all nodes and tries `node` first.
 fn host_at(cluster: &PrivateCluster, node: usize, run: &Run, program: &Path, acknowledge: Option<&str>) -> Host {
     let mut uris: Vec<_> = cluster.nodes().iter().map(PrivateBroker::uri).collect();
     uris.rotate_left(node);
@@ -74,7 +74,7 @@ fn host_at(cluster: &PrivateCluster, node: usize, run: &Run, program: &Path, ack
     host
 }
 
-/// Each sender sends what it still has to both, and believes whichever answers first.
+/// Each sender sends its unacknowledged messages to both bridges and accepts the first acknowledgment.
 fn two_bridges_have_the_same_senders(cluster: &PrivateCluster) {
     let run = begin(cluster, "two bridges with the same senders", 1_200);
     let mut hosts = [0, 1].map(|node| host_at(cluster, node, &run, &program(), Some("confirmed")));
@@ -144,7 +144,8 @@ fn everything_breaks(cluster: &PrivateCluster, seed: u64, released: Option<&Path
     run.judge(&mut world.hosts);
 }
 
-/// The steps of docs/cluster.md. Each sender stays with its bridge until no disk has a message that it could overtake.
+/// Follows the upgrade steps in `docs/cluster.md`. Each sender stays with its bridge until no stored message could be
+/// overtaken.
 fn upgrade(run: &mut Run, world: &mut World, random: &mut StdRng) {
     let mut steps = vec![Fault::BridgeKilled];
     for (host, fault) in [Fault::NodeKilled, Fault::NodeCutOff, Fault::NodeFrozen].into_iter().enumerate() {

@@ -1,5 +1,5 @@
-//! One bridge that keeps its disk, with a route for each setting of `from.acknowledge`, before one broker.
-//! On RabbitMQ 4 one more route speaks AMQP 1.0, with a setting that depends on the seed.
+//! Chaos test with one broker and one bridge that keeps its disk, with a route for each setting of `from.acknowledge`.
+//! On RabbitMQ 4 an additional route uses AMQP 1.0, with a setting that depends on the seed.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::{number, pause, seeds};
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     BridgeKilled,
-    /// The broker's confirms stay away, so the heads fill. The kill comes before, while or after they are written.
+    /// Confirms are withheld so that the in-memory queue heads fill. The kill comes before, during or after their write
+    /// to disk.
     BridgeKilledWithFullHeads,
     BridgeStopped,
     ConnectionCut,
@@ -66,7 +67,7 @@ fn faults(seed: u64, messages: u32) -> Vec<Fault> {
     let kills = [Fault::BridgeKilled, Fault::BridgeKilled, Fault::BridgeKilledWithFullHeads];
     let mut faults = kills.repeat(2 + messages as usize / 50_000);
     faults.extend([Fault::BridgeStopped, Fault::ConnectionCut, Fault::BrokerFrozen]);
-    // These take many seconds each. Seed 0 has all of them, other seeds take turns.
+    // These faults take many seconds each. Seed 0 injects all of them; other seeds rotate through them.
     let slow = [Fault::BrokerStopped, Fault::BrokerKilled, Fault::MemoryAlarm];
     if seed == 0 {
         faults.extend(slow);

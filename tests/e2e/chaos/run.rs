@@ -1,4 +1,4 @@
-//! One run: it lets faults strike while messages flow, and judges the outcome.
+//! One chaos run: injects faults while messages flow, then verifies the result.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -21,7 +21,7 @@ pub(super) struct Run {
     /// How many messages each sender may have sent by now.
     allowed: u32,
     faults: BTreeMap<String, u32>,
-    /// Faults that met unacknowledged messages.
+    /// Number of faults injected while messages were unacknowledged.
     hits: u32,
     began: Instant,
 }
@@ -31,8 +31,8 @@ impl Run {
         Self { senders, sink, title, allowed: 0, faults: BTreeMap::new(), hits: 0, began: Instant::now() }
     }
 
-    /// Each fault gets its share of the messages up to number `last`, and strikes somewhere within it. So faults meet
-    /// messages on a machine of any speed.
+    /// Divides the messages up to number `last` among the faults and injects each fault within its share, so that
+    /// faults overlap traffic on a machine of any speed.
     pub(super) fn disturb<F: Copy + Debug>(
         &mut self,
         last: u32,
@@ -41,7 +41,8 @@ impl Run {
         mut strike: impl FnMut(F, &mut StdRng),
     ) {
         for (done, fault) in faults.iter().enumerate() {
-            // Only a route without a backlog keeps messages in memory. The other faults meet the recovery from the last one.
+            // Usually drain first, because only a route without a backlog keeps messages in memory. Otherwise the fault
+            // hits the recovery from the previous one.
             if random.random_ratio(2, 3) {
                 self.senders.wait_until_told_of(self.allowed);
             }
@@ -59,7 +60,7 @@ impl Run {
         }
     }
 
-    /// Lets the rest be sent, and ends the bridges. Fails unless every promise was kept.
+    /// Sends the remaining messages, stops the bridges, and asserts all delivery guarantees.
     pub(super) fn judge(self, hosts: &mut [Host]) {
         let Senders { sources, each, .. } = &self.senders;
         self.senders.allow(*each);

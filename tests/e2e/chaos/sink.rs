@@ -1,4 +1,4 @@
-//! The queue in RabbitMQ where the messages of a run gather. It is read once, after the last fault.
+//! The RabbitMQ queue that collects the messages of a run. It is read once, after the last fault.
 
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -9,11 +9,11 @@ use testkit::{PrivateBroker, Release};
 use super::reader::{Delivery, Reader};
 use crate::broker::{Publisher, unique};
 
-/// The body of a message behind all others. The broker's own counts lag.
+/// Body of the end marker message, which is needed because the broker's counts lag.
 const END: &[u8] = b"end";
 
 pub(super) struct Sink {
-    /// Of the queue and of its exchange.
+    /// Name of both the queue and its exchange.
     pub(super) name: String,
     uri: String,
     port: u16,
@@ -37,7 +37,7 @@ impl Sink {
         Self { name, uri, port: node.port() }
     }
 
-    /// Takes every message, in the order of the queue.
+    /// Consumes all messages in queue order.
     pub(super) fn drain(&self) -> impl Iterator<Item = Delivery> {
         runtime().block_on(async {
             Publisher::connect(&self.uri).await.publish(&self.name, BasicProperties::default(), END).await;

@@ -1,4 +1,4 @@
-//! What has arrived, compared with what was sent.
+//! Detects lost, reordered and unmarked duplicate messages in a chaos run.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,14 +7,15 @@ use super::reader::Delivery;
 #[derive(Default)]
 pub(super) struct Tally {
     senders: HashMap<String, Arrived>,
-    /// Different messages.
+    /// Number of distinct messages.
     pub(super) messages: u32,
     pub(super) repeats: u32,
-    /// Copies with a mark, first ones too.
+    /// Number of copies marked as redelivered, including first arrivals.
     pub(super) marked: u32,
-    /// Messages that first came behind a later one of their sender.
+    /// Messages that first arrived after a later message of the same sender.
     pub(super) out_of_order: Vec<String>,
-    /// Messages that came from one state directory twice without a mark. `copies.rs` says why one such copy may come late.
+    /// Messages that arrived unmarked twice from the same state directory. `copies.rs` explains why one unmarked copy
+    /// may arrive late.
     pub(super) unmarked: Vec<String>,
 }
 
@@ -49,7 +50,7 @@ impl Tally {
         }
     }
 
-    /// Those of a sender's first so many messages that have not come.
+    /// Returns those of a sender's first `sent` messages that did not arrive.
     pub(super) fn lost(&self, sender: &str, sent: u32) -> Vec<String> {
         let arrived = self.senders.get(sender);
         let missing = (1..=sent).filter(|number| !arrived.is_some_and(|arrived| arrived.numbers.contains(number)));

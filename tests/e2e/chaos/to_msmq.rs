@@ -1,4 +1,4 @@
-//! From a quorum queue with a single active consumer to a receiver that follows MS-MQQB.
+//! Chaos tests from a quorum queue with a single active consumer to a receiver that follows MS-MQQB.
 
 mod audit;
 pub(super) mod cluster;
@@ -16,12 +16,12 @@ fn messages() -> u32 {
     number("MQBRIDGE_CHAOS_MESSAGES", 2_000)
 }
 
-/// A long run has the slow faults too, and the default prefetch.
+/// Returns whether this is a long run, which adds the slow faults and uses the default prefetch.
 fn is_long() -> bool {
     messages() >= 10_000
 }
 
-/// How often each fault occurs.
+/// Returns how often each fault is injected.
 fn rounds() -> usize {
     1 + messages() as usize / 100_000
 }

@@ -10,7 +10,7 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    /// Messages are numbered from 1 to `published`.
+    /// Audits the accepted messages against the numbers 1 to `published`.
     pub(super) fn of(accepted: &[u32], published: u32) -> Self {
         let (mut audit, mut seen, mut highest) = (Self::default(), vec![false; published as usize], 0);
         for &number in accepted {
@@ -27,7 +27,7 @@ impl Audit {
     }
 }
 
-/// The first runs of consecutive numbers, for a failure message.
+/// Formats the first 20 ranges of consecutive numbers for a failure message.
 pub(super) fn ranges(numbers: &[u32]) -> String {
     let runs = numbers.chunk_by(|before, after| before + 1 == *after).take(20);
     runs.map(|run| format!("{}..={}", run[0], run[run.len() - 1])).collect::<Vec<_>>().join(", ")

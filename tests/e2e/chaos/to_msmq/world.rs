@@ -1,4 +1,4 @@
-//! Brokers, bridges and receiver of a run, and the faults that they suffer.
+//! The brokers, bridges and receiver of a chaos run, and the faults injected into them.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use super::queue::Queue;
 use crate::chaos::host::Host;
 use crate::chaos::pause;
 
-/// Faults of a bridge hit the active consumer.
+/// A fault to inject. Bridge faults hit the bridge that is the active consumer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
     BridgeKilled,
-    /// The bridge has settled deliveries, and the broker never learns of it.
+    /// The bridge is killed after sending acknowledgments that never reach the broker.
     BridgeKilledWithAcksLost,
     BridgeLostWithItsDisk,
     AllBridgesLostWithTheirDisks,
@@ -33,7 +33,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// How often it can take open deliveries away from a bridge.
+    /// Returns how many times this fault can make the broker requeue a bridge's open deliveries.
     pub(super) const fn interruptions(self) -> u32 {
         match self {
             Self::BridgeRestarted | Self::RouteChanged => 0,
@@ -45,7 +45,7 @@ impl Fault {
 }
 
 pub(super) enum Brokers<'a> {
-    /// By URI. It allows no faults of nodes or connections.
+    /// The URI of the shared broker, which allows no node or connection faults.
     Shared(String),
     Private(&'a PrivateBroker),
     Cluster(&'a PrivateCluster),
@@ -65,14 +65,15 @@ impl Brokers<'_> {
 pub(super) struct Route {
     pub(super) delivery: &'static str,
     pub(super) prefetch: Option<u32>,
-    /// More keys of `[from]`.
+    /// Additional keys for `[from]`.
     pub(super) from: &'static str,
 }
 
 impl Route {
     pub(super) const DEFAULT: Self = Self { delivery: "transactional", prefetch: None, from: "" };
 
-    /// A short run lowers the prefetch, so that messages still wait in the broker at each fault.
+    /// Returns the default route. A short run lowers the prefetch, so that messages still wait in the broker at each
+    /// fault.
     pub(super) fn for_this_run() -> Self {
         Self { prefetch: (!is_long()).then_some(128), ..Self::DEFAULT }
     }
@@ -91,7 +92,7 @@ pub(super) struct World<'a> {
     pub(super) receiver: Receiver,
     pub(super) queue: Queue,
     pub(super) route: Route,
-    /// From each host to each node.
+    /// The proxy from each host to each broker node.
     proxies: Vec<Vec<Proxy>>,
     brokers: Brokers<'a>,
     route_changes: u32,
@@ -126,7 +127,7 @@ impl<'a> World<'a> {
         return_route(&self.queue.name, DESTINATION, &format!("{prefetch}\n{from}"), &to)
     }
 
-    /// Ready and unacknowledged messages. RabbitMQ updates this figure every five seconds.
+    /// Returns the number of ready and unacknowledged messages, which RabbitMQ updates every five seconds.
     pub(super) fn messages_in_broker(&self) -> Option<u32> {
         let listed = self.brokers.nodes()[0].rabbitmqctl(&["list_queues", "name", "messages"]).unwrap();
         listed.lines().find_map(|line| line.strip_prefix(&self.queue.name)?.strip_prefix('\t')?.trim().parse().ok())
@@ -156,7 +157,7 @@ impl<'a> World<'a> {
                 host.start();
             }
             Fault::AllBridgesLostWithTheirDisks => {
-                // The active one dies last, so that no other takes over in between.
+                // Kill the active bridge last, so that no other one takes over in between.
                 let count = self.hosts.len();
                 (1..=count).for_each(|offset| self.hosts[(active + offset) % count].kill());
                 self.hosts.iter_mut().for_each(Host::lose_disk);
