@@ -1,4 +1,4 @@
-//! Every command of the bridge that a document shows can be typed.
+//! Every `mqbridge` command in the documentation is valid.
 
 use mqbridge::commands::Invocation;
 use test_support::shell;
@@ -51,7 +51,8 @@ fn commands_that_the_text_mentions_exist_with_their_options() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// Such a command with what stands for something put in: `[…]` around what may be left out, `N` for a number.
+/// Returns the arguments of an `mqbridge` command with placeholders resolved (`[…]` for optional parts, `N` for a
+/// number), or `None` for other commands.
 fn of_the_bridge(words: Vec<String>) -> Option<Vec<String>> {
     let words: Vec<String> = words.into_iter().skip_while(|word| word == "sudo" || word == "$").collect();
     if words.first().is_none_or(|word| word != "mqbridge") {
@@ -65,7 +66,7 @@ fn of_the_bridge(words: Vec<String>) -> Option<Vec<String>> {
             "N" => "1",
             "GUID" => "c778ca24-7c5a-4060-80c0-aeee428d53ae",
             "FIELD=VALUE" => "label=invoice",
-            // Further options, unless an option waits for it.
+            // An ellipsis stands for further options, unless it is an option's value.
             "…" if given.last().is_none_or(|before| !before.starts_with("--")) => continue,
             word => word,
         };
@@ -74,7 +75,7 @@ fn of_the_bridge(words: Vec<String>) -> Option<Vec<String>> {
     Some(given)
 }
 
-/// A line such as `mqbridge queue peek [OPTIONS] <QUEUE>`, as clap describes a command.
+/// Returns whether the line is a clap usage line, such as `mqbridge queue peek [OPTIONS] <QUEUE>`.
 fn is_usage(line: &str) -> bool {
     let described = |word: &str| {
         word == "[OPTIONS]"
@@ -83,7 +84,7 @@ fn is_usage(line: &str) -> bool {
     line.split_whitespace().any(described)
 }
 
-/// Whether there are these subcommands, with these options. Arguments may be anything.
+/// Checks that the subcommands and options exist. Argument values are not checked.
 fn exists(arguments: &str) -> Result<(), String> {
     let mut command = Invocation::definition();
     command.build();

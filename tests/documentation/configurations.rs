@@ -1,4 +1,4 @@
-//! Every block of TOML is a configuration that the bridge reads, or a piece of one.
+//! Every TOML block in the documentation is a valid configuration or configuration fragment.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use toml::{Table, Value};
 
 use crate::pages;
 
-/// What a piece leaves out.
+/// Base configuration into which fragments are merged.
 const PROCESS: &str = r#"
 [queue_manager]
 name = "bridge01"
@@ -44,9 +44,9 @@ fn every_block_of_toml_is_read_without_an_error() {
     let mut wrong = Vec::new();
     let mut read = 0;
     for page in pages::all() {
-        // `toml,other` is for files that are not this bridge's.
+        // Blocks marked `toml,other` belong to other programs.
         for block in page.blocks.iter().filter(|block| block.language == "toml") {
-            // Vector's, which ships logs.
+            // Skip configurations of the log shipper Vector.
             if ["[sources.", "[transforms.", "[sinks."].iter().any(|section| block.text.starts_with(section)) {
                 continue;
             }
@@ -60,7 +60,7 @@ fn every_block_of_toml_is_read_without_an_error() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// The file of which a block is, by its keys.
+/// The kind of configuration file that a block belongs to, inferred from its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Process,
@@ -89,7 +89,7 @@ impl Kind {
         const DIRECTORY: [&str; 3] = ["user", "machine", "queue"];
         let all_of = |known: &[&str]| block.keys().all(|key| known.contains(&key.as_str()));
         let has = |section: &str, key: &str| block.get(section).is_some_and(|value| value.get(key).is_some());
-        // What only a route to MSMQ has.
+        // These keys occur only in routes to MSMQ.
         let back = has("from", "connector")
             || ["queue", "delivery", "ack", "dead_letter", "body_type", "time_to_reach_queue"]
                 .iter()
@@ -133,7 +133,7 @@ fn load(directory: &Path, kind: Kind) -> Result<(), String> {
     let loaded = config::Settings::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
     loaded.map_err(|problems| problems.to_string())?;
     if kind == Kind::Directory {
-        // Its certificates and keys are files that are not there; what is wrong with them is not the block's fault.
+        // Ignore errors about the certificate and key files that the example references, which do not exist here.
         let read = FileDirectory::open(&directory.join("directory.toml"), &|_| None);
         let problems = read.map_or_else(|problems| problems.to_string(), |_| String::new());
         let missing = |line: &&str| !line.contains("No such file");
@@ -145,7 +145,7 @@ fn load(directory: &Path, kind: Kind) -> Result<(), String> {
     Ok(())
 }
 
-/// What a piece says takes the place of what its surroundings say. A section with a `kind` or `type` of its own is whole.
+/// Merges a fragment over the base configuration. A section with its own `kind` or `type` replaces the whole section.
 fn merge(into: &mut Table, from: Table) {
     for (key, value) in from {
         match (into.get_mut(&key), value) {

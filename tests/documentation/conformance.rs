@@ -1,4 +1,4 @@
-//! What `docs/conformance.md` names is there, and it leaves out no MUST of the specification.
+//! The files and tests named in `docs/conformance.md` exist, and it covers every MUST of the specification.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::pages::Page;
 
-/// How often the sections 2 and 3 of MS-MQQB say MUST, and in how many sections. The first column says how often each does.
+/// The number of MUSTs in sections 2 and 3 of MS-MQQB. They occur in `SECTIONS` subsections.
 const MUSTS: usize = 779;
 const SECTIONS: usize = 110;
 
@@ -51,7 +51,7 @@ fn files_and_tests_that_are_named_exist() {
     let mut tests = 0;
     for (line, word) in page.code_words() {
         let (file, test) = word.split_once("::").map_or((word.as_str(), None), |(file, test)| (file, Some(test)));
-        // "src/…" in the explanation stands for any.
+        // Skip placeholders such as "src/…" in the introduction.
         if Path::new(file).extension().is_none_or(|end| end != "rs") || test == Some("…") {
             continue;
         }
@@ -120,7 +120,7 @@ fn cells(line: &str) -> Vec<&str> {
     row.split('|').map(str::trim).collect()
 }
 
-/// A function of this name that is a test, whatever other attributes it has.
+/// Returns whether `text` defines a test function with this name.
 fn is_test(text: &str, name: &str) -> bool {
     let Some(at) = text.find(&format!("fn {name}(")) else { return false };
     let before = &text[..at];
@@ -128,7 +128,7 @@ fn is_test(text: &str, name: &str) -> bool {
     block.contains("#[test]") || block.contains("#[tokio::test") || block.contains("proptest!") || is_property(before)
 }
 
-/// Tests of `proptest!` may stand anywhere in its block.
+/// Returns whether `before` ends inside a `proptest!` block.
 fn is_property(before: &str) -> bool {
     before.rfind("proptest! {").is_some_and(|at| !before[at..].contains("\n}\n"))
 }

@@ -1,5 +1,5 @@
-//! What docs/installing.md says of the container is so in the image and in the compose file. No engine takes part: these
-//! are the lines that Docker is told; `packaging/tests/container.sh` tries what follows from them.
+//! The container image and compose file match `docs/installing.md`. These tests only read the files;
+//! `packaging/tests/container.sh` runs the container.
 
 use std::fs;
 
@@ -86,7 +86,7 @@ fn the_kubernetes_example_has_the_settings_that_the_document_explains() {
     assert!(section.contains("No cluster has run it") && manifest.contains("No Kubernetes cluster has run"));
 }
 
-/// The instructions that make the image itself, with what is behind them, in one line each.
+/// Returns the instructions of the final build stage with their arguments, with continuation lines joined.
 fn last_stage(file: &str) -> Vec<(String, String)> {
     let lines: Vec<&str> = file.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let text = lines.join("\n").replace("\\\n", "");
@@ -96,7 +96,7 @@ fn last_stage(file: &str) -> Vec<(String, String)> {
     all[first..].to_vec()
 }
 
-/// The lines below `head` that are further in, without comments.
+/// Returns the lines indented below `head`, without comments.
 fn block<'a>(file: &'a str, head: &str) -> Vec<&'a str> {
     let depth = |line: &str| line.len() - line.trim_start().len();
     let lines = file.lines().skip_while(|line| *line != head).skip(1);

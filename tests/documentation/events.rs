@@ -1,5 +1,5 @@
-//! The list of events in docs/events.md says what the code logs: each event, at each of its levels, with each of its
-//! fields. Both are read as text: the code's calls as tokens, the document's tables as rows.
+//! `docs/events.md` matches the events, levels and fields that the code logs. The tests tokenize the `tracing` calls
+//! and parse the document's tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +11,7 @@ use test_support::event_docs::{DOCUMENT, Event, LEVELS, events_of_document, glos
 use super::pages;
 use super::sources;
 
-/// Where the bridge logs.
+/// The source directories that contain log calls.
 const ROOTS: [&str; 5] = ["src", "msmq/src", "connectors/api/src", "connectors/amqp091/src", "connectors/amqp10/src"];
 
 /// A call of one of `tracing`'s macros.
@@ -40,7 +40,7 @@ fn every_event_is_documented_with_its_levels_and_fields_and_nothing_else_is() {
         if event.fields() != row.fields() {
             faults.push(format!("{name}: fields {:?}, documented {:?}", event.fields(), row.fields()));
         }
-        // What all calls have may still be left out, when it is an `Option`.
+        // A field that every call passes may still be absent from a line if it is an `Option`.
         if !row.always.is_subset(&event.always) {
             let wrong: Vec<_> = row.always.difference(&event.always).collect();
             faults.push(format!("{name}: {wrong:?} are not in every line: write them in parentheses"));
@@ -55,12 +55,12 @@ fn every_field_is_in_the_glossary_and_nothing_else_is() {
     for event in events_of_code().values() {
         used.extend(event.fields());
     }
-    // In every line of the log, whoever wrote it; and what the log counts itself.
+    // Add the fields that the log formatter and rate limiter write.
     used.extend(["ts", "level", "event", "message", "suppressed"].map(str::to_owned));
     assert_eq!(used, glossary());
 }
 
-/// The names that other programs go by are those of interface.md.
+/// Log consumers depend on these field names.
 #[test]
 fn the_fields_that_every_program_knows_have_their_names() {
     let known = glossary();
@@ -82,7 +82,7 @@ fn the_fields_that_every_program_knows_have_their_names() {
     }
 }
 
-/// A line of the log as a document shows it is one that the bridge could have written.
+/// Every example log line in the documentation matches the levels and fields of its event.
 #[test]
 fn every_line_of_the_log_in_a_document_has_its_fields_and_no_others() {
     let (events, mut faults, mut count) = (events_of_document(), Vec::new(), 0);
@@ -97,7 +97,7 @@ fn every_line_of_the_log_in_a_document_has_its_fields_and_no_others() {
                     continue;
                 };
                 let lacking: Vec<_> = known.always.difference(&fields).collect();
-                // What the log counts itself may be in any.
+                // The rate limiter can add `suppressed` to any line.
                 let unknown: Vec<_> =
                     fields.difference(&known.fields()).filter(|field| *field != "suppressed").cloned().collect();
                 if !known.levels.contains(&level) || !lacking.is_empty() || !unknown.is_empty() {
@@ -110,7 +110,7 @@ fn every_line_of_the_log_in_a_document_has_its_fields_and_no_others() {
     assert!(faults.is_empty(), "{DOCUMENT} knows other events:\n{}", faults.join("\n"));
 }
 
-/// A line of the format `text`.
+/// A parsed log line in the `text` format.
 struct Line {
     level: String,
     event: String,
@@ -118,7 +118,7 @@ struct Line {
 }
 
 impl Line {
-    /// `TIME LEVEL EVENT FIELD=VALUE …`, then two spaces and the sentence. Values with spaces are in quotes.
+    /// Parses `TIME LEVEL EVENT FIELD=VALUE …`, followed by two spaces and the message. Values with spaces are quoted.
     fn read(line: &str) -> Option<Self> {
         let (time, rest) = line.split_once(' ')?;
         let is_time = time.len() == "2026-11-30T19:26:48.820Z".len() && time.ends_with('Z') && time.contains('T');
@@ -149,7 +149,7 @@ fn a_line_of_the_log_is_read_as_it_is_written() {
     assert!(Line::read("mqbridge status --json").is_none());
 }
 
-/// One message can be followed by its identifier from end to end.
+/// A message can be traced by its ID from end to end.
 #[test]
 fn every_line_of_a_messages_life_has_its_identifier_and_says_whose_it_is() {
     let code = events_of_code();
@@ -173,7 +173,7 @@ fn every_line_of_a_messages_life_has_its_identifier_and_says_whose_it_is() {
             assert!(code[name].always.contains(field), "{name} lacks {field}");
         }
     }
-    // Messages of several routes share an outgoing queue: the route is in the line that has both, `message_taken`.
+    // Several routes can share an outgoing queue, so these events have no route; `message_taken` links the ID to it.
     for name in ["message_sent", "message_not_sent", "message_delivered", "message_not_delivered"] {
         assert!(code[name].always.contains("message_id"), "{name}");
     }
@@ -190,12 +190,12 @@ fn a_refusal_or_a_dead_letter_is_never_below_warn() {
             .iter()
             .any(|part| name.contains(part));
         let below = ["info", "debug", "trace"].iter().any(|level| event.levels.contains(*level));
-        // The report of a traced message is no message of anybody's.
+        // A trace report is not an application message, so its loss may be logged at a lower level.
         assert!(!(is_one && below) || name == "report_not_sent", "{name}: {:?}", event.levels);
     }
 }
 
-/// Every event of the code, from all its calls.
+/// Returns every event in the code, merged from all its call sites.
 fn events_of_code() -> BTreeMap<String, Event> {
     let mut calls = Vec::new();
     for file in sources(&ROOTS) {
@@ -203,7 +203,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
         let tokens: TokenStream = text.parse().unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         collect(&tokens.into_iter().collect::<Vec<_>>(), &file, &mut calls);
     }
-    // So that a change of style does not leave the test with nothing to compare.
+    // Guard against a style change that makes the parser miss the calls.
     assert!(calls.len() > 100, "{}", calls.len());
     let mut events: BTreeMap<String, Event> = BTreeMap::new();
     for (file, call) in calls {
@@ -221,7 +221,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
         event.sometimes.extend(in_one);
         event.sometimes.retain(|field| !event.always.contains(field));
     }
-    // A line that the log makes itself, without a macro.
+    // Also find events that the logger writes directly, without a macro.
     let by_hand: Vec<String> = sources(&ROOTS)
         .iter()
         .flat_map(|file| {
@@ -240,7 +240,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
     events
 }
 
-/// Finds the calls in a sequence of tokens and in what it encloses, but not in tests.
+/// Recursively collects the `tracing` calls in a token sequence, skipping test modules.
 fn collect(tokens: &[TokenTree], file: &Path, calls: &mut Vec<(String, Call)>) {
     let mut rest = tokens;
     while let Some((first, behind)) = rest.split_first() {
@@ -258,7 +258,7 @@ fn collect(tokens: &[TokenTree], file: &Path, calls: &mut Vec<(String, Call)>) {
     }
 }
 
-/// What follows `#[cfg(test)] mod … { … }`, when that is what the tokens begin with.
+/// If the tokens start with `#[cfg(test)] mod … { … }`, returns the tokens after it.
 fn after_tests(tokens: &[TokenTree]) -> Option<&[TokenTree]> {
     let [hash, TokenTree::Group(attribute), ..] = tokens else { return None };
     if !is_punct(hash, '#') || attribute.to_string().replace(' ', "") != "[cfg(test)]" {
@@ -269,7 +269,7 @@ fn after_tests(tokens: &[TokenTree]) -> Option<&[TokenTree]> {
     tokens.get(end + 1..)
 }
 
-/// `tracing::warn!(…)` at the beginning of the tokens.
+/// If the tokens start with a call such as `tracing::warn!(…)`, returns its level and arguments.
 fn call(tokens: &[TokenTree]) -> Option<(&'static str, TokenStream)> {
     let [TokenTree::Ident(path), a, b, TokenTree::Ident(level), bang, TokenTree::Group(arguments), ..] = tokens else {
         return None;
@@ -288,14 +288,14 @@ fn parse(level: &str, arguments: TokenStream) -> Call {
             [TokenTree::Ident(name), equals, TokenTree::Literal(value)] if name == "event" && is_punct(equals, '=') => {
                 found.event = Some(value.to_string().trim_matches('"').to_owned());
             }
-            // `name = value`, and `name` for short.
+            // A field is written as `name = value`, or as the shorthand `name`.
             [TokenTree::Ident(name), equals, ..] if is_punct(equals, '=') => {
                 found.fields.insert(name.to_string().trim_start_matches("r#").to_owned());
             }
             [TokenTree::Ident(name)] => {
                 found.fields.insert(name.to_string());
             }
-            // The sentence, after which come what it is made of.
+            // The message literal ends the fields; only format arguments follow.
             [TokenTree::Literal(_), ..] => break,
             other => panic!("not understood in a call of tracing: {:?}", TokenStream::from_iter(other.to_vec())),
         }

@@ -1,4 +1,4 @@
-//! Every link leads somewhere, and every page is in the book.
+//! Every link has a valid target, and every page is in the book's table of contents.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
@@ -53,7 +53,7 @@ fn every_page_is_in_the_summary_once() {
     assert_eq!(listed.len(), there.len(), "a page is listed twice");
 }
 
-/// A file that is named in `page`.
+/// Resolves a path relative to `page`.
 fn beside(page: &Path, file: &str) -> PathBuf {
     let mut path = page.parent().unwrap_or(Path::new("")).to_owned();
     for part in Path::new(file).components() {

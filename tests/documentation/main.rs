@@ -1,4 +1,4 @@
-//! What the documents say of the code is true: events, refusals, commands.
+//! Checks the documentation against the code: events, refusals, commands, configurations and links.
 #![cfg(test)]
 
 mod commands;
@@ -26,7 +26,7 @@ fn every_refusal_is_documented_and_every_documented_refusal_exists() {
         .map(|line| line.split('"').nth(1).unwrap().to_owned())
         .collect();
     assert!(written.len() > 10);
-    // What `/metrics` shows before anything has happened.
+    // The `reason` label values that `/metrics` exports from startup.
     let shown = RefusalCode::ALL.iter().chain([&RefusalCode::UNSENDABLE]).map(|terms| terms.reason.to_owned());
     assert_eq!(shown.collect::<BTreeSet<_>>(), written);
     assert_eq!(written, pages::first_column("| `outcome` | `class` |"));

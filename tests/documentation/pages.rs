@@ -1,10 +1,10 @@
-//! Markdown, as far as these documents use it: headings, links, blocks of code, and the prose around them.
+//! A minimal Markdown parser for the documentation: headings, links, code blocks and prose.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The documents that are held to their word.
+/// Returns all documents that the tests check.
 pub(crate) fn all() -> Vec<Page> {
     let mut files: Vec<PathBuf> =
         ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "connectors/README.md", "msmq/README.md"]
@@ -16,7 +16,7 @@ pub(crate) fn all() -> Vec<Page> {
     files.into_iter().map(|path| Page::read(&path)).collect()
 }
 
-/// The files of the book.
+/// Returns the Markdown files in `docs/`.
 pub(crate) fn book_files() -> Vec<PathBuf> {
     let entries = fs::read_dir("docs").unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> = entries.filter(|path| path.extension().is_some_and(|end| end == "md")).collect();
@@ -24,7 +24,7 @@ pub(crate) fn book_files() -> Vec<PathBuf> {
     files
 }
 
-/// The names in the first column of those tables of the book that begin with `head`.
+/// Returns the names in the first column of all tables in `docs/` whose header starts with `head`.
 pub(crate) fn first_column(head: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for file in book_files() {
@@ -41,19 +41,19 @@ pub(crate) fn first_column(head: &str) -> BTreeSet<String> {
     names
 }
 
-/// A document.
+/// A parsed Markdown document.
 pub(crate) struct Page {
     pub(crate) path: PathBuf,
     pub(crate) blocks: Vec<Block>,
-    /// Everything that is not code, by line number.
+    /// The lines outside code blocks, with their line numbers.
     pub(crate) prose: Vec<(usize, String)>,
 }
 
-/// A block of code.
+/// A fenced or indented code block.
 pub(crate) struct Block {
-    /// The line after the fence, or the first one.
+    /// Line number of the block's first line of code.
     pub(crate) line: usize,
-    /// What stands behind the fence; empty for an indented block.
+    /// The language after the opening fence; empty for an indented block.
     pub(crate) language: String,
     pub(crate) text: String,
 }
@@ -82,7 +82,7 @@ impl Page {
                 block.text.push('\n');
                 continue;
             }
-            // Four spaces begin a block after an empty line, unless a list goes on there.
+            // After a blank line, four spaces start a code block unless they continue a list.
             let code = line.starts_with("    ") && (indented || (after_blank && !page.in_list()));
             if code {
                 if !indented {
@@ -110,7 +110,7 @@ impl Page {
         self.path.display().to_string()
     }
 
-    /// What a link may have behind its `#`, as both GitHub and mdBook make it of the headings.
+    /// Returns the anchors that GitHub and mdBook generate from the headings.
     pub(crate) fn anchors(&self) -> BTreeSet<String> {
         let mut anchors = BTreeSet::new();
         for (_, line) in &self.prose {
@@ -130,7 +130,7 @@ impl Page {
         anchors
     }
 
-    /// Where its links lead, with their line numbers. Links may go over the end of a line.
+    /// Returns the link targets with their line numbers. Links may span lines.
     pub(crate) fn links(&self) -> Vec<(usize, String)> {
         let mut found = Vec::new();
         for (number, line) in &self.prose {
@@ -145,7 +145,7 @@ impl Page {
         found
     }
 
-    /// Words in backticks outside of blocks, with their line numbers.
+    /// Returns the inline code spans with their line numbers.
     pub(crate) fn code_words(&self) -> Vec<(usize, String)> {
         let mut found = Vec::new();
         for (number, line) in &self.prose {
@@ -157,7 +157,8 @@ impl Page {
     }
 }
 
-/// The heading's letters, digits, `-` and `_`, in lower case, with `-` for spaces. Marks of code and links are not part of it.
+/// Converts a heading to its anchor: lower-case letters, digits, `-` and `_`, with `-` for spaces and without code or
+/// link markup.
 fn anchor(title: &str) -> String {
     let mut text = String::new();
     let mut rest = title;

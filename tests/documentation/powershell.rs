@@ -1,11 +1,11 @@
-//! Commands for Windows parse, and destroy no settings.
+//! The documented PowerShell commands parse and are not destructive.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
 use crate::pages;
 
-/// A command, a word that makes it destructive ("" if it always is), and what it then does.
+/// Each entry has a command, the argument that makes it destructive (empty if it always is), and its effect.
 const DESTRUCTIVE: [(&str, &str, &str); 6] = [
     ("new-item", "-force", "replaces an existing registry key or file with an empty one"),
     ("remove-item", "-recurse", "removes a key or folder with all that is in it"),

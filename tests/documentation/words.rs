@@ -1,4 +1,4 @@
-//! Words in backticks that look like names of the bridge are names of the bridge.
+//! Identifiers in backticks in the documentation exist in the code or configuration.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -82,7 +82,8 @@ fn metrics_that_are_named_are_in_the_list_of_metrics() {
     assert_known(40, |word| is_metric(word).then(|| known.contains(word.split('{').next().unwrap())));
 }
 
-/// The pages have more than so many words of a kind, and all exist. `exists` answers `None` for words of other kinds.
+/// Asserts that the pages have more than `more_than` words of one kind, and that all exist. `exists` returns `None` for
+/// words of other kinds.
 fn assert_known(more_than: usize, exists: impl Fn(&str) -> Option<bool>) {
     let mut wrong = Vec::new();
     let mut found = 0;
@@ -105,7 +106,7 @@ fn words_with_an_underscore_occur_in_the_code() {
     let mut found = 0;
     for page in pages::all() {
         for (line, word) in page.code_words() {
-            // `_total` is a part of a name.
+            // Skip name fragments such as `_total`.
             let is_name = word.trim_matches('_').contains('_')
                 && word.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_');
             if !is_name {
@@ -125,7 +126,7 @@ fn metrics() -> BTreeSet<String> {
     pages::first_column("| Metric |")
 }
 
-/// `from.quota` or `[store] quota`, with or without a value behind it.
+/// Parses `from.quota` or `[store] quota`, with or without a value, into section and key.
 fn as_key(word: &str) -> Option<(String, String)> {
     const SECTIONS: [&str; 12] = [
         "from",
@@ -152,7 +153,7 @@ fn as_key(word: &str) -> Option<(String, String)> {
     (SECTIONS.contains(&section) && is_key).then(|| (section.to_owned(), key.to_owned()))
 }
 
-/// The keys in the files of `config/`, which show every one.
+/// The section and key pairs in the files of `config/`, which list every configuration key.
 struct Keys(BTreeSet<(String, String)>);
 
 impl Keys {
@@ -186,7 +187,7 @@ impl Keys {
     }
 }
 
-/// As a whole word, in the source or in the files of the configuration.
+/// Returns whether `word` occurs as a whole word in the source or configuration files.
 fn occurs_in_code(word: &str) -> bool {
     static WORDS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
         let mut files = sources(&["src", "msmq/src", "connectors", "examples", "testkit/src", "xtask/src"]);

@@ -1,4 +1,4 @@
-//! The whole bridge, as a process, between real peers: the native protocol on one side, RabbitMQ on the other.
+//! End-to-end tests of the bridge process, with MSMQ peers on one side and RabbitMQ on the other.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -16,12 +16,12 @@ const TABLET: Screen = Screen { width: 800, height: 1000, scale: 1.0, dark: fals
 const PHONE: Screen = Screen { width: 390, height: 844, scale: 1.0, dark: true };
 const WALL: Screen = Screen { width: 2560, height: 1440, scale: 1.0, dark: true };
 
-/// A browser, or `None` where this machine can have none.
+/// Starts a browser, or returns `None` if none is available.
 fn browser() -> Option<Browser> {
     require("chromium", Browser::running())
 }
 
-/// Waits until an expression is true in the page.
+/// Waits until a JavaScript expression evaluates to true in the page.
 fn wait(browser: &mut Browser, expression: &str) {
     eventually(expression, || (browser.evaluate(expression).unwrap() == Value::Bool(true)).then_some(()));
 }
@@ -31,7 +31,7 @@ fn text(browser: &mut Browser, selector: &str) -> String {
     text.as_str().unwrap().to_owned()
 }
 
-/// With `MQBRIDGE_SCREENSHOT` the picture of docs/ is written there.
+/// If `MQBRIDGE_SCREENSHOT` is set, the screenshot for the manual is written to that path.
 #[test]
 fn it_fits_a_phone_a_desk_and_a_wall() {
     let Some(mut browser) = browser() else { return };
@@ -42,7 +42,7 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
         &mut browser,
         "document.querySelectorAll('#routes tbody tr').length >= 5 && document.querySelectorAll('#set-aside tbody tr').length === 5",
     );
-    // Rates of what has come since the page was opened.
+    // Rates appear only once the page has seen some traffic.
     wait(&mut browser, "document.querySelector('#figures .number').innerText !== '–'");
     for screen in [PHONE, TABLET, LAPTOP, DESK, WALL] {
         browser.resize(screen).unwrap();
@@ -51,7 +51,7 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
         let tables = "[...document.querySelectorAll('.table')].filter(it => it.scrollWidth > it.clientWidth + 1).map(it => it.getAttribute('aria-label')).join()";
         assert_eq!(browser.evaluate(tables).unwrap(), "", "{screen:?}: wider than their place");
     }
-    // What to do stands beside what is wrong.
+    // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
     let refused = "12 messages refused, the last 5 min ago: no route has the queue → correct the queue name in the \
                    sending program, or add a route";
@@ -67,7 +67,7 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
     assert_eq!(browser.complaints(), [""; 0]);
     if let Some(path) = std::env::var_os("MQBRIDGE_SCREENSHOT") {
         browser.resize(DESK).unwrap();
-        // As far as the first queue of messages that were set aside: what follows are more tables.
+        // Crop the screenshot after the first set-aside queue.
         let bottom =
             "Math.ceil(document.querySelector('#set-aside .queue').getBoundingClientRect().bottom + scrollY + 16)";
         let height = browser.evaluate(bottom).unwrap().as_u64().unwrap();

@@ -1,4 +1,4 @@
-//! A small volume of its own, where the machine lets a test mount one.
+//! A small dedicated volume, for machines that allow tests to mount one.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,13 +9,13 @@ use testkit::skip;
 /// A mounted volume, unmounted when dropped.
 pub(crate) struct Volume {
     directory: PathBuf,
-    /// The loop device of one that has a file system of its own.
+    /// The loop device, unless the volume is in memory.
     device: Option<String>,
 }
 
 impl Volume {
-    /// A volume in memory at `directory`, which is made. Records a skip and returns `None` if mounting
-    /// is not allowed.
+    /// Creates `directory` and mounts an in-memory volume on it. Records a skip and returns `None` if mounting is not
+    /// allowed.
     pub(crate) fn in_memory(directory: &Path, mebibytes: u32) -> Option<Self> {
         std::fs::create_dir_all(directory).unwrap();
         let options = format!("size={mebibytes}m,mode=700");
@@ -29,7 +29,7 @@ impl Volume {
         }
     }
 
-    /// A volume with a file system of its own, on a device made of the file `image`. `None` as above.
+    /// Mounts a file system on a loop device backed by `image`. Returns `None` if mounting is not allowed.
     pub(crate) fn on_a_device(directory: &Path, image: &Path, mebibytes: u64) -> Option<Self> {
         std::fs::create_dir_all(directory).unwrap();
         std::fs::File::create(image).unwrap().set_len(mebibytes << 20).unwrap();
@@ -60,27 +60,27 @@ impl Volume {
         Path::new("/sys/fs/ext4").join(device.trim_start_matches("/dev/")).join("trigger_fs_error")
     }
 
-    /// It meets an error and takes no writes from now on, whatever is open on it.
+    /// Injects a file system error, after which all writes fail, even to open files.
     pub(crate) fn break_down(&self) {
         std::fs::write(self.trigger(), "1").unwrap();
     }
 
-    /// What an operator does then: unmounts it, has it checked, and mounts it again.
+    /// Unmounts, checks and remounts the volume, as an operator would after an error.
     pub(crate) fn repair(&self) {
         eventually("nobody uses it", || run("umount", &[text(&self.directory)]).ok());
         let device = self.device.as_deref().unwrap();
-        // 1: it was put right.
+        // Exit code 1 means that errors were corrected.
         let checked = Command::new("e2fsck").args(["-p", device]).stdin(Stdio::null()).output().unwrap();
         assert!(matches!(checked.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&checked.stdout));
         self.mount().unwrap();
     }
 
-    /// Its file system takes no writes from now on. Nothing on it may be open for writing.
+    /// Remounts the volume read-only. No file on it may be open for writing.
     pub(crate) fn become_read_only(&self) {
         run("mount", &["-o", "remount,ro", text(&self.directory)]).unwrap();
     }
 
-    /// Takes what room there is.
+    /// Fills all free space with a file.
     pub(crate) fn fill_up(&self) -> Ballast {
         use std::io::Write;
         let path = self.directory.join("ballast");
@@ -95,7 +95,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // A directory that somebody still uses goes with him.
+        // If the volume is still in use, unmount it lazily.
         if run("umount", &[text(&self.directory)]).is_err() {
             let _ = run("umount", &["-l", text(&self.directory)]);
         }
@@ -105,7 +105,7 @@ impl Drop for Volume {
     }
 }
 
-/// Room that is taken until this is dropped.
+/// A file that occupies disk space until it is dropped.
 pub(crate) struct Ballast(PathBuf);
 
 impl Ballast {

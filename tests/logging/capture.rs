@@ -1,4 +1,4 @@
-//! The log of all bridges of this program, as JSON and as text, from `debug` up.
+//! Captures the log of all in-process bridges, as JSON and as text, at level `debug` and above.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn both() -> &'static Both {
     })
 }
 
-/// From here on everything is kept.
+/// Starts capturing the log.
 pub(crate) fn install() {
     both();
 }
@@ -59,7 +59,7 @@ pub(crate) fn text() -> Vec<String> {
     both().text.0.lock().unwrap().iter().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// Waits for a line.
+/// Waits for a matching log line and returns it.
 pub(crate) async fn wait_for(what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
     super::eventually(what, || json().into_iter().find(|line| wanted(line))).await
 }

@@ -1,4 +1,4 @@
-//! What the documents say to type and to configure finds what the log really says.
+//! The log queries and log shipper configurations in the manual work with the real log.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -11,7 +11,7 @@ use super::following::{self, INWARD};
 
 const DOCUMENTS: [&str; 3] = ["docs/events.md", following::DOCUMENT, "docs/operations.md"];
 
-/// Fenced blocks, with the word behind the fence.
+/// Returns the language and text of each fenced code block.
 fn blocks() -> Vec<(String, String)> {
     let mut blocks = Vec::new();
     for document in DOCUMENTS {
@@ -25,7 +25,7 @@ fn blocks() -> Vec<(String, String)> {
     blocks
 }
 
-/// Runs a command line with the log of this program as its standard input.
+/// Runs a shell command with `log` as its standard input.
 fn run(line: &str, log: &str) -> String {
     let mut child = Command::new("sh")
         .args(["-c", line])
@@ -50,12 +50,12 @@ fn run(line: &str, log: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Every line that calls `jq` is run by the real one, over the lines of two messages and what was logged around them.
+/// Runs every documented `jq` command with the real `jq`, over the log of the two example messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_queries_for_jq_find_something() {
     let outward = following::both_messages().await;
     let mut log = capture::json_lines().concat();
-    // What did not happen here, in the form in which it would have.
+    // Add sample lines for events that this test does not trigger.
     log += "{\"ts\":\"2026-11-30T06:22:23.123Z\",\"level\":\"warn\",\"event\":\"message_refused\",\"route\":\"orders\",\
             \"outcome\":\"expired\",\"suppressed\":3,\"message\":\"x\"}\n\
             {\"ts\":\"2026-11-30T06:22:23.123Z\",\"level\":\"info\",\"event\":\"route_summary\",\"route\":\"orders\",\
@@ -64,7 +64,7 @@ async fn the_queries_for_jq_find_something() {
     for (_, body) in blocks().into_iter().filter(|(kind, _)| kind == "sh") {
         for line in body.lines().filter(|line| line.starts_with("jq ")) {
             assert!(line.contains("bridge.log"), "{line}");
-            // The identifier in the document is that of another run for a message that the bridge gave its number.
+            // Drop the file name, so that `jq` reads standard input.
             let line = line.replace("bridge.log", "");
             let found = run(&line, &log);
             assert!(!found.trim().is_empty(), "nothing found by {line}");
@@ -73,7 +73,7 @@ async fn the_queries_for_jq_find_something() {
     }
     assert!(count >= 6, "{count}");
     let found = run(&format!("jq -r 'select(.message_id == {}) | .event'", serde_json::json!(INWARD)), &log);
-    // When it is on disk is written beside the others.
+    // `message_stored` is logged concurrently with the other events, so its position varies.
     let (stored, others): (Vec<_>, Vec<_>) = found.lines().partition(|event| *event == "message_stored");
     assert_eq!(stored.len(), 1, "{found}");
     assert!(others.starts_with(&["message_published", "message_retried"]), "{found}");
@@ -82,7 +82,7 @@ async fn the_queries_for_jq_find_something() {
     assert_eq!(found, "message_taken\nmessage_sent\nmessage_delivered\n");
 }
 
-/// As interface.md has it: an object a line, flat, numbers as numbers, the same fields first.
+/// Each line is one flat JSON object, with numbers as JSON numbers and the common fields first.
 #[tokio::test(flavor = "multi_thread")]
 async fn jq_takes_every_line_as_it_is() {
     following::both_messages().await;
@@ -105,13 +105,12 @@ async fn jq_takes_every_line_as_it_is() {
     for name in ["message_id", "route", "queue", "peer", "reason"] {
         assert!(!numbers.contains(name), "{name}");
     }
-    // Lines of one event have their fields in one order.
+    // All lines of an event have the same field order.
     let orders = run("jq -c 'select(.event == \"message_stored\") | keys_unsorted' | sort -u | wc -l", &log);
     assert_eq!(orders.trim(), "1");
 }
 
-/// What is wrong with a block of YAML, by the same reader that most of the programs that it is for are tested with; `None`
-/// where that is not installed.
+/// Checks a block of YAML with Python's parser. Returns `None` if that is not installed.
 fn parse_yaml(text: &str) -> Option<Result<(), String>> {
     const NOT_INSTALLED: i32 = 42;
     let python = std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
@@ -127,7 +126,7 @@ fn parse_yaml(text: &str) -> Option<Result<(), String>> {
     }
 }
 
-/// A pipe that collects the log reads its configuration, or collects nothing.
+/// A log shipper with an invalid configuration collects nothing.
 #[test]
 fn snippets_of_configurations_can_be_read() {
     let is_yaml_known = parse_yaml("a: b").is_some();
@@ -151,7 +150,7 @@ fn snippets_of_configurations_can_be_read() {
     assert!(count >= 4, "{count}");
 }
 
-/// Names of fields and events in snippets for jq, Loki, Vector, Filebeat and the journal are names that there are.
+/// The field and event names in the snippets for jq, Loki, Vector, Filebeat and the journal all exist.
 #[test]
 fn every_name_in_a_snippet_exists() {
     let (fields, events) = (glossary(), events_of_document());
@@ -182,7 +181,7 @@ fn every_name_in_a_snippet_exists() {
                 known += 1;
             }
         }
-        // Paths such as `.route`, at the beginning of a word.
+        // Find field paths such as `.route` at the start of a word.
         for word in body.split(|c: char| c.is_whitespace() || "{([,|'\"".contains(c)) {
             let Some(path) = word.strip_prefix('.') else { continue };
             let end = path.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(path.len());
@@ -192,7 +191,7 @@ fn every_name_in_a_snippet_exists() {
                 known += 1;
             }
         }
-        // Labels of Promtail: `name: name` or `name:` below `expressions:` and `labels:`.
+        // Find Promtail labels: `name: name` or `name:` under `expressions:` and `labels:`.
         if kind == "yaml" && body.contains("expressions:") {
             let indent = |line: &str| line.len() - line.trim_start().len();
             let mut lines = body.lines().peekable();

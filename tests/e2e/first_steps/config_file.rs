@@ -1,4 +1,4 @@
-//! The default of `--config`, and help that is of use without the repository.
+//! The default of `--config`, and help text that does not refer to repository files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,8 @@ fn the_flag_comes_before_the_variable_and_that_before_the_current_folder() {
     }
 }
 
-/// The first path in the text that begins with a folder of the repository. `mqbridge new` writes `windows/` for the pilot.
+/// Returns the first repository path in the text. `windows/` is exempt, because `mqbridge new` creates it for the
+/// pilot.
 fn repository_path(text: &str) -> Option<&str> {
     let mut words = text.split(|letter: char| letter.is_whitespace() || "\"'`(".contains(letter));
     words.find(|word| ["config/", "docs/", "examples/", "packaging/", "target/"].iter().any(|it| word.starts_with(it)))

@@ -17,7 +17,7 @@ fn run_in(folder: &Path, arguments: &[&str]) -> (i32, String) {
     finish(mqbridge(arguments).current_dir(folder).env("MQBRIDGE_CONFIG", "mqbridge.toml").envs(passwords))
 }
 
-/// All files below a folder, but for the state that a trial may have left.
+/// Returns the contents of all files below a folder, except the state directory.
 fn tree(folder: &Path) -> BTreeMap<PathBuf, String> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap).filter(|entry| entry.file_name() != "state") {
@@ -31,7 +31,7 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, String> {
     files
 }
 
-/// What the template "tls" leaves to its user, in the folder instead of /etc/mqbridge.
+/// Creates the secrets that the "tls" template expects, in `folder` instead of `/etc/mqbridge`.
 fn supply_secrets(folder: &Path) {
     let certificates = Certificates::make(&folder.join("made"), "mqbridge").unwrap();
     fs::copy(certificates.authority_file(), folder.join("ca.pem")).unwrap();

@@ -1,5 +1,5 @@
-//! The page with a bridge that is made up: an hour of a night on which some things go wrong. What it is told has the
-//! types that a bridge tells it.
+//! A mock server for the status page, with one hour of simulated traffic and failures. Its responses use the bridge's
+//! own types.
 #![allow(clippy::cast_precision_loss, clippy::cast_sign_loss, reason = "a made-up load is of small positive numbers")]
 
 use std::io::{BufRead, BufReader, Write};
@@ -12,27 +12,27 @@ use mqbridge::bridge::StatusReport;
 use mqbridge::mqqb::Moment;
 use serde_json::{Value, json};
 
-/// How long the bridge runs at the moment of the picture.
+/// The simulated uptime at the time of the screenshot, in seconds.
 const UPTIME: u64 = 3 * 86_400 + 4 * 3600 + 1265;
 
-/// A server that has the page and tells it of a bridge.
+/// An HTTP server that serves the page and simulated status data.
 pub(crate) struct Stage {
     pub(crate) address: SocketAddr,
     scene: Arc<Mutex<Scene>>,
 }
 
-/// What is to be seen.
+/// The data that the mock server returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scene {
-    /// A night as it may be.
+    /// A typical night with a few problems.
     Night,
-    /// The same, with names, labels and reasons that strangers have chosen with care.
+    /// Like `Night`, with names, labels and reasons that attempt HTML injection.
     Hostile,
-    /// A status that lacks something, as of another release.
+    /// A status with missing fields, as another release might send.
     Garbled,
-    /// The night, when one more message is set aside, and none of its queue can be shown any more.
+    /// Like `Night`, with one more set-aside message, whose queue can no longer be displayed.
     Unreadable,
-    /// The night, with more problems than the page shows at first.
+    /// Like `Night`, with more problems than the page shows initially.
     Crowded,
 }
 
@@ -47,14 +47,14 @@ impl Stage {
         std::thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let shown = Arc::clone(&shown);
-                // A browser opens connections before it needs them: one that says nothing must not hold the others.
+                // Use a thread per connection, because browsers open idle connections in advance.
                 std::thread::spawn(move || answer(stream, &shown, started.elapsed()));
             }
         });
         Self { address, scene }
     }
 
-    /// What is to be seen from now on.
+    /// Switches to another scenario.
     pub(crate) fn change(&self, scene: Scene) {
         *self.scene.lock().unwrap() = scene;
     }
@@ -64,7 +64,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<Scene>, passed: Duration) {
     let mut line = String::new();
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let Ok(1..) = reader.read_line(&mut line) else { return };
-    // The whole request is read: a connection that is closed with something unread is reset.
+    // Read the whole request, because closing a connection with unread data resets it.
     for header in reader.lines().map_while(Result::ok) {
         if header.is_empty() {
             break;
@@ -98,13 +98,13 @@ fn answer(mut stream: TcpStream, scene: &Mutex<Scene>, passed: Duration) {
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));
 }
 
-/// An hour of samples up to now.
+/// Returns the samples of the last hour.
 fn hour() -> History {
     let last = UPTIME / EVERY.as_secs() * EVERY.as_secs();
     let first = last - KEPT as u64 * EVERY.as_secs();
     let mut history = History::new(Moment::from_start(Duration::from_secs(first - EVERY.as_secs())));
     let mut load = Load::default();
-    // The first one is not kept: it has the counters of all the days before.
+    // The first sample is only a baseline: its counters cover all earlier days.
     for slot in 0..=KEPT as u64 {
         load.go_on(slot);
         history.record(Moment::from_start(Duration::from_secs(first + slot * EVERY.as_secs())), &load.report(0.0));
@@ -112,7 +112,7 @@ fn hour() -> History {
     history
 }
 
-/// What has been counted.
+/// Simulated traffic counters.
 #[derive(Default)]
 struct Load {
     slot: u64,
@@ -128,12 +128,12 @@ struct Load {
 }
 
 impl Load {
-    /// Ten seconds more.
+    /// Advances the counters by one ten-second sample.
     fn go_on(&mut self, slot: u64) {
         self.slot = slot;
         let wave = |period: f64, shift: f64| f64::midpoint((slot as f64 / period + shift).sin(), 1.0);
         let noise = |salt: u64| {
-            // Looks like chance, and is the same each time (SplitMix64).
+            // Deterministic pseudo-random noise (SplitMix64).
             let mut mixed = (slot << 8 | salt).wrapping_mul(0x9E37_79B9_7F4A_7C15);
             mixed = (mixed ^ mixed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
             mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -142,13 +142,13 @@ impl Load {
         self.orders += 10.0 * (36.0 + 14.0 * wave(40.0, 0.0) + 6.0 * noise(1));
         self.orders_waiting = (noise(2) * 9.0).floor() + if noise(3) > 0.97 { 160.0 } else { 0.0 };
         self.invoices += 10.0 * (2.0 + 2.0 * noise(4));
-        // Every quarter of an hour a list of prices.
+        // A burst of price updates every 15 minutes.
         let burst = slot % 90 < 9;
         self.prices += if burst { 10.0 * (380.0 + 60.0 * noise(5)) } else { 10.0 * 4.0 * noise(6) };
         self.prices_waiting = if burst { 2400.0 * (slot % 90) as f64 / 9.0 } else { 0.0 };
         let shipping = 10.0 * (9.0 + 3.0 * noise(7));
         self.shipping.0 += shipping;
-        // For twenty minutes nothing goes out.
+        // The shipping route stalls for the last twenty minutes.
         if slot < 238 {
             self.shipping.1 = self.shipping.0;
         }
@@ -161,7 +161,7 @@ impl Load {
         }
     }
 
-    /// What a bridge would report, `more` seconds later.
+    /// Returns the simulated status report `more` seconds after the last sample.
     fn report(&self, more: f64) -> StatusReport {
         let whole = |count: f64| count as u64;
         let orders = whole(10_482_113.0 + self.orders + more * 47.0);
@@ -266,7 +266,7 @@ impl Load {
     }
 }
 
-/// Markup where text should be, an attribute's end, and a name that turns what is beside it around.
+/// Text with HTML markup, attribute quotes and a right-to-left override character.
 pub(crate) const HOSTILE: &str =
     "<img src=x onerror=\"document.title='caught'\"><script>document.title='caught'</script>'\"&amp;\u{202e}";
 

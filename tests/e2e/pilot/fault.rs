@@ -1,18 +1,18 @@
-//! What can go wrong in a row of the pilot.
+//! Faults that can be injected into the individual checks (rows) of the pilot script.
 
 use mqbridge::mqqb::wire::{BaseHeader, MessageClass, UserMessage, WideText};
 
 #[derive(Clone, Copy)]
 pub(super) enum Fault {
-    /// Windows answers `Send` with this error.
+    /// Windows fails the `Send` call with this error.
     Error(&'static str),
     /// The message goes to this queue of the bridge instead.
     Misdirected(&'static str),
-    /// The message is changed on its way, after it was signed and encrypted.
+    /// The message is modified in transit, after signing and encryption.
     Altered(fn(&mut UserMessage)),
-    /// Of the echo and its two acknowledgments, these classes are lost.
+    /// Drops these classes from among the echo and its two acknowledgments.
     Lost(&'static [MessageClass]),
-    /// The echo of this message of the row is lost, counted from 1.
+    /// Drops the echo of the row's message with this index, counted from 1.
     Gap(usize),
     FinalAckLost,
 }
@@ -39,7 +39,7 @@ const SLOW_CLOCK: Fault = Fault::Altered(|message| message.user.sent_time -= 86_
 const NO_LIMIT: Fault = Fault::Altered(|message| message.user.time_to_be_received = BaseHeader::INFINITE);
 const PROVIDER: Fault = Fault::Altered(|message| message.properties.privacy_level = 2);
 
-/// Each row behind "connection": its fault, how its detail ends, and a word of its probable cause.
+/// Each row after "connection", with its fault, the expected end of its detail text, and a word of its probable cause.
 pub(super) const FAULTS: [(&str, Fault, &str, &str); 32] = [
     ("answer with the bridge's id", Fault::Misdirected("pilot"), "an id of this machine", "routes"),
     ("express by DIRECT=OS", Fault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),

@@ -1,4 +1,4 @@
-//! Between the `Message` of `StandIn.cs` and a packet.
+//! Conversion between the `Message` class of `StandIn.cs` and MSMQ packets.
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
@@ -72,7 +72,7 @@ pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage
     message
 }
 
-/// MS-MQQB 2.2.4.
+/// Builds an order acknowledgment (MS-MQQB 2.2.4).
 pub(super) fn order_ack(id: MessageId, header: &TransactionHeader) -> UserMessage {
     let TransactionHeader { sequence_id, sequence_number, previous_sequence_number, .. } = *header;
     let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };

@@ -1,4 +1,4 @@
-//! Seeded messages with every signed field in each of its forms.
+//! Generates seeded random messages that cover every form of every signed field.
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{
@@ -51,7 +51,7 @@ impl Generator {
             (receiver, QueueField::PrivateOnDestination(PRIVATE_ID)),
             (receiver, QueueField::Public(public_queue())),
         ]);
-        // The exception that docs/message-form.md names.
+        // This exception is documented in `docs/message-form.md`.
         let may_be_on_destination = form == Form::Property || !matches!(destination, QueueField::Public(_));
         let mut message = UserMessage::new(MessageId { source: source(), ordinal }, now(), address, destination);
         message.base.flags = self.below(8) as u16;
@@ -82,7 +82,7 @@ impl Generator {
         Case { message, plaintext, version, form }
     }
 
-    /// Acknowledgments go here, so every machine that can be found is the test's own.
+    /// Picks a queue field. Acknowledgments are sent there, so every reachable machine belongs to the test.
     fn queue(&mut self, may_be_on_destination: bool) -> QueueField {
         self.pick([
             QueueField::None,
@@ -124,7 +124,7 @@ impl Generator {
         MessageId { source, ordinal: self.pick([0, 1, u32::MAX]) }.to_wire()
     }
 
-    /// A bridge that can verify a signature refuses a NUL in the label.
+    /// Picks a label. A bridge that verifies signatures refuses a NUL in the label, hence `may_have_nul`.
     fn label(&mut self, may_have_nul: bool) -> Option<WideText> {
         let text = |text: &str| Some(WideText::from_text(text));
         self.pick([
@@ -145,7 +145,7 @@ impl Generator {
         choices.into_iter().nth(self.below(N as u64) as usize).unwrap()
     }
 
-    /// A linear congruential generator, of which the high bits are good.
+    /// Returns a number below `bound` from the high bits of a linear congruential generator.
     fn below(&mut self, bound: u64) -> u64 {
         self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) % bound

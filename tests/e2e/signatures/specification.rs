@@ -1,4 +1,4 @@
-//! Signatures by MS-MQMQ 2.5, in the two readings of its queue fields.
+//! An independent implementation of MS-MQMQ 2.5 signatures, with both interpretations of the queue fields.
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{FormatName, QueueField, SecurityHeader, SecurityItem, UserMessage};
@@ -13,7 +13,7 @@ pub(super) enum Version {
     V3,
 }
 
-/// Queues are hashed as format names, or as the packet has them.
+/// Whether queues are hashed as format names or in their packet encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     Property,
@@ -37,7 +37,7 @@ impl Signer {
         Self { key, certificate: fixture("user-a-1024-internal.der").into() }
     }
 
-    /// A 3.0 signature goes to the lists of queues, if there are any.
+    /// Signs a message. A 3.0 signature is stored in the multi-queue header, if there is one.
     pub(super) fn sign(&self, message: &mut UserMessage, version: Version, form: Form) {
         let value = self.signature(message, &message.properties.body, version, form);
         let mut security = SecurityHeader {
@@ -53,7 +53,7 @@ impl Signer {
         message.security = Some(security);
     }
 
-    /// PKCS #1 v1.5 is deterministic, so a valid signature equals a new one.
+    /// Verifies by signing again and comparing, which works because PKCS #1 v1.5 is deterministic.
     pub(super) fn verifies(&self, message: &UserMessage, plaintext: &[u8], version: Version, form: Form) -> bool {
         let Some(security) = &message.security else { return false };
         let value = match (version, &message.multi_queue) {
