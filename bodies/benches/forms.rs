@@ -1,4 +1,4 @@
-//! Microseconds for one body of each form, as the table of docs/performance.md.
+//! Measures the conversion time of each body format in microseconds, for the table in docs/performance.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods, reason = "it measures and prints")]
 
 use std::hint::black_box;

@@ -1,10 +1,10 @@
-//! Writes bodies by MS-NRBF, MC-NMF and MC-NBFX, for tests and the benchmark.
+//! Encodes bodies according to MS-NRBF, MC-NMF and MC-NBFX, for tests and the benchmark.
 
 pub fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// Bytes behind their length, which has seven bits in each byte.
+/// Prefixes `bytes` with their length, encoded with seven bits per byte.
 pub fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
     let (mut length, mut sized) = (bytes.as_ref().len(), Vec::new());
     while length >= 0x80 {
@@ -16,12 +16,12 @@ pub fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
     sized
 }
 
-/// A record of MS-NRBF that has only integers.
+/// Encodes an MS-NRBF record that consists only of integers.
 pub fn record(kind: u8, integers: &[u32]) -> Vec<u8> {
     std::iter::once(kind).chain(integers.iter().flat_map(|integer| integer.to_le_bytes())).collect()
 }
 
-/// A class of the system. The values of its members follow it as records.
+/// Encodes a system class record. The values of its members must follow as separate records.
 pub fn class(id: u32, name: &str, members: &[&str]) -> Vec<u8> {
     let names = members.iter().flat_map(sized).collect();
     [record(2, &[id]), sized(name), (members.len() as u32).to_le_bytes().into(), names].concat()
@@ -31,27 +31,27 @@ pub fn boxed(integer: u32) -> Vec<u8> {
     [vec![8], record(8, &[integer])].concat()
 }
 
-/// A stream of MS-NRBF whose root is object 1.
+/// Encodes an MS-NRBF stream whose root is object 1.
 pub fn nrbf(records: &[Vec<u8>]) -> Vec<u8> {
     [record(0, &[1, u32::MAX, 1, 0]), records.concat(), vec![11]].concat()
 }
 
-/// A frame of MC-NMF, up to its encoding record.
+/// Encodes an MC-NMF preamble up to the encoding record, followed by `rest`.
 pub fn frame(mode: u8, rest: &[u8]) -> Vec<u8> {
     [&[0, 1, 0, 1, mode, 2], sized("net.msmq://bridge01/private/orders").as_slice(), rest].concat()
 }
 
-/// What `netMsmqBinding` sends without a session.
+/// Encodes a message as `netMsmqBinding` sends it without a session.
 pub fn datagram(encoding: u8, envelope: &[u8]) -> Vec<u8> {
     frame(4, &[&[3, encoding], envelope].concat())
 }
 
-/// Binary XML: an envelope of SOAP 1.2 with these records in its body.
+/// Encodes a SOAP 1.2 envelope in binary XML with `records` as its body.
 pub fn envelope(records: &[u8]) -> Vec<u8> {
     [b"\x56\x02\x0b\x01s\x04\x56\x0e", records, &[1, 1]].concat()
 }
 
-/// An order of about `size` bytes in each form, with its name and body type.
+/// Returns a sample order of about `size` bytes in each body format, with the format's name and body type.
 pub fn orders(size: usize) -> [(&'static str, u32, Vec<u8>); 4] {
     let fill = |piece: &[u8]| piece.repeat(size / piece.len());
     let lines = fill(b"<Line><Article>Green tea</Article><Count>2</Count></Line>");

@@ -1,4 +1,4 @@
-//! Queues that are dropped: all or none, only empty ones, and without giving a number twice.
+//! Dropping queues is atomic, applies only to empty queues and never causes a number to be reused.
 
 use mqbridge::store::{QueueId, Store, StoreError};
 use test_support::memory_store::{block_on, message, options, put, submit};
@@ -32,7 +32,7 @@ fn only_what_is_empty_and_unused_is_dropped_and_all_of_it_or_nothing() {
     assert_eq!(store.depth(store.find("one").unwrap()).messages, 1);
 }
 
-/// The numbers of messages come from the rows of the queues: the one with the highest may be dropped.
+/// The arrival counter is restored from the queues' rows, and the queue with the highest number may be dropped.
 #[test]
 fn no_running_number_is_given_twice_after_the_queue_that_had_it_was_dropped() {
     let directory = tempfile::tempdir().unwrap();

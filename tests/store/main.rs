@@ -1,4 +1,4 @@
-//! What is stored stays, whatever happens to the disk, the power and the process.
+//! Durability of the store under disk failures, power loss and process crashes.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

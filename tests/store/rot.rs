@@ -7,7 +7,7 @@ use std::{env, io};
 use mqbridge::store::{Medium, Store, StoreError};
 use test_support::memory_store::{Random, memory, message, options, stored, submit, submit_together};
 
-/// Only a child has it.
+/// Set only in the child process.
 const FIRST_SEED: &str = "MQBRIDGE_TEST_ROT_SEED";
 const SEEDS: u64 = 300;
 
@@ -23,7 +23,8 @@ fn assert_exits_with_the_remedy(output: &Output) {
     assert!(output.status.code() == Some(1) && has_remedy, "{}: {said}", output.status);
 }
 
-/// The engine may refuse, give up, or not notice. The store must answer, and never give a frame that was not stored.
+/// The engine may return an error, abort or miss the damage. The store must respond and never return a frame that was
+/// not stored.
 #[test]
 fn a_rotten_file_is_an_error_and_nothing_worse() {
     if let Ok(seed) = env::var(FIRST_SEED) {
@@ -48,7 +49,7 @@ fn a_rotten_file_is_an_error_and_nothing_worse() {
 fn rot_from(first_seed: u64) {
     let (disk, store, queue) = memory();
     let sent: Vec<_> = (0..60_u8).map(|n| Random(n.into()).bytes(usize::from(n) * 200)).collect();
-    // In one commit: then it is the same file each time, and the same that rots.
+    // A single commit makes the file, and so the damage, reproducible.
     for outcome in submit_together(&store, sent.iter().map(|frame| message(queue, 3, frame.clone())).collect()) {
         stored(&outcome);
     }
@@ -64,7 +65,7 @@ fn rot_from(first_seed: u64) {
     }
 }
 
-/// Gives the number of messages that could be read.
+/// Reads the queue and then writes a message. Returns the number of readable messages.
 fn read_and_write(store: &Store, sent: &[impl AsRef<[u8]>]) -> usize {
     let Some((_, queue)) = store.queues().into_iter().next() else { return 0 };
     let (mut reader, mut intact) = (store.reader(queue), 0);
@@ -79,12 +80,12 @@ fn read_and_write(store: &Store, sent: &[impl AsRef<[u8]>]) -> usize {
             Err(_) => break,
         }
     }
-    // It may fail, but it must answer.
+    // The write may fail, but it must not hang.
     let _ = submit(store, message(queue, 3, "more"));
     intact
 }
 
-/// Panics when it is used, and again when it is dropped.
+/// A storage medium that panics on every use and again when it is dropped.
 #[derive(Debug)]
 struct Hopeless;
 

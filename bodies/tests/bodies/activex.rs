@@ -1,4 +1,4 @@
-//! Bodies whose type says what they are (MS-MQMQ 2.2.12), and bodies that need no conversion.
+//! Bodies described by their body type (MS-MQMQ 2.2.12), and bodies that need no conversion.
 
 use msmq_bodies::{OutputFormat, TargetFormat, read, write, write_declared};
 use test_support::body_encoders::utf16;

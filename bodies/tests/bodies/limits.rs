@@ -1,4 +1,4 @@
-//! Sizes that lie, cycles, depth, and small bodies that stand for much.
+//! Limits against false sizes, cycles, deep nesting and small bodies that expand greatly.
 
 use msmq_bodies::{OutputFormat, read};
 use test_support::body_encoders::{boxed, class, datagram, nrbf, record, sized};
@@ -47,7 +47,7 @@ fn a_million_levels_are_refused() {
     assert_unread(&datagram(7, &b"\x42\x0c".repeat(1_000_000)), 0, "100 deep");
 }
 
-/// Arrays that each refer `width` times to the next one. The last refers to the first.
+/// Returns a ring of arrays, each with `width` references to the next.
 fn ring(length: u32, width: u32) -> Vec<u8> {
     let link = |id| [record(16, &[id, width]), record(9, &[id % length + 1]).repeat(width as usize)];
     nrbf(&(1..=length).flat_map(link).collect::<Vec<_>>())
@@ -66,7 +66,7 @@ fn a_long_text_cannot_be_referred_to_without_end() {
         [record(16, &[id, 50_000]), record(9, &[3]).repeat(50_000), record(6, &[3]), sized("ë".repeat(50_000))].concat()
     };
     assert_unread(&nrbf(&[uses(1)]), 768, "larger than");
-    // Nothing is written here: the queue's head is behind all of them.
+    // This produces no output, because the queue's head is past all the references.
     let queue = class(1, "System.Collections.Queue", &["_array", "_size", "_head"]);
     assert_unread(&nrbf(&[queue, record(9, &[2]), boxed(0), boxed(50_000), uses(2)]), 768, "too many references");
 }

@@ -1,4 +1,4 @@
-//! Every form of a body, and what hostile ones may cost.
+//! Conversion of every body format, and resource limits for malicious bodies.
 #![cfg(test)]
 
 mod activex;

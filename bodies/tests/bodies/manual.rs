@@ -1,11 +1,12 @@
-//! The tables of examples in the manual say what the code does.
+//! Checks the manual's example tables against the code.
 
 use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
 use crate::mono::fixtures;
 
-/// The cells of each row: what is in their first backticks, or all of a cell without any.
+/// Parses the table that starts with `head`. Each cell yields its first backquoted span, or its whole text if it has
+/// none.
 fn table(head: &str) -> Vec<Vec<&'static str>> {
     let lines = include_str!("../../../docs/bodies.md").lines().skip_while(|line| !line.starts_with(head)).skip(2);
     let code = |cell: &'static str| cell.split('`').nth(1).unwrap_or(cell.trim());

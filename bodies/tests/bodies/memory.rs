@@ -1,4 +1,4 @@
-//! What a body of 4 MiB costs. Each is read in a process of its own, whose peak the kernel counts.
+//! Memory use for a 4 MiB body. Each body is converted in a separate process to measure its peak.
 
 use std::process::{Command, Stdio};
 use std::{env, fs};
@@ -7,7 +7,7 @@ use msmq_bodies::{BodyDecodeError, OutputFormat, read};
 use test_support::body_encoders::{datagram, envelope, nrbf, orders, record};
 
 const SIZE: usize = 4 << 20;
-/// Tells the child process its body type, limit and file.
+/// The environment variable that passes the body type, limit and file to the child process.
 const CASE: &str = "MSMQ_BODIES_MEMORY_CASE";
 
 #[test]

@@ -1,4 +1,4 @@
-//! Bodies that Mono's formatters wrote (`fixtures/make.sh`), which write what .NET Framework writes.
+//! Bodies written by Mono's formatters (`fixtures/make.sh`), whose output matches that of .NET Framework.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -13,7 +13,7 @@ pub(crate) struct Fixture {
     pub(crate) body_type: u32,
     pub(crate) body: Vec<u8>,
     json: &'static str,
-    /// None when the body has no text.
+    /// The expected text, or `None` if the body has no text form.
     text: Option<String>,
 }
 
@@ -49,7 +49,7 @@ fn compare(wanted: Wanted, expected: impl Fn(&Fixture) -> Option<String>) {
         let expected = expected(&fixture);
         let right = match (&got, &expected) {
             (Ok(got), Some(expected)) => match expected.strip_prefix('*') {
-                // A star: it has this in it.
+                // An expectation marked with a star matches a substring.
                 Some(part) => got.contains(part),
                 None => got == expected,
             },
@@ -63,7 +63,7 @@ fn compare(wanted: Wanted, expected: impl Fn(&Fixture) -> Option<String>) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// What is written is read by Mono's `XmlMessageFormatter`, and when it writes that again, the JSON is as before.
+/// Encoded bodies survive a round trip through Mono's `XmlMessageFormatter` with the same JSON.
 #[test]
 fn mono_reads_what_is_written() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -1,4 +1,4 @@
-//! Frames and binary XML by MC-NMF, MC-NBFX, MC-NBFS and MC-NBFSE. Mono's fixtures have the other types of values.
+//! WCF framing and binary XML (MC-NMF, MC-NBFX, MC-NBFS, MC-NBFSE). The Mono fixtures cover the other value types.
 
 use msmq_bodies::OutputFormat;
 use test_support::body_encoders::{datagram, envelope, frame, sized, utf16};

@@ -1,4 +1,4 @@
-//! The rule between XML and JSON, both ways.
+//! The mapping between XML and JSON, in both directions.
 
 use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::utf16;

@@ -1,7 +1,7 @@
-//! What a message costs through this connector, against lapin used directly, in the same run.
+//! Compares the cost per message of this connector with that of using lapin directly.
 //!
-//! `cargo bench -p connector-amqp091`. Compare within one run: the machine's other work and the broker's mood change
-//! the rate, the processor time per message much less.
+//! Run `cargo bench -p connector-amqp091`. Compare only within one run: machine and broker load affect the rate, and
+//! CPU time per message much less.
 #![allow(clippy::cast_precision_loss, reason = "figures are rounded")]
 #![allow(clippy::disallowed_methods, reason = "it runs beside real peers, in real time")]
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark stops at the first surprise and prints")]
@@ -61,7 +61,7 @@ struct Cost {
     broker: f64,
 }
 
-/// In a task, as in the bridge, and not on the runtime's outermost thread, which waits more cheaply.
+/// Measures publishing in a spawned task, as in the bridge, because waiting is cheaper on the runtime's main thread.
 async fn measure(broker: &PrivateBroker, queue: &'static str, way: impl Fn(String) -> JoinHandle<()>) -> Cost {
     let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
@@ -169,7 +169,7 @@ fn message_id(number: u32) -> String {
     format!("c778ca24-7c5a-4060-80c0-aeee428d53ae\\{number}")
 }
 
-/// User and system time of this process, in hundredths of a second: exact enough for the whole of a run.
+/// Returns this process's user and system CPU time. Its 10 ms resolution is enough for a whole run.
 fn own_cpu_time() -> Duration {
     let stat = fs::read_to_string("/proc/self/stat").unwrap();
     let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();

@@ -1,4 +1,4 @@
-//! How a session comes about, and what is said when none does.
+//! Opening outgoing sessions, and the errors when that fails.
 
 use std::time::Duration;
 

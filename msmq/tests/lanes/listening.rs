@@ -1,4 +1,4 @@
-//! Ports for IPv4 and IPv6 together.
+//! Listening on IPv4 and IPv6 with one socket.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
@@ -17,7 +17,7 @@ use crate::{OURS, THEIRS, packet};
 
 const EVERYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
-/// Puts down who brought each message.
+/// A handler that records the peer of each message.
 #[derive(Clone, Default)]
 struct Guests(Arc<Mutex<Vec<Peer>>>);
 
@@ -38,7 +38,7 @@ impl MessageHandler for Guests {
     }
 }
 
-/// The addresses of loopback that this machine has.
+/// Returns the loopback addresses available on this machine.
 fn loopbacks() -> Vec<IpAddr> {
     let all = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
     all.into_iter().filter(|ip| std::net::UdpSocket::bind((*ip, 0)).is_ok()).collect()

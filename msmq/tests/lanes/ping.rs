@@ -1,4 +1,4 @@
-//! Pings before a call (MS-MQQB 3.1.5.2.2, 3.1.7.6, 3.1.7.8).
+//! Pings before connecting (MS-MQQB 3.1.5.2.2, 3.1.7.6, 3.1.7.8).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use crate::peer::{NOWHERE, Place};
 use crate::{Caller, OURS, THEIRS};
 
-/// A machine that answers pings with what room it has; the switch ends it.
+/// Starts a ping responder that answers according to its session limits. Returns its port and stop switch.
 async fn responder(places: SessionLimits) -> (u16, StopSwitch) {
     let responder = PingResponder::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
     let port = responder.address().port();
@@ -19,7 +19,7 @@ async fn responder(places: SessionLimits) -> (u16, StopSwitch) {
     (port, switch)
 }
 
-/// A machine that gets pings, and answers as the test says.
+/// Binds a socket on which the test receives pings and answers them itself.
 async fn silent() -> (u16, UdpSocket) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     (socket.local_addr().unwrap().port(), socket)
@@ -120,7 +120,7 @@ async fn a_port_where_nobody_listens_is_said_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn each_address_of_a_machine_is_asked_before_it_is_called() {
-    // Nothing but this port tells the addresses apart: the first one takes no connection though it answers pings.
+    // The addresses differ only in their TCP port. The first answers pings but refuses connections.
     let place = Place::new().await;
     let (port, _switch) = responder(SessionLimits::new(1)).await;
     let caller = Caller::asking(Some(port));

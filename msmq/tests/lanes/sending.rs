@@ -1,4 +1,4 @@
-//! What is handed to a lane.
+//! Sending messages through a session handle.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use test_support::thread_log;
 use crate::peer::{Peer, Place};
 use crate::{Caller, Sender, packet_with};
 
-/// More messages than a session takes over while its window is full.
+/// More messages than a session buffers while its window is full.
 const MANY: u32 = 100;
 
-/// A caller, a lane, and the other end of its session.
+/// Opens a session and returns the local queue manager, the session handle and the peer.
 async fn lane(window: u16) -> (Caller, SessionHandle, Peer) {
     let (place, caller) = (Place::new().await, Caller::new());
     let (peer, lane) = tokio::join!(place.session(window), caller.open(place.address()));
@@ -58,7 +58,7 @@ async fn a_lane_whose_session_ends_gives_back_what_it_has_not_taken_over() {
     for task in waiting {
         given_back.extend(task.await.unwrap().err().map(|consignment| consignment.token));
     }
-    // Those that were taken over are the first ones; whoever sends begins again behind the last acknowledgment.
+    // The session kept the first messages and returned the rest. The sender resumes after the last acknowledgment.
     let first = given_back[0];
     assert!((4..=u64::from(MANY) / 2).contains(&first), "from {first} on");
     assert_eq!(given_back, (first..=u64::from(MANY)).collect::<Vec<_>>());
@@ -135,7 +135,7 @@ async fn a_peer_that_does_not_read_fills_its_own_buffers_and_not_our_memory() {
         .collect();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let taken_over = tasks.iter().filter(|task| task.is_finished()).count();
-    // 16 wait for the session, one or two for the system, which holds some of its own.
+    // The session buffers 16 messages, the socket writer one or two, and the kernel a few more.
     assert!((17..25).contains(&taken_over), "{taken_over} messages of 3 MiB are taken over");
     drop(peer);
 }

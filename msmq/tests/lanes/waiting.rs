@@ -1,4 +1,4 @@
-//! A link that has stopped reading, because its messages get no verdicts.
+//! A session that has stopped reading because its messages are not settled.
 //!
 //! Rule 11: a session stays open while its messages wait.
 

@@ -1,4 +1,4 @@
-//! What no honest peer does: each of these ends the session with a cause that names it, and never more than that.
+//! Protocol violations by a peer close the session with a specific cause and have no other effect.
 
 use bytes::Bytes;
 use msmq::session::{CloseCause, Event, SendToken, Settled};
@@ -10,7 +10,7 @@ use test_support::packets::{encode, frame, message};
 
 use crate::script::{OURS, SECOND, Script, THEIRS, ack_bytes, establish_bytes, golden, header, parameters_bytes};
 
-/// One packet of each kind, by its name.
+/// Returns one packet of each type, with its name.
 fn packets() -> [(&'static str, Bytes); 4] {
     [
         ("EstablishConnection", establish_bytes(&EstablishConnection::request(THEIRS, OURS, 1, false))),
@@ -30,7 +30,7 @@ fn each_state_accepts_its_own_packets_and_no_others() {
             script.establish(OURS);
             script
         }),
-        // A request does not pass for an answer, but it is not of the wrong kind.
+        // A request is not a valid response, but it has the expected packet type.
         ("waiting for the answer to EstablishConnection", &["EstablishConnection"], || Script::initiator(THEIRS)),
         ("waiting for the answer to ConnectionParameters", &["ConnectionParameters"], || {
             let mut script = Script::initiator(THEIRS);
@@ -98,7 +98,7 @@ fn soap_sections_are_passed_over() {
     assert!(script.session.is_open());
 }
 
-/// A message whose label is longer than the message.
+/// Returns a message whose label length exceeds the packet.
 fn unreadable(recoverable: bool) -> Bytes {
     let mut message = message(if recoverable { DeliveryMode::Recoverable } else { DeliveryMode::Express });
     message.properties.label = Some(WideText::from_text("label"));
@@ -142,7 +142,7 @@ fn an_acknowledgment_on_an_unreadable_message_counts() {
     let mut readable = message(DeliveryMode::Recoverable);
     readable.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;
     let mut bytes = append_session_header(&encode(&readable), &header(1, 1, 1, 1, 1)).to_vec();
-    // A reserved delivery mode: the headers can be walked through, and the message can't be read.
+    // With a reserved delivery mode the headers can be scanned but the message cannot be decoded.
     bytes[16 + 44] |= 0x3 << 5;
     let packet = script.session.handle_readable_frame(script.now, frame(bytes.into())).unwrap_err();
     assert!(script.session.receive_unreadable(script.now, &packet).is_some());

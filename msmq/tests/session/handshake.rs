@@ -160,7 +160,7 @@ fn an_initiator_wants_its_own_name_back_and_the_one_it_called() {
     });
     assert_eq!(script.cause(), CloseCause::WrongAnswer { wanted: THEIRS, got: guid(9) });
 
-    // Whoever answers to a direct name is the right one.
+    // For a direct format name any server GUID is accepted.
     let mut script = Script::initiator(Guid::NULL);
     script.answer(|mut answer| {
         answer.server = guid(9);

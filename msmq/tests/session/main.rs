@@ -1,6 +1,6 @@
-//! Sessions, frame by frame: what each state accepts, what each rule does, in virtual time.
+//! The session state machine, tested frame by frame in virtual time.
 //!
-//! One side is the session under test, the other one is the script, or [what the fuzzers found](corpus).
+//! The peer is either a script or [the fuzz corpus](corpus).
 #![cfg(test)]
 
 mod bad_input;

@@ -1,4 +1,4 @@
-//! What is received, counted and acknowledged (MS-MQQB 3.1.5.8, 3.1.6.4, 3.1.7.11).
+//! Receiving, counting and acknowledging messages (MS-MQQB 3.1.5.8, 3.1.6.4, 3.1.7.11).
 
 use msmq::session::{CloseCause, Event, SessionMessageCounts, SessionSettings, Settled};
 use msmq::wire::{DeliveryMode, MessageClass, Packet, SessionHeader};
@@ -322,7 +322,7 @@ fn what_settles_after_the_timer_is_acknowledged_at_once_and_to_the_last() {
         script.acks().iter().map(|ack| ack.recoverable_ack_bits).collect::<Vec<_>>(),
         [u32::MAX, u32::MAX, bits(6)]
     );
-    // And then the timer has its time again.
+    // Afterwards the timer runs for its full duration again.
     script.message(true);
     script.take_received();
     script.settle_all();

@@ -1,4 +1,4 @@
-//! The script's side of a session.
+//! A scripted peer and driver for the session under test.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const MILLISECOND: Duration = Duration::from_millis(1);
 pub(crate) const SETTINGS: SessionSettings = SessionSettings::new(OURS);
 
-/// A session under test and everything it has said.
+/// A session under test and its recorded output.
 pub(crate) struct Script {
     pub(crate) session: Session,
     pub(crate) now: Moment,
@@ -28,7 +28,7 @@ pub(crate) struct Script {
     ids: u32,
 }
 
-/// What the script says that it sent and received.
+/// Builds a session header with the peer's received and sent counts.
 pub(crate) fn header(ack: u16, base: u16, bits: u32, sent: u16, recoverable_sent: u16) -> SessionHeader {
     SessionHeader {
         ack_sequence_number: ack,
@@ -62,7 +62,7 @@ impl Script {
         Self::new(|now| Session::initiator(SETTINGS, server, now))
     }
 
-    /// An open acceptor whose peer announced this window.
+    /// Returns an open acceptor whose peer announced `peer_window`.
     pub(crate) fn open(settings: SessionSettings, peer_window: u16) -> Self {
         let mut script = Self::new(|now| Session::acceptor(settings, now));
         script.establish(OURS);
@@ -71,12 +71,12 @@ impl Script {
         script
     }
 
-    /// An open acceptor with the default window on both sides.
+    /// Returns an open acceptor with the default window on both sides.
     pub(crate) fn open_acceptor() -> Self {
         Self::open(SETTINGS, 64)
     }
 
-    /// An open initiator; a null `server` is a direct name.
+    /// Returns an open initiator. A null `server` stands for a direct format name.
     pub(crate) fn open_initiator(server: Guid) -> Self {
         let mut script = Self::initiator(server);
         script.answer(|answer| answer);
@@ -91,19 +91,19 @@ impl Script {
         self.said();
     }
 
-    // What the script says.
+    // Input from the peer.
 
     pub(crate) fn comes(&mut self, bytes: Bytes) {
         self.session.handle_frame(self.now, frame(bytes));
         self.collect();
     }
 
-    /// The request of an initiator.
+    /// Delivers an `EstablishConnection` request to the session.
     pub(crate) fn establish(&mut self, server: Guid) {
         self.comes(establish_bytes(&EstablishConnection::request(THEIRS, server, 4711, true)));
     }
 
-    /// The answer to the request that the session under test has made, as changed by `edit`.
+    /// Responds to the session's `EstablishConnection` request, applying `edit` to the response.
     pub(crate) fn answer(&mut self, edit: impl FnOnce(EstablishConnection) -> EstablishConnection) {
         let said = self.said();
         let [Packet::Establish(request)] = said.as_slice() else { panic!("not a request: {said:?}") };
@@ -138,7 +138,7 @@ impl Script {
         self.now = self.now + by;
     }
 
-    /// Lets time pass up to the moment, with every deadline on the way kept.
+    /// Advances the time by `by`, firing every deadline on the way.
     pub(crate) fn wait(&mut self, by: Duration) {
         let end = self.now + by;
         for _ in 0..1000 {
@@ -159,14 +159,14 @@ impl Script {
         panic!("a thousand deadlines in {by:?}");
     }
 
-    /// Lets that time pass but for its last millisecond.
+    /// Advances the time by one millisecond less than `time`.
     pub(crate) fn wait_almost(&mut self, time: Duration) {
         self.wait(time.saturating_sub(MILLISECOND));
     }
 
-    // What the driver does.
+    // Actions of the driver.
 
-    /// Returns the receipt that has been out longest.
+    /// Settles the oldest outstanding receipt.
     pub(crate) fn settle(&mut self) {
         let receipt = self.receipts.pop_front().expect("a receipt is out");
         self.session.settle(self.now, receipt, Settled::Stored);
@@ -178,7 +178,7 @@ impl Script {
         }
     }
 
-    /// Returns the receipts of the messages at these places among those that are out, in this order.
+    /// Settles the outstanding receipts at these indices, in this order.
     pub(crate) fn settle_at(&mut self, places: &[usize]) {
         let mut receipts: Vec<Option<Receipt>> = self.receipts.drain(..).map(Some).collect();
         for place in places {
@@ -213,7 +213,7 @@ impl Script {
         self.collect();
     }
 
-    // What the session says.
+    // Output of the session.
 
     fn collect(&mut self) {
         while let Some(event) = self.session.poll_event() {
@@ -221,7 +221,7 @@ impl Script {
         }
     }
 
-    /// The next event. Receipts of received messages are kept aside.
+    /// Returns the next event.
     pub(crate) fn event(&mut self) -> Option<Event> {
         self.collect();
         self.events.pop_front()
@@ -243,7 +243,7 @@ impl Script {
         messages
     }
 
-    /// The tokens acknowledged since the last call; nothing else may have happened.
+    /// Returns the tokens acknowledged since the last call. Panics on any other event.
     pub(crate) fn acknowledged(&mut self) -> Vec<u64> {
         self.collect();
         std::mem::take(&mut self.events)
@@ -255,7 +255,7 @@ impl Script {
             .collect()
     }
 
-    /// The tokens acknowledged before the end, and why it came.
+    /// Returns the tokens acknowledged before the session closed, and the close cause.
     pub(crate) fn acknowledged_then_cause(&mut self) -> (Vec<u64>, CloseCause) {
         self.collect();
         let end = self.events.pop_back();
@@ -264,14 +264,14 @@ impl Script {
         (tokens, self.cause())
     }
 
-    /// Everything that goes out now.
+    /// Returns all packets that are ready to be transmitted.
     pub(crate) fn said(&mut self) -> Vec<Packet> {
         std::iter::from_fn(|| self.session.poll_transmit())
             .map(|bytes| Packet::decode(&frame(bytes)).expect("we send what we can read"))
             .collect()
     }
 
-    /// The acknowledgments that go out now; nothing else may go out.
+    /// Returns the acknowledgments that are ready to be transmitted. Panics on any other packet.
     pub(crate) fn acks(&mut self) -> Vec<SessionHeader> {
         self.said()
             .into_iter()
@@ -282,7 +282,7 @@ impl Script {
             .collect()
     }
 
-    /// Why the session is over; nothing may follow that event, and received messages may precede it.
+    /// Returns the close cause. Only received messages may precede that event, and nothing may follow it.
     pub(crate) fn cause(&mut self) -> CloseCause {
         self.take_received();
         let event = self.event();
@@ -318,7 +318,7 @@ pub(crate) fn ack_bytes(packet: &SessionAck) -> Bytes {
     bytes.freeze()
 }
 
-/// A captured frame of MS-MQQB 4.1.
+/// Returns a captured frame from MS-MQQB 4.1.
 pub(crate) fn golden(name: &str) -> Bytes {
     let path = format!("{}/tests/fixtures/golden/{name}.hex", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));

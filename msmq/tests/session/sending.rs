@@ -1,4 +1,4 @@
-//! What is sent, and how its acknowledgments come (MS-MQQB 3.1.5.5, 3.1.7.1).
+//! Sending messages and processing their acknowledgments (MS-MQQB 3.1.5.5, 3.1.7.1).
 
 use msmq::session::{CloseCause, Event, SendToken, SessionMessageCounts, SessionSettings};
 use msmq::wire::{Guid, Packet, SessionHeader};

@@ -83,7 +83,7 @@ fn nobody_waits_when_everything_is_acknowledged() {
     assert_eq!(script.acknowledged(), [2, 1]);
     script.wait(250 * SECOND);
     assert!(script.session.is_open());
-    // The next message has the full time again.
+    // The next message gets the full timeout again.
     assert!(script.send(3, true));
     script.wait_almost(20 * SECOND);
     assert!(script.session.is_open());

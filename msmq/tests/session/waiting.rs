@@ -1,4 +1,4 @@
-//! Messages whose receipts stay out for long, as when they wait for a broker.
+//! Messages that stay unsettled for a long time, as when they wait for a broker.
 //!
 //! Rule 11: a session stays open while its messages wait.
 
@@ -6,7 +6,7 @@ use msmq::session::CloseCause;
 
 use crate::script::{MILLISECOND, SECOND, SETTINGS, Script, THEIRS, header};
 
-/// A session that has received these messages, recoverable or express.
+/// Returns a session that has received one unsettled message per flag, recoverable if `true`.
 fn holding(recoverable: &[bool]) -> Script {
     let mut script = Script::open_acceptor();
     for recoverable in recoverable {

@@ -1,4 +1,4 @@
-//! What one machine has sent to the other, kept by somebody who sees both of them.
+//! The auditor's record of the messages that one machine sends to the other.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +8,15 @@ use crate::disk::{DESTINATIONS, Letter};
 
 #[derive(Default)]
 pub(crate) struct Ledger {
-    /// Everything ever made, with the life of its sender that made it.
+    /// All messages created, each with its sender's epoch.
     made: Vec<(Letter, u64)>,
-    /// What is safe, or refused.
+    /// The ordinals of messages that are safe or refused.
     settled: BTreeSet<u32>,
-    /// What the receiver has forgotten of that. Only these may be passed on again.
+    /// Settled messages that the receiver forgot in a crash. Only these may be delivered again.
     pub(crate) forgotten: BTreeSet<u32>,
     pub(crate) repeats: u64,
     acknowledged: BTreeSet<u32>,
-    /// How often a message came to the disk that was there before.
+    /// The number of duplicates that reached the disk.
     pub(crate) duplicates: u64,
     pub(crate) acknowledgments: u64,
 }
@@ -36,28 +36,27 @@ impl Ledger {
         }
     }
 
-    /// The sender takes a message for arrived.
+    /// Records that the sender got an acknowledgment, and asserts that the message is settled.
     pub(crate) fn acknowledged(&mut self, letter: Letter) {
         assert!(self.settled.contains(&letter.ordinal), "{letter:?} is acknowledged and not safe");
         self.acknowledged.insert(letter.ordinal);
         self.acknowledgments += 1;
     }
 
-    /// Everything has been sent: what the receiver has on its disk, in its order, against what was made. `life` is the
-    /// sender's last one.
+    /// Compares the receiver's inbox with the created messages at the end of a run. `life` is the sender's last epoch.
     pub(crate) fn audit(&self, inbox: &[(MessageId, Letter)], life: u64) {
         let mut there = BTreeSet::new();
         let firsts: Vec<_> = inbox.iter().filter(|(_, letter)| there.insert(letter.ordinal)).collect();
         assert!((inbox.len() - firsts.len()) as u64 <= self.repeats, "something is there twice");
         for (letter, made_in) in &self.made {
-            // Express messages are in their sender's memory until they are acknowledged, and nowhere else.
+            // Unacknowledged express messages exist only in the sender's memory.
             let may_be_lost = !letter.recoverable && *made_in != life && !self.acknowledged.contains(&letter.ordinal);
             let is_there = there.contains(&letter.ordinal);
             assert!(may_be_lost || is_there != letter.is_refused(), "{letter:?} never arrived, or was refused");
         }
         for destination in 0..DESTINATIONS {
-            // What flew when its sender crashed may land after what the next life sent again: the recoverable ones
-            // are known by then, the express ones are not.
+            // Messages in flight during a sender crash may arrive after those sent since the restart. Recoverable ones
+            // are then duplicates, but express ones arrive out of order.
             let counts = |letter: &Letter| letter.destination == destination && (letter.recoverable || life == 0);
             let ordinals: Vec<u32> =
                 firsts.iter().filter(|(_, letter)| counts(letter)).map(|(_, letter)| letter.ordinal).collect();

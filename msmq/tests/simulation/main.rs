@@ -1,18 +1,19 @@
-//! Two queue managers over a bad network, in virtual time: sessions are cut anywhere, machines crash, receipts come
-//! late, out of order or never. After every step an auditor compares what was acknowledged with what is safe.
-//! A receiver of the first world settles by its disk, by the first of disk and broker, or by its broker alone.
+//! Simulates two queue managers on an unreliable network in virtual time. Sessions break at any point, machines crash,
+//! and receipts are late, reordered or lost. After every step an auditor checks that only safe messages were
+//! acknowledged. In the first simulation a receiver settles a message when it is stored, when the broker confirms it,
+//! or at the earlier of the two.
 //!
-//! Everything follows from a seed. A failure prints it; `one_seed` runs it again:
+//! Each run is determined by a seed. A failure prints the seed, and `one_seed` replays it:
 //!
 //! ```text
 //! MQBRIDGE_SEED=1234 cargo test --test simulation one_seed -- --nocapture
 //! ```
 //!
-//! There are two worlds. In the [first one](network) each machine has a disk and a memory, several queues share a session,
-//! both sides may call, several connections overlap, and receipts come back in any order or get lost; the auditor reads
-//! every acknowledgment on the wire and looks at the disks. In the [second one](orders) one machine sends transactional
-//! messages to the other, and the auditor follows each of them to the application and back. `MQBRIDGE_SEEDS` sets how many
-//! runs there are of each, `MQBRIDGE_FIRST_SEED` with which they begin; `cargo xtask soak` goes on with new ones for hours.
+//! There are two simulations. In the [first](network), several queues share a session, both sides may connect,
+//! connections overlap, and receipts are reordered or lost; the auditor checks every acknowledgment against the disks.
+//! In the [second](orders), one machine sends transactional messages, and the auditor follows each to the application
+//! and back. `MQBRIDGE_SEEDS` sets the number of runs and `MQBRIDGE_FIRST_SEED` the first seed; `cargo xtask soak` runs
+//! new seeds for hours.
 #![cfg(test)]
 
 mod report;
@@ -77,7 +78,7 @@ fn on_all_processors<R: Send>(seeds: &Range<u64>, run: impl Fn(u64) -> R + Sync)
     })
 }
 
-/// A simulation in which nothing goes wrong proves nothing.
+/// Asserts that every kind of event and fault occurred often enough for the runs to be meaningful.
 fn assert_everything_happened(counts: &[(&'static str, u64)], seeds: u64) {
     for (what, count) in counts {
         assert!(*count > seeds / 200, "{what} happened only {count} times in {seeds} runs");

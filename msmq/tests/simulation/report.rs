@@ -1,8 +1,8 @@
-//! Counts of what happened, by name: a simulation in which nothing goes wrong proves nothing.
+//! Named event counters, used to check that a simulation exercised every kind of fault.
 
 macro_rules! report {
     ($($field:ident: $words:literal),* $(,)?) => {
-        /// What happened, in numbers.
+        /// The number of times that each event occurred.
         #[derive(Clone, Copy, Debug, Default)]
         pub(crate) struct Report {
             $($field: u64),*

@@ -1,4 +1,4 @@
-//! The captures that MS-MQQB prints in section 4.1. Where its words and its hex disagree, the hex is right
+//! The captures in MS-MQQB 4.1. Where the text and the hex dump disagree, the dump is correct
 //! (`tests/fixtures/golden/README.md`).
 
 use std::path::Path;
@@ -11,7 +11,7 @@ use msmq::wire::{
     UserHeader, UserKind, UserMessage, WideText,
 };
 
-/// The bytes of a file.
+/// Reads a hex fixture file.
 fn bytes(file: &str) -> Bytes {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/golden").join(file);
     let text = std::fs::read_to_string(path).unwrap();
@@ -24,7 +24,7 @@ fn bytes(file: &str) -> Bytes {
     digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// Decodes a frame, and encodes it again to the same bytes.
+/// Decodes a frame and checks that it encodes to the same bytes.
 fn packet(file: &str) -> Packet {
     let bytes = bytes(file);
     let packet = Frame::new(bytes.clone()).and_then(|frame| Packet::decode(&frame)).unwrap();
@@ -41,7 +41,7 @@ fn ping(file: &str) -> Ping {
     ping
 }
 
-/// A GUID as section 4.1 prints it: the 16 bytes of the wire in reverse order.
+/// Parses a GUID as section 4.1 prints it: the 16 wire bytes in reverse order.
 fn printed(text: &str) -> Guid {
     let text = text.replace('-', "");
     let mut bytes = [0; 16];
@@ -59,7 +59,7 @@ fn server() -> Guid {
     printed("FCA09E90-7890-4544-8F11-394C43CD8907")
 }
 
-/// What precedes all of the session's own packets in the captures.
+/// Returns the header that all internal packets in the captures start with.
 fn internal(base_reserved: u8, base_flags: u16) -> InternalHeader {
     InternalHeader {
         base_reserved,

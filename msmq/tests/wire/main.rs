@@ -1,4 +1,4 @@
-//! What the bytes mean: the captures of MS-MQQB, the published vectors, and all packets there can be.
+//! The wire format, tested with the captures of MS-MQQB, the published vectors and generated packets.
 #![cfg(test)]
 
 mod golden;

@@ -1,4 +1,4 @@
-//! What holds for all packets: what is written is read again, and no input does harm.
+//! Property tests: packets survive a round trip, and no input causes a panic.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -38,7 +38,7 @@ proptest! {
         prop_assert_eq!(decoded(&bytes), Ok(packet));
     }
 
-    /// The cutter walks over a message with a session header, the decoder reads it: both find the same end.
+    /// The frame splitter and the decoder agree on where a message with a session header ends.
     #[test]
     fn a_message_is_cut_where_it_ends(message in strategies::user_message(), next in any::<[u8; 24]>()) {
         let bytes = encoded(&Packet::User(Box::new(message)));
@@ -59,7 +59,7 @@ proptest! {
         prop_assert_eq!(end, encoded(&Packet::User(Box::new(message))).len());
     }
 
-    /// An acknowledgment can be put on an encoded message without decoding it.
+    /// A session header can be appended to an encoded message without decoding it.
     #[test]
     fn a_session_header_can_be_added_later(
         mut message in strategies::user_message(),
@@ -107,7 +107,7 @@ proptest! {
     }
 }
 
-/// Packets that are right: the captures, and the vectors that decode.
+/// Valid packets: the captures and the vectors that decode.
 static RIGHT_PACKETS: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let golden = files(&home.join("tests/fixtures/golden"), "hex").into_iter().map(|file| {
@@ -139,7 +139,7 @@ fn from_hex(text: &str) -> Bytes {
     digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// What happens to a packet on its way.
+/// A way to corrupt a packet.
 #[derive(Clone, Debug)]
 enum Harm {
     Flip(prop::sample::Index, u8),
@@ -184,7 +184,8 @@ impl Harm {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..config() })]
 
-    /// Each case harms every packet. The sizes are put right half of the time, so that the harm gets past the cutter.
+    /// Each case corrupts every packet. Half of the time the size is corrected so that the packet passes the frame
+    /// splitter.
     #[test]
     fn a_harmed_packet_is_refused_or_means_something(
         harms in prop::collection::vec(harm(), 1..4),
@@ -211,7 +212,7 @@ proptest! {
     }
 }
 
-/// Every field that says how long something is, in a packet of every shape that there is among the right ones.
+/// Corrupts every length field in one valid packet of each layout.
 #[test]
 fn a_wrong_length_is_refused_or_means_something() {
     let (mut shapes, mut tried) = (Vec::new(), 0);
@@ -232,7 +233,7 @@ fn a_wrong_length_is_refused_or_means_something() {
                 wire::packet(&harmed);
                 tried += 1;
             }
-            // The field is where it is said to be, or nothing above means anything.
+            // Check that the field is at the stated offset; otherwise the checks above are meaningless.
             let mut harmed = packet.to_vec();
             harmed[at..at + width].fill(0xFF);
             let allocation_only = field == "AllocationBodySize";
@@ -242,7 +243,7 @@ fn a_wrong_length_is_refused_or_means_something() {
     assert!(shapes.len() > 12 && tried > 2000, "{} shapes, {tried} lengths", shapes.len());
 }
 
-/// Inputs that the fuzzer was seeded with, or once found something with.
+/// Replays the fuzzer's seed inputs and past findings.
 #[test]
 fn the_corpora_hold() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");

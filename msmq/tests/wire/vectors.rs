@@ -1,4 +1,4 @@
-//! Every published test vector gets its verdict, and the same bytes again.
+//! Every published test vector gets the expected verdict and encodes to the same bytes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,12 +9,12 @@ use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use proptest::prelude::*;
 use serde_json::Value;
 
-/// How many vectors there are of each verdict.
+/// The number of vectors with each verdict.
 const VERDICTS: [(&str, usize); 6] =
     [("accept", 234), ("either", 6), ("ignore", 2), ("incomplete", 5), ("malformed", 105), ("reject", 59)];
 
-/// Malformed vectors in which the decoder stumbles over another field than the one that was changed, since a wrong
-/// size moves everything behind it or another rule is broken first.
+/// Malformed vectors for which the decoder reports a different field than the corrupted one, because a wrong size
+/// shifts later fields or another rule fails first.
 const ANOTHER_FIELD: [(&str, &str); 34] = [
     ("bad-announced-connector-type", "MessagePropertiesHeader.PrivacyLevel"),
     ("bad-announced-multi-queue", "MQFAddressHeader.HeaderSize"),
@@ -92,7 +92,7 @@ fn from_hex(text: &str) -> Bytes {
     text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
-/// What a receiver makes of bytes that arrive on a session.
+/// The result of splitting and decoding received bytes.
 #[derive(Debug)]
 enum Outcome {
     Decoded(Box<Packet>),
@@ -173,7 +173,7 @@ fn malformed_packets_are_refused_for_the_field_that_is_wrong() {
         if let Some((name, field)) = ANOTHER_FIELD.iter().find(|(name, _)| *name == vector.name) {
             assert_eq!(error.field, *field, "{name}");
         } else {
-            // The vectors name a header as a whole when it ends too early.
+            // For a truncated header the vectors name the whole header instead of a field.
             let stated = vector.expect["error"]["field"].as_str().unwrap();
             assert!(error.field.starts_with(stated), "{}: {error}, not {stated}", vector.name);
         }
@@ -194,7 +194,7 @@ fn the_beginning_of_a_packet_waits_for_the_rest() {
     }
 }
 
-/// All packets that decode, apart and one after the other.
+/// All decodable packets, individually and concatenated.
 static STREAM: LazyLock<(Vec<Bytes>, Bytes)> = LazyLock::new(|| {
     let sent: Vec<Bytes> = vectors()
         .into_iter()
@@ -208,7 +208,7 @@ static STREAM: LazyLock<(Vec<Bytes>, Bytes)> = LazyLock::new(|| {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// However TCP delivers them, packets come out as they were put in.
+    /// Packets are recovered unchanged however TCP segments the stream.
     #[test]
     fn a_stream_is_cut_between_packets(sizes in prop::collection::vec(1_usize..6000, 1..400)) {
         let (sent, stream) = &*STREAM;

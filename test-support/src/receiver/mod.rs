@@ -61,7 +61,7 @@ impl Receiver {
         ([127, 0, 0, 1], self.ports.port(0)).into()
     }
 
-    /// A `directory.toml` in which a bridge finds [`DESTINATION`].
+    /// Returns a `directory.toml` in which a bridge finds [`DESTINATION`].
     pub fn directory(&self) -> String {
         format!("[[machine]]\nguid = \"{}\"\nname = \"win01\"\naddresses = [\"{}\"]\n", guid(), self.address())
     }

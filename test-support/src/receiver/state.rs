@@ -47,7 +47,8 @@ impl State {
         self.pause_at.is_some_and(|limit| self.highest >= limit)
     }
 
-    /// Returns the sequence of a transactional message, which is due an order acknowledgment even if the message is discarded.
+    /// Processes a message. If it is transactional, returns its sequence, which needs an order acknowledgment even if
+    /// the message is discarded.
     pub fn receive(&mut self, message: &UserMessage, sender: Guid) -> Option<SequenceKey> {
         let number = u32::from_be_bytes(*message.properties.body.first_chunk().unwrap());
         let (is_accepted, key) = match message.transaction() {
@@ -88,7 +89,7 @@ impl State {
     }
 }
 
-/// 2.2.4 and 2.2.5.
+/// Builds an order or final acknowledgment packet (2.2.4, 2.2.5).
 fn ack_packet(ordinal: u32, class: MessageClass, body: Bytes) -> Outgoing {
     let queue = QueueField::direct(&FormatName::parse_direct(r"TCP:127.0.0.1\PRIVATE$\order_queue$").unwrap());
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as u32;
@@ -138,7 +139,8 @@ struct Sequence {
 }
 
 impl Sequence {
-    /// 3.1.5.8.6. Only an accepted message moves the position; otherwise a repeat would move it back.
+    /// Applies the sequence check of 3.1.5.8.6. Only an accepted message advances the position; otherwise a duplicate
+    /// would move it back.
     fn accept(&mut self, message: &UserMessage, header: &TransactionHeader, number: u32) -> bool {
         let TransactionHeader { sequence_id, sequence_number, previous_sequence_number, .. } = *header;
         let continues =

@@ -1,4 +1,4 @@
-//! The contract of all connectors.
+//! Runs the connector conformance tests against RabbitMQ.
 
 use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::{Address, Connector, conformance_tests};
@@ -8,13 +8,13 @@ use crate::peer::{Fragile, Peer, connector, connector_that_listens};
 
 conformance_tests!(rabbit);
 
-/// One client's way to a broker, which can be cut without disturbing the others.
+/// A RabbitMQ test broker behind a proxy, so that its connections can be cut without affecting other tests.
 struct Rabbit {
     peer: Peer,
     proxy: Proxy,
-    /// Whether the check is about a system that freezes, which has to be noticed.
+    /// Whether the check freezes the broker, which the connector must detect.
     freezes: bool,
-    /// For the checks that block the whole broker.
+    /// Exclusive access to a broker, for checks that block it entirely.
     own: Option<Fragile>,
 }
 

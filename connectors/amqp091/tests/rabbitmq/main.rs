@@ -1,7 +1,6 @@
-//! The connector against real RabbitMQ nodes.
+//! Tests of the connector against real RabbitMQ nodes.
 //!
-//! Tests that leave their broker as they found it share one. Those that crash, freeze or block theirs take turns on
-//! another.
+//! Tests that do not disrupt their broker share one. Those that crash, freeze or block it use another, one at a time.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -1,4 +1,4 @@
-//! The rig of the conformance kit, for either broker.
+//! Adapts either broker to the connector conformance tests.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::client::{at, config, connector, deliver, fresh_name, inlet, make, rec
 pub(crate) trait Broker: Send + Sync {
     fn uri(&self) -> String;
     fn declare(&self, name: &str, is_full: bool) -> impl Future<Output = ()> + Send;
-    /// Gives the address of the dead letters.
+    /// Declares a source queue and returns the address of its dead-letter queue.
     fn declare_source(&self, name: &str) -> impl Future<Output = String> + Send;
     fn delete(&self, name: &str) -> impl Future<Output = ()> + Send;
     fn set_blocked(&self, is_blocked: bool);
@@ -64,7 +64,8 @@ impl<B: Broker> TestBroker for Proxied<B> {
         self.broker.delete(queue).await;
     }
 
-    /// Reads with the connector, up to a mark. The end-to-end tests read the form with other clients.
+    /// Reads with the connector up to a marker message. The end-to-end tests check the message format with other
+    /// clients.
     async fn arrived(&self, address: &Address) -> Vec<ArrivedMessage> {
         let (reader, mark) = (connector(&self.broker.uri()), fresh_name());
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Connectors that break the contract are caught: a check that can't fail checks nothing.
+//! Checks that the conformance tests detect connectors that violate the contract.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -15,59 +15,59 @@ use tokio::sync::watch;
 
 use crate::Memory;
 
-/// A way to break the contract.
+/// A deliberate violation of the connector contract.
 #[derive(Clone, Copy, Debug)]
 enum Crime {
-    /// Says that everything was taken.
+    /// Reports every message as accepted.
     AlwaysSaysYes,
-    /// Hands the messages of a burst over from the last to the first.
+    /// Publishes the messages of a burst in reverse order.
     Reverses,
     /// Leaves the headers out.
     DropsHeaders,
     /// Marks every message as durable.
     IgnoresDurability,
-    /// Hands the first message of each burst over twice.
+    /// Publishes the first message of each burst twice.
     SendsTwice,
-    /// Never settles what fails.
+    /// Never settles failed messages.
     SaysNothingOfFailures,
-    /// Settles everything again and again as to be repeated.
+    /// Settles every message with a retry error.
     NeverSaysYes,
-    /// Needs its outlet to settle.
+    /// Settles messages only while their outlet exists.
     SettlesOnlyWithItsOutlet,
-    /// Takes its time to close.
+    /// Closes too slowly.
     ClosesSlowly,
-    /// Has the password in its status.
+    /// Leaks the password in its status.
     TellsThePassword,
-    /// Says that it is connected when it is not.
+    /// Reports that it is connected when it is not.
     HidesAbsence,
-    /// Accepts what it delivers before anybody has it.
+    /// Accepts a delivery before the consumer has settled it.
     AcceptsTooEarly,
-    /// Keeps to itself what was accepted.
+    /// Does not pass accepts on to the broker.
     ForgetsToAccept,
-    /// Puts back what was refused.
+    /// Requeues refused deliveries.
     RequeuesRefused,
-    /// Accepts what was dropped or put back.
+    /// Accepts deliveries that were dropped or requeued.
     AcceptsRequeued,
-    /// Delivers as much as there is.
+    /// Delivers more than the prefetch limit.
     IgnoresThePrefetch,
-    /// Says of every delivery that it is the first.
+    /// Never marks a delivery as redelivered.
     HidesRepeats,
-    /// Waits for ever instead of failing.
+    /// Hangs instead of returning an error.
     HidesErrors,
-    /// Loses the delivery when receiving is given up at the wrong moment.
+    /// Loses a delivery when `receive` is cancelled.
     IsNotCancelSafe,
-    /// Gives back what it has some time after it was closed.
+    /// Requeues unsettled deliveries only some time after closing.
     GivesBackLate,
-    /// Finds every place.
+    /// Reports every queue and exchange as existing.
     FindsEverything,
-    /// Keeps the contract.
+    /// Follows the contract.
     None,
 }
 
 macro_rules! caught {
     ($($name:ident: $crime:ident by $check:ident;)*) => {
         $(
-            /// In virtual time: what never resolves is given up at once.
+            /// Uses virtual time, so that hangs time out immediately.
             #[tokio::test(start_paused = true)]
             async fn $name() {
                 let crooked = Crooked { honest: Memory::default(), crime: Crime::$crime };
@@ -118,7 +118,7 @@ caught! {
     a_found_absentee: FindsEverything by says_which_places_are_missing;
 }
 
-/// What is caught above is caught for its crime and not for its disguise.
+/// The wrapper passes without a violation, so the failures above are caused by the violations.
 #[tokio::test(start_paused = true)]
 async fn an_honest_one_passes() {
     let honest = || Crooked { honest: Memory::default(), crime: Crime::None };

@@ -1,4 +1,4 @@
-//! The system in memory keeps the contract, so that what is tested with it is tested with a fair peer.
+//! The in-memory broker follows the connector contract, so tests that use it are realistic.
 #![cfg(test)]
 
 mod crooked;
@@ -10,7 +10,7 @@ use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::memory::{MemoryBroker, PublishResponse};
 use connector_api::{Address, Connector, IncomingMessage, InletOptions, conformance_tests};
 
-/// Stands for the place where a queue's refused messages are.
+/// The placeholder address of a queue's dead letters.
 const DEAD_LETTERS: &str = "dead-letters";
 
 conformance_tests!(memory);
@@ -144,7 +144,7 @@ async fn a_standby_gets_a_lost_accept_again_without_a_flag() {
     assert_eq!(repeat.unwrap().message, message(0));
 }
 
-/// A route that opens the next one at once keeps no processor busy.
+/// Without a backoff, a route that reopens its inlet immediately would spin.
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "the time is virtual")]
 async fn inlets_that_keep_failing_open_later_each_time() {
