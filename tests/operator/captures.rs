@@ -1,4 +1,4 @@
-//! Captures of network traffic: whatever the file, the link and the order of the segments, the packets come out.
+//! Packets are decoded from network captures for every file format, link type and segment order.
 
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,7 @@ use test_support::oracles::captures;
 const CLIENT: &str = "10.0.0.1:1050";
 const SERVER: &str = "10.0.0.2:1801";
 
-/// A frame of the specification.
+/// Returns an example frame from the specification.
 fn golden(name: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(format!("msmq/tests/fixtures/golden/{name}.hex")).unwrap();
     let lines = text.lines().filter_map(|line| line.split('#').next());
@@ -25,7 +25,7 @@ fn golden(name: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// What the client of the specification's session says.
+/// Returns the packets that the client sends in the specification's example session.
 fn session() -> Vec<Vec<u8>> {
     ["frame3_establish_request", "frame5_parameters_request", "frame7_completed", "frame7_completed"].map(golden).into()
 }
@@ -37,7 +37,7 @@ const KINDS: [&str; 4] = ["EstablishConnection", "ConnectionParameters", "UserMe
 struct Line {
     from: &'static str,
     to: &'static str,
-    /// The number of its first byte.
+    /// The TCP sequence number of the first byte.
     first: u32,
 }
 
@@ -59,7 +59,7 @@ impl Line {
         (port(self.from), port(self.to))
     }
 
-    /// The IP packet of a segment. Position 0 is the first byte of the connection.
+    /// Returns the IP packet of a TCP segment. Position 0 is the first byte of the stream.
     fn segment(self, position: usize, payload: &[u8], syn: bool) -> Vec<u8> {
         let sequence = self.first.wrapping_add(position as u32);
         let sequence = if syn { sequence.wrapping_sub(1) } else { sequence };
@@ -82,21 +82,21 @@ impl Line {
         })
     }
 
-    /// A connection that begins, and brings these bytes in pieces of this size.
+    /// Returns a SYN followed by `bytes` in segments of `size` bytes.
     fn connection(self, bytes: &[u8], size: usize) -> Vec<Vec<u8>> {
         let pieces = bytes.chunks(size).enumerate().map(|(n, piece)| self.segment(n * size, piece, false));
         std::iter::once(self.segment(0, &[], true)).chain(pieces).collect()
     }
 }
 
-/// A kind of file.
+/// A capture file format.
 #[derive(Clone, Copy, Debug)]
 enum Format {
     Pcap { big: bool, nano: bool },
     Pcapng { big: bool, tsresol: u8 },
 }
 
-/// A kind of frame.
+/// A link-layer type.
 #[derive(Clone, Copy, Debug)]
 enum Link {
     Ethernet,
@@ -128,14 +128,14 @@ impl Link {
             Self::Raw => Vec::new(),
             Self::Null => vec![2, 0, 0, 0],
         };
-        // Short Ethernet frames are filled up.
+        // Pad short Ethernet frames to the minimum size.
         let mut frame = [&header[..], ip].concat();
         frame.resize(frame.len().max(60), 0);
         frame
     }
 }
 
-/// 2023-11-14T22:13:20.5Z, and a second later for each frame.
+/// The first frame is at 2023-11-14T22:13:20.5Z; the others follow at one-second intervals.
 const SECONDS: u64 = 1_700_000_000;
 
 impl Format {
@@ -190,7 +190,7 @@ fn read(file: &[u8]) -> (Vec<CapturedPacket>, CaptureCounts) {
     (sightings, tally.unwrap())
 }
 
-/// Kind, place and length of each.
+/// Returns the kind, offset and length of each packet.
 fn kinds(sightings: &[CapturedPacket]) -> Vec<(String, usize, usize)> {
     let kind = |sighting: &CapturedPacket| {
         let json = sighting.piece.to_json();
@@ -249,7 +249,7 @@ fn ipv6_is_read_and_other_ports_are_not() {
 fn bytes_that_the_capture_does_not_have_are_said_and_the_next_packet_is_found() {
     let bytes = session().concat();
     let mut packets = OUT.connection(&bytes, 100);
-    // In the first user message.
+    // Drop a segment of the first user message.
     packets.remove(1 + 10);
     let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &packets));
     assert_eq!(
@@ -297,7 +297,7 @@ fn a_damaged_file_shows_what_comes_before_and_says_where() {
         assert!(tally.frames > 3);
         assert!(error.to_string().contains("ends in the middle of a frame"), "{error}");
     }
-    // A block that claims to be huge is not made room for, however much of it is there.
+    // A block with a huge declared length causes no allocation, however much of it is present.
     for there in [0, 100_000] {
         let mut file = LITTLE.file(Link::Raw, &[]);
         file.extend([0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0x7F, 0xFF, 0xFF, 0xFF, 0x7F]);
@@ -307,7 +307,7 @@ fn a_damaged_file_shows_what_comes_before_and_says_where() {
     }
 }
 
-/// Somebody watches while the other program captures.
+/// Supports watching a live capture through a pipe.
 #[test]
 fn a_packet_is_shown_before_the_capture_ends() {
     for format in [LITTLE, Format::Pcapng { big: false, tsresol: 6 }, Format::Pcapng { big: true, tsresol: 6 }] {
@@ -317,7 +317,7 @@ fn a_packet_is_shown_before_the_capture_ends() {
         let (shown, sightings) = mpsc::channel();
         let reader =
             thread::spawn(move || read_capture(input, Ports::STANDARD, &mut |sighting| shown.send(sighting).unwrap()));
-        // The header may come in pieces, too.
+        // The file header may also arrive in pieces.
         output.write_all(&whole[..10]).unwrap();
         output.write_all(&whole[10..]).unwrap();
         for kind in KINDS {
@@ -366,11 +366,11 @@ fn dumps_of_all_sorts_are_read() {
         let found: Vec<_> = found.iter().map(DecodedRange::to_json).collect();
         assert_eq!(found, expected, "{what}");
     }
-    // Rows that are left out because they repeat the one before.
+    // `*` stands for rows that repeat the previous one.
     let repeated = "00000000  01 7d 48 55 00 00 00 00\n00000008  00 00 00 00 00 00 00 00\n*\n00000018\n";
     let pieces = decode_file(repeated.as_bytes()).unwrap();
     assert_eq!(pieces[0].length, 24);
-    // A few rows must not stand for more than memory has.
+    // A small dump must not expand enough to exhaust memory.
     let row = |number: u32| format!("{:08x}  00 00 00 00 00 00 00 00\n*\n", number * (48 << 20));
     let many = [0, 1, 2, 3].map(row).concat();
     assert!(decode_file(many.as_bytes()).unwrap_err().to_string().starts_with("line 3 of the dump"));
@@ -378,7 +378,7 @@ fn dumps_of_all_sorts_are_read() {
     assert!(decode_file(broken.as_bytes()).unwrap_err().to_string().starts_with("line 2 of the dump"));
 }
 
-/// A packet of the published vectors.
+/// Returns the packet of a published test vector.
 fn vector(name: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(format!("tests/fixtures/vectors/{name}.json")).unwrap();
     let vector: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -405,7 +405,7 @@ fn a_signature_is_checked_with_the_certificate_in_the_message() {
         assert_eq!(check["genuine"], false, "{name}: {check}");
         assert!(!check["why"].as_str().unwrap().is_empty(), "{name}");
     }
-    // What is signed is what is in the body.
+    // The signature covers the plaintext, so it cannot be checked without the key.
     let closed = look("sig-encrypted-2-aes256", &DecodeOptions::default());
     assert_eq!(closed["signature_check"]["genuine"], serde_json::Value::Null);
     assert!(in_words(&closed).contains("the body is encrypted; use --key to decrypt it"));
@@ -459,7 +459,7 @@ fn the_corpus_does_no_harm() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// However a connection is cut up, repeated and put in disorder, its packets are the same.
+    /// Splitting, duplicating and reordering segments does not change the decoded packets.
     #[test]
     fn segments_in_any_order_give_the_same_packets(
         cuts in prop::collection::vec(1_usize..900, 1..30),
@@ -473,7 +473,7 @@ proptest! {
                 break;
             }
             let end = (at + size).min(bytes.len());
-            // Some overlap with what comes before.
+            // Some segments overlap the previous one.
             let begin = at.saturating_sub(if seed[pieces.len() % seed.len()].1 { size / 2 } else { 0 });
             pieces.push(OUT.segment(begin, &bytes[begin..end], false));
             at = end;
@@ -493,7 +493,7 @@ proptest! {
         prop_assert_eq!(kinds(&sightings), kinds(&whole));
     }
 
-    /// Damage is no reason to panic, and never takes long.
+    /// A damaged capture causes neither a panic nor a hang.
     #[test]
     fn damage_is_read_to_the_end(
         format in prop_oneof![Just(LITTLE), Just(Format::Pcapng { big: false, tsresol: 6 }), Just(Format::Pcapng { big: true, tsresol: 9 })],

@@ -22,7 +22,7 @@ fn assert_contains(text: &str, words: &[&str]) {
     }
 }
 
-/// The GUID of the only site.
+/// Returns the GUID of the domain's only site.
 fn site(domain: &Domain) -> String {
     let dn = format!("CN=Default-First-Site-Name,CN=Sites,CN=Configuration,{}", Domain::BASE_DN);
     let found = domain.ldapsearch_below(&dn, "(objectClass=site)", &["objectGUID"]).unwrap();
@@ -42,13 +42,13 @@ fn what_is_printed_is_accepted_unchanged_and_reads_back_equal() {
     assert!(printed.out.lines().all(|line| line.len() <= 76 || line.starts_with('#')), "{}", printed.out);
     domain.ldapmodify(&printed.out).unwrap();
 
-    // There is nothing to change any more but what the directory has chosen.
+    // A second run changes nothing in the directory; it only adopts the GUID that the directory assigned.
     let again = machine.register(&[]);
     assert_contains(&again.out, &["nothing to change", "adopted the GUID"]);
     let queue = format!("CN=orders,{}", machine.manager_dn());
     let (manager_guid, queue_guid) = (object_guid(&domain, &machine.manager_dn()), object_guid(&domain, &queue));
     assert_eq!(machine.guid(), manager_guid.to_string());
-    // The bridge takes over what the directory gives its queues.
+    // The bridge adopts the GUIDs that the directory assigns to its queues.
     assert!(!again.out.contains("NEXT"), "{}", again.out);
     assert_eq!((again.code, again.err.as_str()), (Some(0), ""));
 
@@ -95,7 +95,7 @@ fn the_documented_steps_with_ldif_end_in_a_passing_verify() {
     let verified = machine.verify();
     assert_eq!(verified.code, Some(0), "{}", verified.out);
 
-    // A route that ignores its object still takes what is sent to the object's GUID.
+    // A route that ignores its queue object still accepts messages sent to the object's GUID.
     let queue = object_guid(&domain, &format!("CN=orders,{}", machine.manager_dn()));
     machine.route("orders", "orders", &format!("in_directory = false\nguid = \"{queue}\""));
     let verified = machine.verify();
@@ -121,19 +121,19 @@ fn applying_twice_changes_nothing_the_second_time() {
     let second = machine.register(&["--create-computer"]);
     assert_eq!(second.out, "nothing to change in the directory\n");
     assert_eq!((second.code, second.err.as_str()), (Some(0), ""));
-    // A route may have one of its own, which is another one here.
+    // The route sets its own GUID, which differs from the object's.
     let queue = object_guid(&domain, &format!("CN=orders,{}", machine.manager_dn()));
     machine.route("orders", "orders", "transactional = true\nguid = \"11111111-2222-4333-8444-555555555555\"");
     machine.register(&[]);
     let next =
         format!("NEXT: write guid = \"{queue}\" into [from] of route orders, or remove guid, and reload the bridge\n");
     assert_eq!(machine.register(&[]).out, format!("nothing to change in the directory\n{next}"));
-    // Nothing is left that the directory knows of.
+    // With the object's GUID in the route, nothing is left to change.
     machine.route("orders", "orders", &format!("transactional = true\nguid = \"{queue}\""));
     machine.register(&[]);
     assert_eq!(machine.register(&[]).out, "nothing to change in the directory\n");
 
-    // Whoever may not write is told so; whoever may look can verify.
+    // An account without write access gets an error; read access is enough to verify.
     machine.route("more", "more", "");
     let outsider = machine.run(&["directory", "register", "--apply"]);
     assert_eq!(outsider.code, Some(1));
@@ -168,7 +168,7 @@ fn verify_finds_what_is_wrong() {
     let verified = machine.verify();
     assert_eq!(verified.code, Some(0), "{}", verified.out);
 
-    // Another key.
+    // The key differs from the published one.
     assert_eq!(machine.run(&["key", "rotate"]).code, Some(0));
     let verified = machine.verify();
     assert_eq!(verified.code, Some(1));
@@ -176,14 +176,14 @@ fn verify_finds_what_is_wrong() {
     assert_contains(&machine.register(&[]).out, &["changed queue manager brwrong: mSMQEncryptKey of "]);
     assert_eq!(machine.verify().code, Some(0));
 
-    // Another flag, and a list that lets nobody in.
+    // The transactional flag differs, and the access list admits no sender.
     let flag = format!("dn: {queue}\nchangetype: modify\nreplace: mSMQTransactional\nmSMQTransactional: FALSE\n-\n");
     domain.ldapmodify(&flag).unwrap();
     let verified = machine.verify();
     assert_contains(&verified.out, &["mSMQTransactional is FALSE in the directory, but TRUE in route orders"]);
     assert_eq!(verified.code, Some(1));
 
-    // No queue, and one that no route has.
+    // One queue object is missing, and another has no route.
     domain.ldapmodify(&format!("dn: {queue}\nchangetype: delete\n")).unwrap();
     domain.ldapmodify(&format!("dn: CN=stray,{}\nobjectClass: mSMQQueue\n", machine.manager_dn())).unwrap();
     let verified = machine.verify();
@@ -196,7 +196,7 @@ fn verify_finds_what_is_wrong() {
         ],
     );
 
-    // Another machine's identity.
+    // The bridge has the identity of another machine.
     let foreign = "5cff30e1-fc29-49fc-846a-f484b016890a";
     assert_contains(&machine.run(&["init", "--id", foreign]).out, &["adopted identity 5cff30e1"]);
     let verified = machine.verify();
@@ -218,7 +218,7 @@ fn the_guid_is_not_adopted_while_a_message_waits() {
     let message = super::world::message(queue);
     store.submit(message, move |result| drop(told.send(result)));
     outcome.recv().unwrap().unwrap();
-    // The store is the bridge's while it runs.
+    // A running bridge holds the lock on the store.
     let running = machine.register(&["--create-computer"]);
     assert_eq!(running.code, Some(1));
     assert_contains(&running.err, &["only while no bridge runs"]);
@@ -306,7 +306,7 @@ fn a_certificate_joins_those_that_the_computer_has() {
     assert_eq!(value(&domain, &machine.computer_dn(), "mSMQDigests").len(), 2);
 }
 
-/// What somebody else has registered since is not overwritten: the list of certificates is one value.
+/// All certificates share one attribute value, so an update must not overwrite one that was registered concurrently.
 #[test]
 fn a_certificate_that_came_meanwhile_is_not_lost() {
     let Some(domain) = domain() else { return };
@@ -339,7 +339,7 @@ fn a_certificate_that_came_meanwhile_is_not_lost() {
 fn the_queue_manager_of_another_installation_is_taken_over_only_when_told_to() {
     let Some(domain) = domain() else { return };
     Machine::new(&domain, "brother", "Administrator@test.lan").register(&["--create-computer"]);
-    // Of the same name, with an identity and keys of its own.
+    // A second installation with the same name but its own identity and keys.
     let machine = Machine::new(&domain, "brother", "Administrator@test.lan");
     let keys = || value(&domain, &machine.manager_dn(), "mSMQEncryptKey");
     let before = (keys(), machine.guid());
@@ -375,7 +375,7 @@ fn a_foreign_computer_is_published_with_the_keys_of_whoever_opens() {
     assert_eq!(forgotten.code, Some(1));
     assert_contains(&forgotten.err, &["is registered as a foreign computer", "--foreign and --key-file FILE"]);
     assert_eq!(machine.register(&["--foreign"]).code, Some(1));
-    // Nor is anybody told to do what is refused.
+    // `verify` must not suggest a command that would be refused.
     let forgotten = machine.verify();
     assert_contains(&forgotten.out, &["NO  ", "is registered as a foreign computer", "--foreign and --key-file FILE"]);
     assert!(!forgotten.out.contains("mSMQOSType") && !forgotten.out.contains("The directory has"), "{}", forgotten.out);
@@ -424,7 +424,7 @@ fn a_key_that_the_running_bridge_has_not_read_is_no_key() {
     let verified = machine.verify();
     assert_eq!(verified.code, Some(0), "{}", verified.out);
     assert_contains(&verified.out, &["ok  encrypt with AES: yes"]);
-    // Without a bridge the one that starts next reads what is there.
+    // A stopped bridge reads the new key at its next start, so no further step is suggested.
     assert_eq!(machine.run(&["key", "rotate"]).code, Some(0));
     drop(bridge);
     assert_eq!(machine.register(&[]).out.matches("NEXT").count(), 0);
@@ -489,7 +489,7 @@ fn what_is_missing_is_told_from_what_is_wrong() {
         let outcome = machine.run(&["directory", command]);
         assert_contains(&outcome.err, &["warning: this login finds neither users"]);
     }
-    // What has to be chosen is named.
+    // The error names the options to choose from.
     machine.write("mqbridge.toml", &main);
     let neither = machine.run(&["directory", "register"]);
     assert_contains(&neither.err, &["--ldif", "--apply"]);
@@ -533,7 +533,7 @@ fn a_certificate_of_a_user_without_windows_is_printed_as_the_directory_takes_it(
     let read = mqbridge::directory::published::read_sign_certificates(&list[0]).unwrap();
     assert_eq!(read.certificates, std::slice::from_ref(&certificate));
     assert_eq!(value(&domain, &dn, "mSMQDigests"), [mqbridge::directory::digest(&certificate).0]);
-    // What is there is not replaced.
+    // Applying the LDIF again does not replace the existing certificate.
     assert!(domain.ldapmodify(&printed.out).is_err());
     assert_eq!(add("linus").code, Some(1));
 }

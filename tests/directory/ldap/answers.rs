@@ -1,4 +1,4 @@
-//! What is in the directory, and what is not known because it can't be read.
+//! LDAP lookups distinguish entries that are found, absent and unreadable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ async fn a_user_is_found_by_sid_and_by_certificate_with_groups_and_certificates(
     assert_eq!(user.certificates, [certificate("alice")]);
     let found = directory.user_by_certificate(digest(&certificate("alice"))).await.unwrap().unwrap();
     assert_eq!(found, user);
-    // Names of groups and domains are asked for once, and everything on one connection.
+    // Group and domain names are queried once, and all queries share one connection.
     assert_eq!((server.accepted(), server.searches()), (1, 2 + 1 + 2 + 2));
     assert_eq!(directory.user_by_sid(&senders_cousin()).await.unwrap(), None);
     assert_eq!(directory.user_by_certificate(digest(b"nobody's")).await.unwrap(), None);
@@ -58,8 +58,8 @@ async fn a_machine_is_found_by_guid_and_by_both_of_its_names() {
     assert_eq!(directory.machine_by_guid(Guid::NULL).await.unwrap(), None);
 }
 
-/// Whoever may make an object somewhere can call it as he likes, and a computer writes its own name in DNS: a server that
-/// is asked for those has two to offer, and for the account one.
+/// The creator of an object chooses its name, and a computer sets its own DNS name. A search by those can match two
+/// computers; only the account name is unique.
 #[tokio::test]
 async fn a_computer_that_is_called_like_another_one_takes_nobody_s_place() {
     const TWIN_DN: &str = "CN=win01,OU=Mallory,DC=corp,DC=example";
@@ -119,9 +119,9 @@ async fn a_queue_is_found_by_guid_and_by_path_with_its_access_list() {
     assert_eq!(server.searches(), before, "private queues are in no directory");
 }
 
-/// Asks for Alice, whose entries are these.
+/// Looks up Alice on a server that returns the entries `found`.
 ///
-/// Gives how many certificates of hers there are, and whether some are damaged.
+/// Returns the number of her certificates and whether any are damaged.
 async fn alice_of(found: Vec<Vec<u8>>) -> Result<Option<(usize, bool)>, String> {
     let server = FakeServer::new(but(move |search| {
         (search.wants("mSMQSignCertificates") && !search.is_about("mSMQConfiguration"))
@@ -163,7 +163,8 @@ async fn of_damaged_certificates_the_good_ones_count() {
     assert_eq!(alice_of(Vec::new()).await, Ok(None));
 }
 
-/// They write it themselves: who writes nonsense there is known all the same, or whatever comes behind his messages waits.
+/// Users write this attribute themselves. A user with an invalid value must still be found, or the messages behind that
+/// user's would be blocked.
 #[tokio::test]
 async fn whose_certificates_are_damaged_has_none_and_is_known() {
     for nonsense in [&[1][..], &[], &[0xFF; 4], &[0xFF; 200]] {
@@ -180,7 +181,7 @@ async fn whose_certificates_are_damaged_has_none_and_is_known() {
     }
 }
 
-/// The same goes for the keys that a machine publishes: it is known by what it signs with.
+/// A machine whose published keys are damaged is still found, with its signing certificates.
 #[tokio::test]
 async fn a_machine_whose_keys_are_damaged_has_none_and_is_known() {
     let server = FakeServer::new(but(|search| {
@@ -202,13 +203,13 @@ async fn damaged_attributes_make_nobody_absent() {
         let reason = alice_of(vec![entry(ALICE_DN, attributes)]).await.unwrap_err();
         assert!(reason.contains(ALICE_DN) && reason.contains(attribute), "{reason}");
     }
-    // Groups that may not be read are no groups of which one is not a member.
+    // An unreadable group list must not be treated as an empty one.
     let server =
         FakeServer::new(but(|search| search.wants("tokenGroups").then(|| Answer::Entries(vec![entry(ALICE_DN, &[])]))));
     let reason = server.directory().user_by_sid(&alice()).await.unwrap_err().reason;
     assert!(reason.contains("tokenGroups") && reason.contains(ALICE_DN), "{reason}");
 
-    // The computer is gone between the two questions, or may not be read.
+    // The computer is deleted between the two searches, or is not readable.
     for answer in [Answer::Entries(Vec::new()), Answer::Ends(Vec::new(), 32, None)] {
         let server = FakeServer::new(but(move |search| {
             (search.base == WIN01_DN && search.wants("dNSHostName")).then(|| answer.clone())
@@ -233,7 +234,7 @@ async fn a_descriptor_that_can_not_be_read_lets_nobody_in_and_says_why() {
     assert!(reason.contains("nTSecurityDescriptor") && reason.contains("may not be read"), "{reason}");
 }
 
-/// Whatever the server says at the end, unless it is that this was all: nobody is absent because of it.
+/// Only a search that ends with a success code can show that an entry is absent.
 #[tokio::test]
 async fn only_a_complete_answer_makes_anybody_absent() {
     for (code, name) in [
@@ -249,12 +250,12 @@ async fn only_a_complete_answer_makes_anybody_absent() {
         let reason = server.directory().user_by_sid(&alice()).await.unwrap_err().reason;
         assert!(reason.contains(name) && reason.contains(&server.uri().to_string()), "{reason}");
     }
-    // Not even what has come before counts.
+    // Entries received before the error are discarded too.
     let server = FakeServer::new(but(|search| Some(Answer::Ends(search_of_domain(search), 4, None))));
     server.directory().user_by_sid(&alice()).await.unwrap_err();
 }
 
-/// Neither references among the entries nor a referral instead of them lead anywhere: they could lead back here for ever.
+/// Neither search references nor referrals are followed, because they could form a loop.
 #[tokio::test]
 async fn referrals_are_not_followed() {
     let server = FakeServer::new(but(|search| {
@@ -275,7 +276,7 @@ async fn referrals_are_not_followed() {
 #[tokio::test]
 async fn an_answer_that_is_cut_off_or_is_no_answer_says_nothing() {
     let found = || vec![user(ALICE_DN, &alice(), &write_sign_certificates(&[certificate("alice")]))];
-    // An entry without its parts, an answer of another kind, a message that is none, and what is no BER at all.
+    // An incomplete entry, a response of the wrong type, an invalid LDAP message, and data that is not BER.
     let raw = |operation: &[u8]| Answer::Raw(ber::element(0x30, &[&[0x02, 1, 2], operation].concat()));
     for answer in [
         Answer::Drops(found()),
@@ -290,11 +291,11 @@ async fn an_answer_that_is_cut_off_or_is_no_answer_says_nothing() {
         let said = answer.clone();
         let server = FakeServer::new(but(move |_| Some(said.clone())));
         let mut config = config(vec![server.uri()], &pki().path("root"));
-        // What looks like the beginning of something is waited for.
+        // The client waits for the rest of a partial message, so keep the timeout short.
         config.timeout = Duration::from_secs(2);
         let reason = LdapDirectory::new(config, Clock::start()).user_by_sid(&alice()).await.unwrap_err().reason;
         assert!(reason.contains(&server.uri().to_string()), "{answer:?}: {reason}");
-        // The server is taken again when it has come to its senses.
+        // The server is used again once it responds correctly.
         server.say(domain);
         assert!(server.directory().user_by_sid(&alice()).await.unwrap().is_some());
     }
@@ -321,13 +322,13 @@ async fn all_pages_are_one_answer() {
             return None;
         }
         let page = search.cookie.first().copied().unwrap_or(0);
-        // Pages may be empty and not the last; who is sought comes at the end.
+        // A page other than the last may be empty. The wanted entry is on the last page.
         let entries = if page + 1 == PAGES { search_of_domain(search) } else { Vec::new() };
         let cookie = if page + 1 == PAGES { Vec::new() } else { vec![page + 1] };
         Some(Answer::Page(entries, cookie))
     }));
     assert!(server.directory().user_by_sid(&alice()).await.unwrap().is_some());
-    // A second one on another page is a second one.
+    // A second match on another page still makes the result ambiguous.
     let twin = "CN=Mallory,CN=Users,DC=corp,DC=example";
     server.say(but(move |search| {
         let certificates = write_sign_certificates(&[]);
@@ -338,7 +339,7 @@ async fn all_pages_are_one_answer() {
     assert!(reason.contains(ALICE_DN) && reason.contains(twin), "{reason}");
 }
 
-/// A server that has always one page more is slow, and no more.
+/// A server that returns pages without end runs into the search timeout.
 #[tokio::test]
 async fn pages_without_end_end_with_the_time_for_an_answer() {
     let server = FakeServer::new(but(|_| Some(Answer::Page(Vec::new(), vec![1]))));

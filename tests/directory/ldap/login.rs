@@ -1,4 +1,4 @@
-//! Who is let in, and which server is believed.
+//! LDAP login and verification of the server's certificate.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -56,7 +56,7 @@ async fn a_wrong_password_is_told_and_not_tried_again_until_it_is_another_one() 
         assert!(reason.contains("wrong name or password") && reason.contains("mqbridge@corp.example"), "{reason}");
         assert!(!reason.contains("wrong\n"), "{reason}");
     }
-    // Domains lock accounts: neither the same server nor another one is tried once more.
+    // To avoid an account lockout, the password is not retried on any server.
     assert_eq!((server.logins(), second.logins()), (1, 0));
     write("Passw0rd.1\n");
     assert!(directory.user_by_sid(&alice()).await.unwrap().is_some());
