@@ -125,15 +125,26 @@ pub(crate) fn frame_size(length: u32) -> Result<usize, BrokerError> {
 }
 
 pub(crate) fn decode(mut frame: BytesMut) -> Result<FrameBody, BrokerError> {
-    screen(&frame)?;
-    Ok(FrameDecoder {}.decode(&mut frame).map_err(malformed)?.map_or(FrameBody::Empty, Frame::into_body))
+    let rest = split_payload(&mut frame)?;
+    let mut body = FrameDecoder {}.decode(&mut frame).map_err(malformed)?.map_or(FrameBody::Empty, Frame::into_body);
+    if let FrameBody::Transfer { payload, .. } = &mut body {
+        *payload = rest.freeze();
+    }
+    Ok(body)
 }
 
-/// Validates a frame before parsing: the library panics on short frames, trusts lengths, and recurses without a bound.
-pub(crate) fn screen(frame: &[u8]) -> Result<(), BrokerError> {
-    let is_sound =
-        |mut body: &[u8]| body.is_empty() || EncodedValue::take(&mut body).is_some_and(|item| item.is_sound(0));
-    if frame.get(4..).is_some_and(is_sound) { Ok(()) } else { Err(malformed("wrong lengths, or nested too deep")) }
+/// Validates the performative of a frame, and splits off the bytes that follow it.
+///
+/// The library must see only validated bytes: it panics on short frames, trusts lengths, recurses without a bound, and
+/// takes a plain number for a descriptor.
+pub(crate) fn split_payload(frame: &mut BytesMut) -> Result<BytesMut, BrokerError> {
+    let invalid = || malformed("wrong lengths, or nested too deep");
+    let mut rest = frame.get(4..).ok_or_else(invalid)?;
+    if !rest.is_empty() {
+        EncodedValue::take(&mut rest).filter(|value| value.is_compound() && value.is_sound(0)).ok_or_else(invalid)?;
+    }
+    let end = frame.len() - rest.len();
+    Ok(frame.split_off(end))
 }
 
 pub(crate) fn malformed(why: impl fmt::Display) -> BrokerError {

@@ -9,7 +9,7 @@ use tokio_util::codec::{Decoder, Encoder};
 
 use crate::Settings;
 use crate::error::BrokerError;
-use crate::frame_stream::{Stream, frame_size, malformed, screen};
+use crate::frame_stream::{Stream, frame_size, malformed, split_payload};
 
 const SASL_HEADER: [u8; 8] = *b"AMQP\x03\x01\0\0";
 const AMQP_HEADER: [u8; 8] = *b"AMQP\0\x01\0\0";
@@ -74,6 +74,6 @@ async fn write(stream: &mut Stream, bytes: &[u8]) -> Result<(), BrokerError> {
 async fn read(stream: &mut Stream) -> Result<Frame, BrokerError> {
     let mut frame = BytesMut::zeroed(frame_size(stream.read_u32().await?)? - 4);
     stream.read_exact(&mut frame).await?;
-    screen(&frame)?;
+    drop(split_payload(&mut frame)?);
     FrameCodec {}.decode(&mut frame).map_err(malformed)?.ok_or_else(|| malformed("it is empty"))
 }

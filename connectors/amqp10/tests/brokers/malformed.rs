@@ -21,6 +21,17 @@ fn depth_is_bounded() {
     }
 }
 
+/// Found by fuzzing: the library takes the number for a descriptor, and then parsed the bytes behind it unchecked.
+#[test]
+fn a_performative_without_its_descriptor_marker_is_refused() {
+    let huge_count = [&b"\x02\0\0\x04\x53\x15\0\xD0\x64\0\0"[..], &[0xFF; 53], &[0; 2]].concat();
+    let map = compound(0xD1, 2, &[&b"\xA3\x01k"[..], &nested_lists(50_000)].concat());
+    let open = compound(0xD0, 10, &[&b"\xA1\x01c"[..], &[0x40; 8], &map].concat());
+    for frame in [huge_count, [&b"\x02\0\0\0\x53\x10\0\x53\x10"[..], &open].concat()] {
+        assert!(!parses(&frame).0);
+    }
+}
+
 #[test]
 fn the_corpus_survives_every_cut_and_every_changed_byte() {
     for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/amqp10")).unwrap() {
