@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod encryption;
+mod local_session;
 mod metrics;
 mod queues;
 mod reload;
