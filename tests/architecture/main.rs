@@ -1,11 +1,14 @@
-//! The rules of ARCHITECTURE.md that a compiler does not know: who may use what. Each source file is read as text.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
+//! The rules of ARCHITECTURE.md that the compiler cannot check.
+#![cfg(test)]
+
+mod imports;
+mod layers;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 #[test]
-fn the_protocol_and_security_rooms_touch_nothing_outside() {
+fn protocol_and_security_code_does_no_io() {
     let banned = [
         "tokio",
         "std::net::Tcp",
@@ -17,36 +20,23 @@ fn the_protocol_and_security_rooms_touch_nothing_outside() {
     ];
     assert_no_use("src/security", &banned, &[]);
     assert_no_use("msmq/src", &banned, &["msmq/src/net"]);
-    assert_no_use("msmq/src", &["crate::net", "super::net"], &["msmq/src/net"]);
+    assert_no_use("msmq/src", &["crate::net", "super::net"], &["msmq/src/net", "msmq/src/compat.rs"]);
     assert_no_use("msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers"], &[]);
 }
 
 #[test]
-fn dependencies_point_one_way() {
-    // `crate::mqqb` and `crate::net`, so that the words below mean all there is.
+fn lower_modules_do_not_use_the_network_or_connectors() {
+    // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     assert_no_use("src", &["use msmq::"], &["src/lib.rs"]);
-    assert_no_use(
-        "src/store",
-        &["crate::bridge", "crate::net", "crate::config", "crate::admin", "crate::mqqb::session"],
-        &[],
-    );
-    assert_no_use(
-        "src/config",
-        &["crate::bridge", "crate::net", "crate::store", "crate::directory", "crate::admin", "connector_amqp", "tokio"],
-        &[],
-    );
-    assert_no_use("src/directory", &["crate::bridge", "crate::store", "crate::admin", "crate::cli", "connector_"], &[]);
-    // Only a directory that is elsewhere has to be waited for.
+    assert_no_use("src/store", &["crate::net", "crate::mqqb::session"], &[]);
+    assert_no_use("src/config", &["crate::net", "connector_amqp", "tokio"], &[]);
+    assert_no_use("src/directory", &["crate::store", "connector_"], &[]);
+    // Only a remote directory needs asynchronous I/O.
     assert_no_use("src/directory", &["crate::net", "tokio"], &["src/directory/ldap", "src/directory/cached.rs"]);
-    assert_no_use(
-        "src/bridge",
-        &["crate::admin", "crate::cli", "crate::commands", "connector_amqp091", "lapin", "redb::"],
-        &[],
-    );
 }
 
 #[test]
-fn each_foreign_library_stays_in_its_room() {
+fn each_library_is_confined_to_its_module() {
     assert_no_use("src", &["redb::"], &["src/store"]);
     assert_no_use("src", &["lapin", "fe2o3_amqp", "connector_amqp091"], &["src/main.rs"]);
     assert_no_use("src", &["connector_amqp10"], &["src/daemon/connectors.rs"]);
@@ -68,8 +58,7 @@ fn each_foreign_library_stays_in_its_room() {
 }
 
 #[test]
-fn one_place_translates_and_one_place_writes() {
-    // Only these know the messages of both worlds.
+fn only_translate_knows_both_forms_and_only_the_writer_writes() {
     let both = files("src").into_iter().filter(|file| {
         let text = fs::read_to_string(file).unwrap();
         text.contains("UserMessage") && text.contains("use connector_api::{Address")
@@ -78,10 +67,7 @@ fn one_place_translates_and_one_place_writes() {
         both.collect::<Vec<_>>(),
         ["to_amqp", "to_msmq"].map(|name| PathBuf::from(format!("src/bridge/translate/{name}.rs")))
     );
-    let writers =
-        files("src/store").into_iter().filter(|file| fs::read_to_string(file).unwrap().contains("begin_write"));
-    let writers: Vec<_> = writers.map(|file| file.file_name().unwrap().to_owned()).collect();
-    assert_eq!(writers, ["writer.rs"]);
+    assert_no_use("src/store", &["begin_write"], &["src/store/writer.rs"]);
 }
 
 #[test]
@@ -96,24 +82,24 @@ fn nothing_is_left_unfinished() {
     }
 }
 
-/// No file below `room`, but for those below an exception, names any of `banned` in a `use` line or a path.
-fn assert_no_use(room: &str, banned: &[&str], except: &[&str]) {
+/// Asserts that no file in `folder`, except those below a path in `except`, mentions any of `banned` outside comments.
+fn assert_no_use(folder: &str, banned: &[&str], except: &[&str]) {
     let mut read = 0;
-    for file in files(room) {
+    for file in files(folder) {
         if except.iter().any(|exception| file.starts_with(exception)) {
             continue;
         }
         read += 1;
         let text = fs::read_to_string(&file).unwrap();
-        // Tests inside a file may read fixtures.
+        // Unit tests may read fixtures.
         for (number, line) in text.lines().take_while(|line| *line != "#[cfg(test)]").enumerate() {
             let code = line.split("//").next().unwrap();
             for word in banned {
-                assert!(!code.contains(word), "{}:{}: {word} does not belong in {room}", file.display(), number + 1);
+                assert!(!code.contains(word), "{}:{}: {word} does not belong in {folder}", file.display(), number + 1);
             }
         }
     }
-    assert!(read > 0, "there is nothing in {room}");
+    assert!(read > 0, "there is nothing in {folder}");
 }
 
 fn files(root: impl AsRef<Path>) -> Vec<PathBuf> {

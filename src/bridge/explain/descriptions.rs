@@ -3,8 +3,8 @@
 use connector_api::{GROUP_ID, Headers, Message, Value};
 
 use super::{ExampleOutcome, ExplainedProperty, ExplanationRow};
-use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
+use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
     Accepts, Acknowledge, Authenticate, Destination, ExtensionPolicy, FailureDestination, OnQuota, Placeholder,
     Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate, SecurityMode, Senders, Unroutable,
@@ -80,7 +80,7 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
             line("min_hash", format!("signatures of {} or better", route.signatures.min_hash))
                 .otherwise(&Rejection::BadSignature(weak)),
         );
-        if let crate::bridge::BodyHandling::NonTransparent { ciphers, .. } = &route.handling {
+        if let BodyHandling::NonTransparent { ciphers, .. } = &route.handling {
             let names: Vec<_> = ciphers.ciphers.iter().map(|cipher| cipher.name()).collect();
             let is = format!("{}, with RSA keys of {} bits or more", names.join(", "), ciphers.min_key_bits);
             lines.push(line("ciphers", is).otherwise(&Rejection::Unopened(DecryptError::Cipher(Cipher::Rc4))));

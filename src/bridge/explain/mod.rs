@@ -26,7 +26,7 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::registered::{QueueIdRecords, take_over};
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::routes::{
-    FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
+    BodyHandling, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
@@ -508,7 +508,7 @@ impl Explainer {
             message.properties.set_body(sample.into(), body_type);
         }
         let contents = match (&route.handling, ClearBody::of(&message)) {
-            (super::BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
+            (BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
             _ => ForwardedBody::AsItCame,
         };
         match to_amqp(&message, &route, now, false, ProcessedBody { contents, marks }) {

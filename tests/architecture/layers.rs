@@ -1,0 +1,82 @@
+//! The layers of ARCHITECTURE.md. A module may import only lower layers, so there can be no cycle.
+
+use std::collections::BTreeSet;
+
+use crate::imports;
+
+/// The modules of the crate, lowest layer first. `compat` is above all of them.
+const CRATE: &[&[&str]] = &[
+    &["mqqb", "net", "version"],
+    &["security"],
+    &["config", "store"],
+    &["telemetry"],
+    &["directory"],
+    &["identity"],
+    &["bridge"],
+    &["admin"],
+    &["daemon"],
+    &["commands"],
+    &["compat"],
+];
+
+/// The modules of `src/bridge`, lowest layer first.
+const BRIDGE: &[&[&str]] = &[
+    &["services"],
+    &["peers", "ids", "deliveries", "tap"],
+    &["encryption"],
+    &["routes"],
+    &["translate", "queues"],
+    &["acks"],
+    &["msmq_in", "amqp_out", "amqp_in", "msmq_out"],
+    &["queue_admin", "explain"],
+    &["status"],
+    &["runtime"],
+    &["simulation"],
+];
+
+/// Returns each import between the children of `parent` that does not point to a lower layer. A name that is in no layer,
+/// such as a re-export of `parent`, is reported too: it would hide the real dependency.
+fn violations(parent: &[&str], layers: &[&[&str]]) -> BTreeSet<String> {
+    let child = |path: &[String]| path.get(parent.len()).filter(|_| path[..parent.len()] == *parent).cloned();
+    let layer = |name: &str| layers.iter().position(|layer| layer.contains(&name));
+    let (mut found, mut checked) = (BTreeSet::new(), 0);
+    for import in imports::of_crate() {
+        let (Some(from), Some(to)) = (child(&import.from), child(&import.to)) else { continue };
+        checked += 1;
+        let points_down = layer(&from).zip(layer(&to)).is_some_and(|(from, to)| to < from);
+        if from != to && !points_down && to != "compat" {
+            found.insert(format!("{} imports {}", import.file.display(), import.to.join("::")));
+        }
+    }
+    assert!(checked > 100, "only {checked} imports were found");
+    found
+}
+
+#[test]
+fn the_modules_of_the_crate_import_only_lower_layers() {
+    assert_eq!(violations(&[], CRATE), BTreeSet::new());
+}
+
+#[test]
+fn the_modules_of_the_bridge_import_only_lower_layers() {
+    assert_eq!(violations(&["bridge"], BRIDGE), BTreeSet::new());
+}
+
+#[test]
+fn an_import_from_a_higher_layer_is_reported() {
+    let reversed: Vec<_> = BRIDGE.iter().rev().copied().collect();
+    assert!(
+        violations(&["bridge"], &reversed)
+            .contains("src/bridge/acks/mod.rs imports bridge::routes::admission::Admission")
+    );
+}
+
+#[test]
+fn former_names_are_only_reexported_and_hidden() {
+    for file in crate::files("src").into_iter().filter(|file| !file.starts_with("src/compat")) {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let hidden = ["#[doc(hidden)]\npub use crate::compat::", "#[doc(hidden)]\npub use compat::"];
+        let hidden: usize = hidden.iter().map(|form| text.matches(form).count()).sum();
+        assert_eq!(text.matches("compat::").count(), hidden, "{}", file.display());
+    }
+}
