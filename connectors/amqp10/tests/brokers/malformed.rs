@@ -1,4 +1,4 @@
-//! No bytes end the process.
+//! Malformed input must not crash the process.
 
 use connector_amqp10::parses;
 
