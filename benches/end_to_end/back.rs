@@ -8,6 +8,7 @@ use futures_util::{FutureExt, StreamExt};
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions};
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
+use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
 
 use super::daemon::Bridge;
 use super::figures::{Figures, Table, measure, own_cpu};
@@ -15,8 +16,7 @@ use super::flow::Flow;
 use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
-use super::receiver::{DESTINATION, OrderAcks, Receiver};
-use super::{BURST, PATIENCE, WINDOW};
+use super::{BURST, TIMEOUT, WINDOW};
 
 /// Deliveries that are open at a time, of the relay and of the recoverable route. Transactional routes have their default.
 const PREFETCH: u16 = 256;
@@ -93,7 +93,7 @@ async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Cas
     let figures = measure(queue.broker, messages, || bridge.cpu(), async {
         let started = Instant::now();
         while done() < messages {
-            assert!(started.elapsed() < PATIENCE, "{} of {messages} are done", done());
+            assert!(started.elapsed() < TIMEOUT, "{} of {messages} are done", done());
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::program::Program;
 use super::queues::REFUSED;
-use super::{PATIENCE, WINDOW};
+use super::{TIMEOUT, WINDOW};
 
 /// The file of a route from a private queue.
 pub(super) fn route(from: &str, to: &str, acknowledge: &str) -> String {
@@ -104,7 +104,7 @@ impl Bridge {
         loop {
             let report = mqbridge::admin::socket::ask_status(&self.socket).await.unwrap();
             let Some(route) = report.routes.iter().find(|route| route.state != "forwarding") else { return };
-            assert!(self.started.elapsed() < PATIENCE, "{route:?}");
+            assert!(self.started.elapsed() < TIMEOUT, "{route:?}");
             tokio::time::sleep(self.started.elapsed() / 8).await;
         }
     }

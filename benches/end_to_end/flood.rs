@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::daemon::{Bridge, route};
 use super::figures::Table;
 use super::queues::Queue;
@@ -27,7 +27,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         let flooder = tokio::spawn(flood.run(from_elsewhere(bridge.address).await, packets, Arc::clone(&acknowledged)));
         // The flood is there first.
         while acknowledged.load(Ordering::Relaxed) < flood.unhindered() {
-            assert!(bridge.started.elapsed() < PATIENCE, "the flood does not begin");
+            assert!(bridge.started.elapsed() < TIMEOUT, "the flood does not begin");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         table.add(flood.title(), honest.on(&bridge, queue).await.beside(alone));

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use test_support::receiver::{OrderAcks, Receiver};
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};
 use super::figures::{Cells, Table};
 use super::program::Program;
 use super::queues::Queue;
-use super::receiver::{OrderAcks, Receiver};
 use super::senders::{Sender, send};
-use super::{PATIENCE, SOURCES, back, scale, text};
+use super::{SOURCES, TIMEOUT, back, scale, text};
 
 /// Messages of the two runs.
 const SHORT: usize = 512;
@@ -80,7 +80,7 @@ async fn to_msmq(program: &Program, profile: &Profile, directory: &Path, queue: 
         published += messages;
         let began = Instant::now();
         while receiver.state().accepted.len() < published {
-            assert!(began.elapsed() < PATIENCE, "the receiver lacks messages");
+            assert!(began.elapsed() < TIMEOUT, "the receiver lacks messages");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

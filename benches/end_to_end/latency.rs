@@ -12,7 +12,7 @@ use super::flow::{Flow, Times};
 use super::publisher::{properties, publish};
 use super::queues::{Queue, channel};
 use super::senders::{Sender, send_as};
-use super::{PATIENCE, SETTINGS};
+use super::{SETTINGS, TIMEOUT};
 
 /// Messages a second, and messages.
 const LOADS: [(usize, usize); 3] = [(100, 192), (1000, 1600), (10_000, 16_000)];
@@ -60,7 +60,7 @@ async fn consumed(queue: &Queue<'_>, messages: usize, sending: impl Future<Outpu
     let arrivals = consumer.unwrap().take(messages).map(|delivery| delivery.map(|_| Instant::now()).unwrap());
     let arrivals = tokio::spawn(arrivals.collect::<Vec<_>>());
     let Times { sent, acknowledged } = sending.await;
-    let arrived = tokio::time::timeout(PATIENCE, arrivals).await.unwrap().unwrap();
+    let arrived = tokio::time::timeout(TIMEOUT, arrivals).await.unwrap().unwrap();
     channel.basic_cancel(TAG.into(), BasicCancelOptions::default()).await.unwrap();
     let millis = |ends: &[Instant], percent| {
         percentile(sent.iter().zip(ends).map(|(sent, end)| (*end - *sent).as_secs_f64() * 1e3), percent)

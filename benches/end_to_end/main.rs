@@ -25,8 +25,6 @@ mod program;
 mod protocols;
 mod publisher;
 mod queues;
-#[path = "../../tests/support/receiver/mod.rs"]
-mod receiver;
 mod scale;
 mod senders;
 mod slow;
@@ -50,7 +48,7 @@ const BURST: usize = 64;
 /// The values of `from.acknowledge`.
 const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 /// How long anything is waited for.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each with the types of queue that it runs on by default.
 const SECTIONS: [(&str, &str); 19] = [

@@ -7,7 +7,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use testkit::PrivateBroker;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// The exchange for refused messages, which `"confirmed"` needs.
 pub(super) const REFUSED: &str = "refused";
@@ -63,7 +63,7 @@ impl<'a> Queue<'a> {
                 if depth >= messages {
                     return depth;
                 }
-                assert!(began.elapsed() < PATIENCE, "{name} has {depth} of {messages} messages");
+                assert!(began.elapsed() < TIMEOUT, "{name} has {depth} of {messages} messages");
                 let left = began.elapsed().mul_f64((messages - depth) as f64 / depth.max(1) as f64);
                 tokio::time::sleep((left / 3).clamp(Duration::from_millis(3), Duration::from_millis(100))).await;
             }

@@ -25,7 +25,7 @@ use super::flow::Flow;
 use super::publisher::{self, properties};
 use super::queues::Queue;
 use super::senders::Sender;
-use super::{PATIENCE, SOURCES, WINDOW};
+use super::{SOURCES, TIMEOUT, WINDOW};
 
 pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let publish = |header| publisher::run(queue, messages, Flow::window(WINDOW), properties(header));
@@ -91,7 +91,7 @@ async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
         }
         queue.wait_for(each * senders).await;
         while kind == Kind::Final && inboxes.iter().any(|inbox| inbox.count() < each) {
-            assert!(bridge.started.elapsed() < PATIENCE, "final acknowledgments are missing");
+            assert!(bridge.started.elapsed() < TIMEOUT, "final acknowledgments are missing");
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
     })

@@ -36,8 +36,6 @@ impl BlockingReadGate {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::sync::mpsc;
     use std::time::Duration;
 

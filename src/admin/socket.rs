@@ -483,8 +483,6 @@ impl ControlClient {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     /// A handler that answers every request with this value.

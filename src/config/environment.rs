@@ -42,8 +42,6 @@ pub(super) fn substitute(text: &str, environment: &dyn Fn(&str) -> Option<String
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     #[test]

@@ -477,8 +477,6 @@ pub(crate) fn warn_of_modes(path: &Path, secret_line: Option<u32>, context: &Con
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     /// Returns a shipped file with its commented-out keys enabled.

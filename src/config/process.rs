@@ -464,8 +464,6 @@ fn read_log(section: &Section<'_>) -> LogConfig {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]

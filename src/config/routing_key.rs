@@ -145,8 +145,6 @@ impl fmt::Display for RoutingKeyTemplate {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]

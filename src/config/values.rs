@@ -102,8 +102,6 @@ fn is_decimal_form(unit: &str, binary: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]

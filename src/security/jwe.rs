@@ -126,8 +126,6 @@ fn read_header(header: &str) -> Result<(), JweDecryptError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn key() -> PrivateKey {

@@ -217,8 +217,6 @@ pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::time::Duration;
 
     use super::*;

@@ -112,8 +112,6 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use std::time::Duration;
     use std::{fs, thread};
 

@@ -425,8 +425,6 @@ pub(super) mod cut {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn sample() -> (MessageKey, RowHeader, SetAside) {

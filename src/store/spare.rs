@@ -209,8 +209,6 @@ fn is_full(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use redb::backends::InMemoryBackend;
 
     use super::*;

@@ -1,4 +1,4 @@
-//! A bridge in this process, and a queue manager that sends to it.
+//! Starts a bridge in the test process, and sends MSMQ messages to it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,18 +18,18 @@ use mqbridge::net::{Clock, DialError, SessionLimits, dial};
 use mqbridge::store::{Store, StoreError, StoreOptions};
 use tokio::time::timeout;
 
-use crate::wait::{PATIENCE, eventually};
+use crate::wait::{TIMEOUT, eventually};
 
 pub const OPTIONS: StoreOptions =
     StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
 
-/// A bridge that runs, and where it listens.
-pub struct Running {
+/// A running bridge and its MSMQ address.
+pub struct RunningBridge {
     pub bridge: Bridge,
     pub address: SocketAddr,
 }
 
-/// The store in this directory. A bridge that was dropped lets go of it a moment later.
+/// Opens the store in this directory. Retries while a bridge that was just dropped still holds its lock.
 pub async fn store(home: &Path) -> Store {
     let opened = eventually("the store is free", || match Store::open(&home.join("store.redb"), OPTIONS) {
         Err(StoreError::InUse { .. }) => None,
@@ -38,7 +38,7 @@ pub async fn store(home: &Path) -> Store {
     opened.await.unwrap()
 }
 
-/// Writes the files of a bridge with the connector `memory`, these keys below `[queue_manager]`, and these routes.
+/// Writes a configuration with the connector `memory` and these routes. `process` is added to `[queue_manager]`.
 pub fn configure(home: &Path, name: &str, port: u16, process: &str, routes: &[(&str, String)]) {
     let text = format!(
         "[queue_manager]\nname = \"{name}\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:{port}\"]\nping = []\n{process}\n\
@@ -56,7 +56,8 @@ pub fn settings(home: &Path) -> (Config, Options) {
     Settings::load(&home.join("mqbridge.toml"), |_| None).unwrap().split()
 }
 
-/// A bridge as the files in this directory say, with the connector `memory`, and without keys and a directory.
+/// Returns the parts of a bridge for the configuration in this directory, with the in-memory broker and no keys or
+/// directory.
 pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
     let connector: Arc<dyn Connector> = Arc::new(system.connector("memory"));
     BridgeParts {
@@ -74,16 +75,16 @@ pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
 }
 
 /// Starts a bridge with the options in the files that `parts.config` was read from.
-pub async fn start(parts: BridgeParts) -> Running {
+pub async fn start(parts: BridgeParts) -> RunningBridge {
     let (_, options) = settings(parts.config.source_files[0].parent().unwrap());
-    // Without its type: else those of the tests are too deep for the compiler.
+    // Boxed, because the futures of the tests would otherwise exceed the compiler's recursion limit.
     let starting: BoxFuture<'_, _> = Box::pin(Bridge::start_with(parts, &options));
     let bridge = starting.await.unwrap();
     let address = bridge.view().report().queue_manager.listen[0].parse().unwrap();
-    Running { bridge, address }
+    RunningBridge { bridge, address }
 }
 
-/// Waits until so many messages are in the foreign system.
+/// Waits until the in-memory broker has received `count` messages.
 pub async fn arrived(system: &MemoryBroker, count: usize) -> Vec<Message> {
     eventually(&format!("{count} messages"), || Some(system.arrived()).filter(|all| all.len() >= count)).await
 }
@@ -96,30 +97,30 @@ pub fn message(source: Guid, direct: &str, ordinal: u32) -> UserMessage {
     UserMessage { delivery: DeliveryMode::Recoverable, ..message }
 }
 
-/// Sends over a session of its own, as the queue manager `sender`, and waits until all are acknowledged.
+/// Sends the messages on a new session as the queue manager `sender`, and waits until all are acknowledged.
 pub async fn send_as(sender: Guid, address: SocketAddr, messages: impl IntoIterator<Item = UserMessage>) {
     let packets = messages.into_iter().map(|message| (message.to_packet().unwrap(), message.is_recoverable()));
     send_packets(sender, address, packets).await.unwrap();
 }
 
-/// The same with what may be no messages, each with whether it counts as recoverable.
+/// Like [`send_as`], for raw packets that may be malformed. Each has a flag that says whether it is recoverable.
 pub async fn send_packets(
     sender: Guid,
     address: SocketAddr,
     packets: impl IntoIterator<Item = (Bytes, bool)>,
 ) -> Result<(), DialError> {
     let settings = SessionSettings::new(sender);
-    let mut dialed = dial(Clock::start(), &[address], Guid::NULL, settings, PATIENCE).await?;
+    let mut dialed = dial(Clock::start(), &[address], Guid::NULL, settings, TIMEOUT).await?;
     let mut left = 0;
     for (packet, recoverable) in packets {
         while dialed.window_left() == 0 {
-            left -= timeout(PATIENCE, dialed.acknowledged()).await.expect("acknowledged in time")?.len();
+            left -= timeout(TIMEOUT, dialed.acknowledged()).await.expect("acknowledged in time")?.len();
         }
         dialed.send(SendToken(0), packet, recoverable).unwrap();
         left += 1;
     }
     while left > 0 {
-        left -= timeout(PATIENCE, dialed.acknowledged()).await.expect("acknowledged in time")?.len();
+        left -= timeout(TIMEOUT, dialed.acknowledged()).await.expect("acknowledged in time")?.len();
     }
     dialed.close().await;
     Ok(())

@@ -1,4 +1,4 @@
-//! The inputs that the fuzz targets start from.
+//! Reads the corpora of the fuzz targets.
 
 use std::fs;
 
@@ -12,7 +12,8 @@ pub fn read(target: &str) -> Vec<Vec<u8>> {
     files.into_iter().map(|file| fs::read(file).unwrap()).collect()
 }
 
-/// An input with a few bytes changed, and sometimes cut. Its first byte, the kind, stays.
+/// Generates corpus inputs with a few bytes changed, sometimes truncated. The first byte, which selects the kind, is
+/// kept.
 pub fn damaged(target: &'static str) -> impl Strategy<Value = Vec<u8>> {
     let changes = prop::collection::vec(any::<(Index, u8)>(), 1..4);
     let cut = prop::option::weighted(0.2, any::<Index>());

@@ -1,4 +1,4 @@
-//! docs/events.md, read as rows.
+//! Parses the tables of events and fields in `docs/events.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,13 +6,13 @@ use std::fs;
 pub const DOCUMENT: &str = "docs/events.md";
 pub const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
-/// What is known of an event: from its calls, or from its row.
+/// The levels and fields of a log event, from the code or from the manual.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
     pub levels: BTreeSet<String>,
-    /// In every line.
+    /// The fields that every line has.
     pub always: BTreeSet<String>,
-    /// In some.
+    /// The optional fields.
     pub sometimes: BTreeSet<String>,
 }
 
@@ -49,7 +49,7 @@ pub fn glossary() -> BTreeSet<String> {
     rows("| Field | Type |").iter().flat_map(names).collect()
 }
 
-/// The rows of all tables with this head.
+/// Returns the rows of all tables with this header.
 fn rows(head: &str) -> Vec<String> {
     let text = fs::read_to_string(DOCUMENT).unwrap();
     let mut rows = Vec::new();
@@ -63,7 +63,7 @@ fn rows(head: &str) -> Vec<String> {
     rows
 }
 
-/// What is in backquotes, with what stands before it.
+/// Returns each piece in backquotes, with the text before it.
 fn quoted(text: &str) -> Vec<(&str, String)> {
     let pieces: Vec<&str> = text.split('`').collect();
     pieces.chunks_exact(2).map(|pair| (pair[0], pair[1].to_owned())).collect()

@@ -1,4 +1,4 @@
-//! A directory in a file that can be taken away.
+//! A file directory with simulated outages.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -10,28 +10,28 @@ use mqbridge::directory::file::FileDirectory;
 use mqbridge::directory::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, Unavailable, User};
 use mqbridge::mqqb::wire::{Guid, Sid};
 
-/// What is wrong with the directory.
+/// Whether the directory is simulating an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     None,
     Down,
 }
 
-/// A directory that can be taken away.
+/// A file directory that a test can make unavailable.
 #[derive(Clone, Debug)]
-pub struct Flaky {
+pub struct FlakyDirectory {
     inner: FileDirectory,
     outage: Arc<Mutex<Outage>>,
 }
 
-impl Flaky {
-    /// The directory in a file, which can be asked.
+impl FlakyDirectory {
+    /// Opens the directory file. The directory starts out available.
     pub fn open(file: &Path) -> Self {
         let inner = FileDirectory::open(file, &|_| None).unwrap().0;
         Self { inner, outage: Arc::new(Mutex::new(Outage::None)) }
     }
 
-    /// Reads the file anew.
+    /// Reads the file again.
     pub fn reload(&self) {
         self.inner.adopt(&FileDirectory::open(self.inner.path(), &|_| None).unwrap().0);
     }
@@ -51,7 +51,7 @@ impl Flaky {
     }
 }
 
-impl Directory for Flaky {
+impl Directory for FlakyDirectory {
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
         self.check(self.inner.user_by_sid(sid))
     }

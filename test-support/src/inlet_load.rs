@@ -1,4 +1,4 @@
-//! Checks of inlets under load, included by the tests of both AMQP connectors.
+//! Load tests of inlets that both AMQP connectors run.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use testkit::Proxy;
 use tokio::time::{sleep, timeout};
 
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::wait::TIMEOUT;
+
 pub const HEARTBEAT: Duration = Duration::from_secs(4);
 const PREFETCH: usize = 2048;
 

@@ -1,4 +1,4 @@
-//! The table of docs/command-line.md that says what `--json` prints, read as rows, and what was printed compared with them.
+//! Compares the `--json` output of commands with the table of fields in `docs/command-line.md`.
 
 use std::collections::BTreeSet;
 
@@ -6,20 +6,20 @@ use serde_json::Value;
 
 const DOCUMENT: &str = "docs/command-line.md";
 
-/// A field of an object, and the fields of what is in it.
+/// A documented field, and the names of its nested fields.
 #[derive(Debug, PartialEq, Eq)]
 struct Field {
     name: String,
     within: BTreeSet<String>,
 }
 
-/// All commands that the table has.
+/// Returns the commands that the table lists.
 pub fn commands() -> BTreeSet<String> {
     rows().into_iter().map(|(command, _)| command).collect()
 }
 
-/// That this was printed by the command: exactly the fields of its row, and in them exactly those in parentheses. With a
-/// `condition`, those that the row has for it, behind a semicolon.
+/// Asserts that the output has exactly the fields in the command's row, with the nested fields given in parentheses.
+/// `condition` selects an alternative list of fields that follows a semicolon in the row.
 pub fn compare(command: &str, condition: &str, printed: &Value) {
     let (_, cell) = rows().into_iter().find(|(name, _)| name == command).unwrap_or_else(|| panic!("no row {command}"));
     let (always, others) = cell.split_once(';').unwrap_or((&cell, ""));
@@ -43,7 +43,7 @@ pub fn compare(command: &str, condition: &str, printed: &Value) {
         for Field { name, within } in expected.iter().filter(|field| !field.within.is_empty()) {
             let inner = &object[name];
             for inner in inner.as_array().map_or(std::slice::from_ref(inner), Vec::as_slice) {
-                // In the parentheses of what is no object are words about it.
+                // For a field that is not an object, the parentheses hold a description.
                 if inner.is_object() {
                     assert_eq!(&keys(inner), within, "{command}, {name}: {inner}");
                 }
@@ -71,7 +71,8 @@ fn rows() -> Vec<(String, String)> {
     rows
 }
 
-/// What stands in backquotes, and what does so in parentheses behind it. Deeper ones are about what is in there.
+/// Parses the fields of a table cell: names in backquotes, each followed by its nested fields in parentheses. Deeper
+/// levels are ignored.
 fn fields(cell: &str) -> Vec<Field> {
     let mut fields: Vec<Field> = Vec::new();
     let mut depth = 0;
@@ -82,7 +83,7 @@ fn fields(cell: &str) -> Vec<Field> {
             continue;
         }
         match (depth, fields.last_mut()) {
-            // An option, of which the sentence is.
+            // A command-line option that the sentence mentions, not a field.
             (0, _) if piece.starts_with("--") => {}
             (0, _) => fields.push(Field { name: piece.to_owned(), within: BTreeSet::new() }),
             (1, Some(field)) => {

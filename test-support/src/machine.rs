@@ -1,4 +1,4 @@
-//! Another queue manager: takes what is sent to it, as its script says.
+//! A fake MSMQ machine that records the messages it receives, and can be told to fail.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,26 +16,26 @@ use mqbridge::net::{
 use testkit::PortBlock;
 use tokio::task::JoinHandle;
 
-/// A machine that can be switched on and off.
+/// A fake MSMQ machine that can be switched on and off.
 pub struct Machine {
     pub name: String,
-    /// The directory knows it: only there a machine has another port than 1801.
+    /// The bridge finds this address in its directory, which is the only way to use a port other than 1801.
     pub address: SocketAddr,
     pub guid: Guid,
     pub inbox: Arc<Inbox>,
     running: Option<(StopSwitch, JoinHandle<()>)>,
-    /// Its own while it is switched off, too.
+    /// Keeps the port reserved while the machine is switched off.
     _ports: PortBlock,
 }
 
 #[derive(Default)]
 pub struct Inbox {
     messages: Mutex<Vec<UserMessage>>,
-    /// After so many more messages sessions break, until it is set anew; 0 is never.
+    /// Sessions break at the n-th message from now, until this is changed. 0 means never.
     breaks_after: AtomicUsize,
-    /// Verdicts are kept, so that nothing is acknowledged.
+    /// Whether verdicts are withheld, so that nothing is acknowledged.
     silent: AtomicBool,
-    /// With so many messages it takes and answers no more.
+    /// Messages beyond this count are neither stored nor acknowledged.
     most: Mutex<Option<usize>>,
     kept: Mutex<Vec<SettlementHandle>>,
 }
@@ -55,12 +55,12 @@ impl Machine {
         let settings = LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: Duration::from_secs(60) };
         let listener = Listener::bind(self.address).await.unwrap();
         let (switch, stop) = StopSwitch::new();
-        let reception: Arc<dyn SessionHandler> = Arc::new(Desk(Arc::clone(&self.inbox)));
+        let reception: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.inbox)));
         let task = tokio::spawn(listener.run(clock, settings, reception, Sessions::new(SessionLimits::new(100)), stop));
         self.running = Some((switch, task));
     }
 
-    /// Its sessions break without a goodbye.
+    /// Switches the machine off. Its sessions break without being closed.
     pub async fn switch_off(&mut self) {
         if let Some((switch, task)) = self.running.take() {
             task.abort();
@@ -69,7 +69,7 @@ impl Machine {
         }
     }
 
-    /// Opens a session with the bridge, and takes what comes on it.
+    /// Opens a session with the bridge, and receives the messages that the bridge sends on it.
     pub async fn call(&self, bridge: SocketAddr) -> (SessionPool, StopSwitch) {
         let clock = Clock::start();
         let session = SessionSettings::new(self.guid);
@@ -78,7 +78,7 @@ impl Machine {
         let lanes = SessionPool::new(SessionPoolConfig {
             clock,
             settings: LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: seconds(60) },
-            reception: Arc::new(Desk(Arc::clone(&self.inbox))),
+            reception: Arc::new(TestHandler(Arc::clone(&self.inbox))),
             sessions: Sessions::new(SessionLimits::new(100)),
             schedule: RetrySchedule { first: seconds(1), longest: seconds(1), connect: seconds(120) },
             most: 100,
@@ -122,9 +122,9 @@ impl Inbox {
     }
 }
 
-struct Desk(Arc<Inbox>);
+struct TestHandler(Arc<Inbox>);
 
-impl SessionHandler for Desk {
+impl SessionHandler for TestHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self(Arc::clone(&self.0)))
     }
@@ -134,7 +134,7 @@ impl SessionHandler for Desk {
     }
 }
 
-impl MessageHandler for Desk {
+impl MessageHandler for TestHandler {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         if self.0.most.lock().unwrap().is_some_and(|most| self.0.messages.lock().unwrap().len() >= most) {
             return self.0.kept.lock().unwrap().push(verdict);

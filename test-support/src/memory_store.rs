@@ -1,5 +1,5 @@
-//! What the tests of the store have in common: a disk made of memory that can fail, fill up, and lose what was not
-//! synced; and ways to ask the store and wait for the answer.
+//! Helpers for store tests: an in-memory disk that can fail, fill up and lose unsynced writes, and blocking calls to
+//! the store.
 
 use std::io;
 use std::sync::mpsc;
@@ -13,39 +13,38 @@ use mqbridge::store::{
     Enqueued, Medium, NewMessage, Position, QueueId, Store, StoreError, StoreOptions, StoredMessage,
 };
 
-/// How long a test waits for what must happen. It takes milliseconds; but the machine may do other things first.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub use crate::wait::TIMEOUT;
 
 /// The unit in which a write is torn.
 const SECTOR: usize = 512;
 
-/// A disk of memory.
+/// An in-memory disk with fault injection.
 #[derive(Debug, Default)]
-pub struct Disk {
+pub struct MemoryDisk {
     state: Mutex<State>,
-    /// Syncs wait while somebody else holds it.
+    /// Syncs block while a test holds the write lock.
     pub gate: RwLock<()>,
 }
 
 #[derive(Default)]
 struct State {
-    /// What is read back now.
+    /// The content that reads return.
     live: Vec<u8>,
-    /// What was there at the last sync.
+    /// The content at the last sync.
     synced: Vec<u8>,
-    /// What was written since.
+    /// The writes since the last sync.
     unsynced: Vec<(usize, Vec<u8>)>,
     /// Operations so far: writes, changes of the length and syncs.
     operations: u64,
     /// Reads so far.
     reads: u64,
-    /// The power goes at this operation: it and all that follow fail.
+    /// The operation at which power is lost: it and all later ones fail.
     dies_at: Option<u64>,
-    /// This operation fails, and what it was to do may have been done or not.
+    /// The one operation that fails. It may have taken effect anyway.
     fails_at: Option<u64>,
     /// This read fails.
     read_fails_at: Option<u64>,
-    /// There is no room for more bytes that are not zero.
+    /// Writes beyond this offset fail with `ENOSPC`.
     capacity: Option<usize>,
 }
 
@@ -55,7 +54,7 @@ impl std::fmt::Debug for State {
     }
 }
 
-impl Disk {
+impl MemoryDisk {
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -66,19 +65,19 @@ impl Disk {
         Arc::new(disk)
     }
 
-    /// The operation to come, counted from now, fails; those after it do not.
+    /// Makes one operation fail, counted from now.
     pub fn fail_in(&self, operations: u64) {
         let mut state = self.state();
         state.fails_at = Some(state.operations + operations);
     }
 
-    /// Nothing fails any more.
+    /// Removes all injected faults.
     pub fn heal(&self) {
         let mut state = self.state();
         (state.fails_at, state.read_fails_at, state.dies_at, state.capacity) = (None, None, None, None);
     }
 
-    /// The power goes after so many more operations.
+    /// Makes the disk lose power after this many more operations.
     pub fn die_in(&self, operations: u64) {
         let mut state = self.state();
         state.dies_at = Some(state.operations + operations);
@@ -101,7 +100,7 @@ impl Disk {
         self.state().live.len()
     }
 
-    /// A copy of what is read back now.
+    /// Returns a new disk with the current content.
     pub fn copy(&self) -> Arc<Self> {
         let live = self.state().live.clone();
         Self::with(live)
@@ -112,7 +111,7 @@ impl Disk {
         Arc::new(Self { state, gate: RwLock::default() })
     }
 
-    /// What is found after the power has gone: what was synced, and any part of what was not.
+    /// Returns the disk after a power loss: all synced data, and a random part of the unsynced writes.
     pub fn after_power_loss(&self, random: &mut Random) -> Arc<Self> {
         let state = self.state();
         let mut image = state.synced.clone();
@@ -138,7 +137,7 @@ impl Disk {
         Self::with(image)
     }
 
-    /// Changes bytes behind the store's back. Gives whether `old` was found, and where.
+    /// Finds the bytes `old` on the disk and lets `change` corrupt them. Returns whether they were found.
     pub fn damage(&self, old: &[u8], change: impl FnOnce(&mut [u8])) -> bool {
         let mut state = self.state();
         let found = state.live.windows(old.len()).position(|window| window == old);
@@ -158,7 +157,8 @@ impl Disk {
 }
 
 impl State {
-    /// Counts an operation. An error without a value before the operation, or with one after it.
+    /// Counts an operation. Returns an error if the power is off, and `true` if the operation must fail after taking
+    /// effect.
     fn operation(&mut self) -> io::Result<bool> {
         let number = self.operations;
         self.operations += 1;
@@ -173,7 +173,7 @@ fn injected() -> io::Error {
     io::Error::from_raw_os_error(5 /* EIO */)
 }
 
-impl Medium for Disk {
+impl Medium for MemoryDisk {
     fn length(&self) -> io::Result<u64> {
         Ok(self.state().live.len() as u64)
     }
@@ -194,7 +194,7 @@ impl Medium for Disk {
     fn set_length(&self, length: u64) -> io::Result<()> {
         let mut state = self.state();
         let fails = state.operation()?;
-        // As a file system does, a change of the length is kept with what is written later, or is synced.
+        // As in a file system, the new length becomes durable with a later write or sync.
         state.live.resize(usize::try_from(length).unwrap(), 0);
         if fails { Err(injected()) } else { Ok(()) }
     }
@@ -218,15 +218,15 @@ impl Medium for Disk {
         drop(self.gate.read().unwrap());
         let mut state = self.state();
         if state.operation()? {
-            // As on Linux: what was written is still read back, and counts as written, though it never reached the
-            // disk. A later sync, which succeeds, does not bring it there either.
+            // As on Linux, the data of a failed sync can still be read but never reaches the disk, even if a later sync
+            // succeeds.
             state.unsynced.clear();
             return Err(injected());
         }
         let state = &mut *state;
         state.synced.resize(state.live.len(), 0);
         for (start, data) in state.unsynced.drain(..) {
-            // It may have been cut off since.
+            // The file may have been truncated since the write.
             let end = (start + data.len()).min(state.synced.len());
             if let Some(place) = state.synced.get_mut(start..end) {
                 place.copy_from_slice(&data[..end - start]);
@@ -263,9 +263,9 @@ impl Random {
     }
 }
 
-/// A store on a disk of its own, with a queue.
-pub fn memory() -> (Arc<Disk>, Store, QueueId) {
-    let disk = Disk::new();
+/// Creates a store with one queue on a new in-memory disk.
+pub fn memory() -> (Arc<MemoryDisk>, Store, QueueId) {
+    let disk = MemoryDisk::new();
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let queue = store.queue(r"private$\orders").unwrap();
     (disk, store, queue)
@@ -301,7 +301,7 @@ pub fn id(source: u8, ordinal: u32) -> MessageId {
     MessageId { source: Guid::from_wire([source; 16]), ordinal }
 }
 
-/// Submits all of them and waits for what becomes of each.
+/// Submits the messages and waits for the result of each.
 pub fn submit_all(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
     let (told, outcomes) = mpsc::channel();
     let count = messages.len();
@@ -312,7 +312,7 @@ pub fn submit_all(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueu
     in_order(&outcomes, count)
 }
 
-/// What became of so many messages that are told with their numbers.
+/// Receives `count` numbered results and sorts them by number.
 fn in_order<T>(outcomes: &mpsc::Receiver<(usize, T)>, count: usize) -> Vec<T> {
     let mut results: Vec<_> = (0..count).map(|_| answer(outcomes)).collect();
     results.sort_by_key(|(number, _)| *number);
@@ -320,18 +320,18 @@ fn in_order<T>(outcomes: &mpsc::Receiver<(usize, T)>, count: usize) -> Vec<T> {
     results.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-/// What the store tells next.
+/// Waits for the next result from the store.
 pub fn answer<T>(told: &mpsc::Receiver<T>) -> T {
-    told.recv_timeout(PATIENCE).unwrap_or_else(|error| panic!("the store tells nothing: {error}"))
+    told.recv_timeout(TIMEOUT).unwrap_or_else(|error| panic!("the store tells nothing: {error}"))
 }
 
-/// As [`submit_all`], and all in one commit: they are submitted while the writer calls back, so that it finds them
-/// waiting together.
+/// Like [`submit_all`], but in a single commit. The messages are submitted from a callback of the writer, so it finds
+/// them all waiting.
 pub fn submit_together(store: &Store, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, StoreError>> {
     let Some(first) = messages.first() else { return Vec::new() };
     let (told, outcomes) = mpsc::channel();
     let count = messages.len();
-    // Refused, whatever it is.
+    // The zero quota makes the store refuse this message.
     let nothing = NewMessage { queue_quota: 0, duplicate_key: None, frame: Bytes::from_static(b"x"), ..first.clone() };
     let together = store.clone();
     store.submit(nothing, move |_| {
@@ -347,7 +347,7 @@ pub fn submit(store: &Store, message: NewMessage) -> Result<Enqueued, StoreError
     submit_all(store, vec![message]).remove(0)
 }
 
-/// Stores a message and gives its position.
+/// Stores a message and returns its position.
 pub fn put(store: &Store, message: NewMessage) -> Position {
     stored(&submit(store, message))
 }
@@ -361,24 +361,24 @@ pub fn stored(outcome: &Result<Enqueued, StoreError>) -> Position {
 
 /// Waits for one answer of the store.
 pub fn block_on<T>(outcome: impl Future<Output = T>) -> T {
-    run(async { tokio::time::timeout(PATIENCE, outcome).await.expect("the store answers") })
+    run(async { tokio::time::timeout(TIMEOUT, outcome).await.expect("the store answers") })
 }
 
-/// Runs something longer, which has deadlines of its own.
+/// Runs a longer future that has its own timeouts.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(test)
 }
 
-/// Asks again and again until it is so.
+/// Polls until the condition holds. Panics after the timeout.
 pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "not in {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not in {TIMEOUT:?}: {what}");
         thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// All messages of a queue, in the order in which a reader gives them. Waits while the store overcomes an error.
+/// Reads all messages of a queue in order. Retries while the store recovers from a disk error.
 pub fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
     let mut reader = store.reader(queue);
     let mut all = Vec::new();
@@ -386,8 +386,8 @@ pub fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
     loop {
         let disturbed = match reader.next(100, 1 << 20) {
             Ok(some) if some.is_empty() => {
-                // When the store was opened anew between two looks, a batch whose commit had failed and had reached the
-                // disk all the same has come in between.
+                // If the store was reopened between two reads, a failed commit that reached the disk anyway can appear
+                // out of order.
                 if all.is_sorted_by_key(|message: &StoredMessage| message.position) {
                     return all;
                 }
@@ -404,7 +404,7 @@ pub fn read_all(store: &Store, queue: QueueId) -> Vec<StoredMessage> {
             Err(error) => panic!("{error}"),
         };
         if disturbed {
-            assert!(began.elapsed() < PATIENCE, "the queue can't be read in order");
+            assert!(began.elapsed() < TIMEOUT, "the queue can't be read in order");
             reader.rewind();
             all.clear();
         }

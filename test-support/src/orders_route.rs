@@ -1,4 +1,4 @@
-//! The hands of the tests: a sender, and an operator.
+//! A standard route from `private$\orders`: its configuration, its messages, and queue commands for a running bridge.
 
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
 };
 
 use crate::machine::Machine;
-use crate::setup::{Running, Site};
+use crate::setup::{RunningBridge, Setup};
 
 pub const ORDERS: &str = r"private$\orders";
 pub const FAILED: &str = r"private$\orders;failed";
@@ -31,8 +31,8 @@ pub fn address() -> Address {
     Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() }
 }
 
-pub fn treat(site: &Site, treatment: PublishResponse) {
-    site.system.treat(address(), treatment);
+pub fn treat(setup: &Setup, treatment: PublishResponse) {
+    setup.system.treat(address(), treatment);
 }
 
 pub fn to(queue: &str, ordinal: u32) -> UserMessage {
@@ -47,7 +47,7 @@ pub fn message(ordinal: u32) -> UserMessage {
     to("orders", ordinal)
 }
 
-/// One that wants to know everything that becomes of it.
+/// Returns a message that requests every kind of acknowledgment.
 pub fn asking(machine: &Machine, ordinal: u32) -> UserMessage {
     let mut message = message(ordinal);
     let admin: FormatName = machine.queue("acks").parse().unwrap();
@@ -68,7 +68,7 @@ pub fn transactional(number: u32) -> UserMessage {
     message
 }
 
-pub async fn send(running: &Running, messages: impl IntoIterator<Item = UserMessage>) {
+pub async fn send(running: &RunningBridge, messages: impl IntoIterator<Item = UserMessage>) {
     crate::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
 }
 
@@ -76,22 +76,22 @@ pub fn classes(machine: &Machine) -> Vec<MessageClass> {
     machine.inbox.messages().iter().map(|message| message.properties.class).collect()
 }
 
-/// The ordinals of what has arrived, in its order.
-pub fn arrived(site: &Site) -> Vec<u32> {
-    site.system.arrived().iter().map(|message| ordinal(&message.message_id)).collect()
+/// Returns the ordinals of the messages that the broker has received, in order.
+pub fn arrived(setup: &Setup) -> Vec<u32> {
+    setup.system.arrived().iter().map(|message| ordinal(&message.message_id)).collect()
 }
 
-/// Whether each of what has arrived is marked as a repeat.
-pub fn marked(site: &Site) -> Vec<bool> {
+/// Returns, for each message that the broker has received, whether it is marked as redelivered.
+pub fn marked(setup: &Setup) -> Vec<bool> {
     let mark = |message: &connector_api::Message| message.headers.get("msmq-redelivered") == Some(&Value::Bool(true));
-    site.system.arrived().iter().map(mark).collect()
+    setup.system.arrived().iter().map(mark).collect()
 }
 
 pub fn ordinal(id: &str) -> u32 {
     id.rsplit_once('\\').unwrap().1.parse().unwrap()
 }
 
-impl Running {
+impl RunningBridge {
     pub fn depth(&self, queue: &str) -> u64 {
         let queues = self.bridge.view().queues();
         queues.iter().find(|found| found.name == queue).map_or(0, |found| found.messages)
@@ -113,7 +113,7 @@ impl Running {
         }
     }
 
-    /// The ordinals of what is in a queue, in its order.
+    /// Returns the ordinals of the messages in a queue, in order.
     pub fn ordinals(&self, queue: &str) -> Vec<u32> {
         self.peek(queue).iter().map(|row| ordinal(row.message_id.as_ref().unwrap())).collect()
     }
@@ -155,7 +155,7 @@ impl Running {
         Ok(import.imported().clone())
     }
 
-    /// A sentence of why the route fails.
+    /// Returns the reason why the first route is failing.
     pub fn failing(&self) -> Option<String> {
         self.report().routes[0].reason.clone()
     }

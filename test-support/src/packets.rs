@@ -1,4 +1,4 @@
-//! Packets for sessions to exchange, and a generator of numbers that depends on nothing but its seed.
+//! Packets for session tests, and a seeded random number generator.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use msmq::wire::{
 const MESSAGE_ID: usize = 16 /* BaseHeader */ + 16 /* SourceQueueManager */ + 16 /* QueueManagerAddress */
     + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
 
-/// Ready packets, to be stamped with a message id.
+/// Encoded packets into which only the message id must be written.
 pub struct Packets {
     express: Bytes,
     recoverable: Bytes,
@@ -35,7 +35,7 @@ impl Packets {
     }
 }
 
-/// A message with nothing special about it.
+/// Returns a plain message.
 pub fn message(delivery: DeliveryMode) -> UserMessage {
     let destination =
         DirectField { name: WideText::from_text("OS:bridge01\\private$\\orders"), padding: Padding::default() };
@@ -99,15 +99,15 @@ pub fn frame(bytes: Bytes) -> Frame {
     Frame::new(bytes).expect("one packet")
 }
 
-/// A queue manager for tests.
+/// Returns a queue manager GUID for tests.
 pub const fn guid(last: u8) -> Guid {
     Guid::from_wire([0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xAA, 0xBB, 0xCC, 0xDD, 0xEE, 0xFF, last])
 }
 
 /// `SplitMix64`: small, fast, and the same everywhere.
-pub struct Chance(u64);
+pub struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -136,7 +136,7 @@ impl Chance {
     }
 }
 
-/// When everything begins: not at zero, so that a moment and a time span are not mistaken for each other.
+/// Returns the start time of tests. It is not zero, so that confusing a moment with a duration is noticed.
 pub const fn start() -> Moment {
     Moment::from_start(Duration::from_secs(1000))
 }

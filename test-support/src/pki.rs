@@ -1,4 +1,4 @@
-//! Authorities and what they issue, made by the command line of OpenSSL.
+//! Creates certificate authorities and certificates with the `openssl` command.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,21 +12,21 @@ pub struct Pki {
     folder: tempfile::TempDir,
 }
 
-/// What is to be issued; the rest is as it should be.
-pub struct Request<'a> {
+/// The properties of a certificate to issue.
+pub struct CertificateRequest<'a> {
     pub subject: &'a str,
-    /// A key of the vectors.
+    /// The name of a key in the test vectors.
     pub key: &'a str,
     /// Extensions as in OpenSSL's configuration; without any it makes a certificate of version 1.
     pub extensions: &'a str,
     pub hash: &'a str,
-    /// Years.
+    /// The first year of validity.
     pub from: u32,
     pub until: u32,
 }
 
-/// Valid now and for long.
-pub const LEAF: Request<'_> = Request {
+/// A currently valid certificate for signing messages.
+pub const LEAF: CertificateRequest<'_> = CertificateRequest {
     subject: "partner",
     key: "partner-2048",
     extensions: "basicConstraints=CA:FALSE\nkeyUsage=digitalSignature",
@@ -35,8 +35,8 @@ pub const LEAF: Request<'_> = Request {
     until: 2099,
 };
 
-/// An authority of any depth.
-pub const AUTHORITY: Request<'_> = Request {
+/// A certificate authority without a path length limit.
+pub const AUTHORITY: CertificateRequest<'_> = CertificateRequest {
     subject: "root",
     key: "qm-local-2048",
     extensions: "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign",
@@ -54,8 +54,8 @@ impl Pki {
         Self { folder }
     }
 
-    /// A new certificate in `name`.pem. `issuer` is another such name and its key's, or nobody for one that signs itself.
-    pub fn issue(&self, name: &str, request: &Request<'_>, issuer: Option<(&str, &str)>) {
+    /// Issues the certificate `name`.pem. `issuer` names the issuer's certificate and key; `None` makes it self-signed.
+    pub fn issue(&self, name: &str, request: &CertificateRequest<'_>, issuer: Option<(&str, &str)>) {
         let (subject, key) = (format!("/CN={}", request.subject), key_file(request.key));
         self.openssl(&["req", "-new", "-key", &key, "-subj", &subject, "-out", "request"]);
         fs::write(self.folder.path().join("extensions"), request.extensions).unwrap();
@@ -79,13 +79,13 @@ impl Pki {
         self.openssl(&arguments);
     }
 
-    /// A certificate of the vectors as `name`.pem.
+    /// Copies a certificate of the test vectors to `name`.pem.
     pub fn adopt(&self, name: &str) {
         let der = keys().join(format!("{name}.der"));
         self.openssl(&["x509", "-inform", "DER", "-in", der.to_str().unwrap(), "-out", &format!("{name}.pem")]);
     }
 
-    /// Where the certificate of this name is.
+    /// Returns the path of the named certificate.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(format!("{name}.pem"))
     }

@@ -1,4 +1,4 @@
-//! A bridge process with its own directory, its log read line by line.
+//! Runs the bridge as a child process in a temporary directory, and reads its log.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -11,24 +11,23 @@ use std::time::{Duration, Instant};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 
-/// For whatever has to happen, on a machine that does other things as well. A bridge that stops may take its
-/// `shutdown_timeout`, which is 30 s, and a command as long for its answer.
-pub const PATIENCE: Duration = Duration::from_secs(120);
-/// Nobody listens there.
+pub use crate::wait::TIMEOUT;
+
+/// A broker URI at which nothing listens.
 pub const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";
 
 /// A directory with a configuration, whose bridge can be started, killed and started again.
-pub struct Site {
+pub struct Setup {
     directory: tempfile::TempDir,
 }
 
-impl Site {
+impl Setup {
     /// `process` is added to mqbridge.toml below `[queue_manager]`; `routes` are the files of `routes/`.
     pub fn new(uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
         Self::called("bridge01", "127.0.0.1:0", uri, process, routes)
     }
 
-    /// As [`Site::new`], with a name and an address of its own.
+    /// Like [`Setup::new`], with another queue manager name and listen address.
     pub fn called(name: &str, listen: &str, uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let routes_dir = directory.path().join("routes");
@@ -62,7 +61,7 @@ repeat_limit = 100000
         Self { directory }
     }
 
-    /// Puts a machine into the directory, which [`RETURNING`] switches on.
+    /// Adds a machine to the directory file, which [`RETURNING`] enables.
     pub fn know(&self, name: &str, guid: Guid, address: SocketAddr) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
@@ -78,12 +77,12 @@ repeat_limit = 100000
         self.path().join("mqbridge.toml")
     }
 
-    pub fn start(&self) -> Bridge {
-        Bridge::start(&self.config())
+    pub fn start(&self) -> BridgeProcess {
+        BridgeProcess::start(&self.config())
     }
 }
 
-/// For a bridge that sends to other machines: it finds them in its directory and does not wait long for them.
+/// Settings for a bridge that sends to other machines: a file directory and short retry intervals.
 pub const RETURNING: &str = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\n[directory]\nkind = \"file\"";
 
 /// A route from an AMQP queue to a format name, everything else at its default.
@@ -119,7 +118,7 @@ pub fn mqbridge(arguments: &[&str]) -> Command {
     command
 }
 
-pub struct Bridge {
+pub struct BridgeProcess {
     child: Child,
     log: Arc<Log>,
     follower: Option<JoinHandle<()>>,
@@ -132,12 +131,12 @@ struct Log {
     news: Condvar,
 }
 
-impl Bridge {
+impl BridgeProcess {
     pub fn start(config: &Path) -> Self {
         Self::follow(mqbridge(&["run", "--config", config.to_str().unwrap()]))
     }
 
-    /// As [`Bridge::start`], with no more open files than that.
+    /// Like [`BridgeProcess::start`], with a limit on open files.
     pub fn start_with_open_files(config: &Path, limit: u32) -> Self {
         let mut command = Command::new("sh");
         let run = format!("ulimit -n {limit} && exec \"$0\" run --config \"$1\"");
@@ -153,7 +152,7 @@ impl Bridge {
         bridge
     }
 
-    /// Does not wait, so `address` is unknown.
+    /// Starts the process without waiting for it, so `address` is not set.
     pub fn spawn(mut command: Command) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         let log = Arc::new(Log::default());
@@ -185,14 +184,14 @@ impl Bridge {
         self.wait_for_count(count, |line| line["event"] == event)
     }
 
-    /// How often the event has come so far.
+    /// Returns how often the event has been logged so far.
     pub fn count(&self, event: &str) -> usize {
         self.log().iter().filter(|line| line["event"] == event).count()
     }
 
-    /// Waits until that many lines have come.
+    /// Waits until `count` matching lines have been logged.
     pub fn wait_for_count(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut lines = self.log.lines.lock().unwrap();
         loop {
             let found: Vec<_> = lines.iter().filter(|line| wanted(line)).cloned().collect();
@@ -205,15 +204,14 @@ impl Bridge {
         }
     }
 
-    /// Waits until that many lines have come, of which there are then no more.
+    /// Waits until `count` matching lines have been logged, and asserts that there are no more.
     pub fn wait_for_exactly(&self, count: usize, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
         let found = self.wait_for_count(count, wanted);
         assert_eq!(found.len(), count, "{found:#?}");
         found
     }
 
-    /// What has come so far. The bridge writes its log beside its work: what is seen elsewhere may not be here yet, unless
-    /// it has ended.
+    /// Returns the log so far. Logging is asynchronous, so the log is complete only after the process has exited.
     pub fn log(&self) -> Vec<Value> {
         self.log.lines.lock().unwrap().clone()
     }
@@ -238,25 +236,25 @@ impl Bridge {
         self.child.id()
     }
 
-    /// As `kill -9` does it.
+    /// Kills the process with SIGKILL.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// SIGTERM, and the exit.
+    /// Sends SIGTERM and waits for the exit.
     pub fn stop(mut self) -> ExitStatus {
         self.signal("TERM");
         self.wait()
     }
 
-    /// The first line, from now or from before, with this event that has all of these words.
+    /// Waits for the first line with this event that contains all of the words.
     pub fn wait_for_words(&self, event: &str, words: &[&str]) -> Value {
         let has_words = |text: String| words.iter().all(|word| text.contains(word));
         self.wait_for_count(1, |line| line["event"] == event && has_words(line.to_string())).remove(0)
     }
 
-    /// Stops it as a debugger does, and waits until none of its threads runs.
+    /// Pauses the process with SIGSTOP, and waits until all of its threads have stopped.
     pub fn freeze(&self) {
         self.signal("STOP");
         until("it stands still", || self.stands_still());
@@ -264,9 +262,9 @@ impl Bridge {
 
     fn stands_still(&self) -> bool {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
-        // The state stands behind the name, which is in parentheses.
+        // The state follows the thread's name, which is in parentheses.
         let is_stopped = |stat: &str| stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" T"));
-        // One that has ended meanwhile runs no more.
+        // A thread that has exited counts as stopped.
         let mut stats = threads.map(|thread| std::fs::read_to_string(thread.unwrap().path().join("stat")));
         stats.all(|stat| stat.is_err() || stat.is_ok_and(|stat| is_stopped(&stat)))
     }
@@ -276,9 +274,9 @@ impl Bridge {
         assert!(sent.success());
     }
 
-    /// The end, with everything that was said before it.
+    /// Waits until the process has exited and its whole log has been read.
     pub fn wait(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 if let Some(follower) = self.follower.take() {
@@ -292,7 +290,7 @@ impl Bridge {
     }
 }
 
-impl Drop for Bridge {
+impl Drop for BridgeProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -300,23 +298,23 @@ impl Drop for Bridge {
 }
 
 /// `mqbridge status --json`.
-pub fn status(site: &Site) -> Value {
-    let output = mqbridge(&["status", "--json", "--config", site.config().to_str().unwrap()]).output().unwrap();
+pub fn status(setup: &Setup) -> Value {
+    let output = mqbridge(&["status", "--json", "--config", setup.config().to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Asks again and again until the answer is right.
+/// Polls until `ask` returns a value. Panics after the timeout.
 pub fn eventually<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
-    eventually_within(PATIENCE, what, ask)
+    eventually_within(TIMEOUT, what, ask)
 }
 
-/// Asks again and again until it is so.
+/// Polls until the condition holds. Panics after the timeout.
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     eventually(what, || is_so().then_some(()));
 }
 
-/// As [`eventually`], for what takes long on a busy machine.
+/// Like [`eventually`], with another timeout.
 pub fn eventually_within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + patience;
     loop {

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-pub struct Projected {
+pub struct ProjectedVolume {
     directory: PathBuf,
     pub mode: u32,
     /// The pod's `fsGroup`.
@@ -12,7 +12,7 @@ pub struct Projected {
     version: u32,
 }
 
-impl Projected {
+impl ProjectedVolume {
     /// An empty volume whose files only this process's user can read.
     pub fn at(directory: &Path) -> Self {
         create_public_dir(directory);

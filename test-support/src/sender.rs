@@ -1,5 +1,4 @@
-//! A queue manager that sends to the bridge, made of the product's own dialer, and raw connections for what no
-//! queue manager would send.
+//! A sending queue manager built on the product's own dialer, and raw connections for invalid input.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,9 +12,9 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::{Clock, DialError, OutgoingSession, dial};
 
-use crate::process::PATIENCE;
+use crate::process::TIMEOUT;
 
-/// The queue manager that sends.
+/// The GUID of the sending queue manager.
 pub const SOURCE: [u8; 16] = *b"a test's machine";
 
 pub fn source() -> Guid {
@@ -26,19 +25,19 @@ pub fn settings() -> SessionSettings {
     SessionSettings {
         local: source(),
         window: 64,
-        // Acknowledgments are waited for twice as long. A longer one would delay those of express messages.
+        // The sender waits twice this long for acknowledgments. A longer timeout would delay those of express messages.
         ack_timeout: Duration::from_secs(20),
-        initialization_timeout: PATIENCE,
+        initialization_timeout: TIMEOUT,
         cleanup_timeout: Duration::from_secs(300),
     }
 }
 
-/// A message for a queue of the bridge, by its name behind `private$\`.
+/// Returns a message for the bridge's queue `private$\QUEUE`.
 pub fn message(queue: &str, ordinal: u32) -> UserMessage {
     message_to(&format!(r"OS:bridge01\private$\{queue}"), ordinal)
 }
 
-/// A message for a direct name, as it stands in the packet.
+/// Returns a message for a direct format name without its `DIRECT=` prefix.
 pub fn message_to(direct: &str, ordinal: u32) -> UserMessage {
     let destination = QueueField::Direct(DirectField { name: WideText::from_text(direct), ..Default::default() });
     let id = MessageId { source: source(), ordinal };
@@ -60,11 +59,11 @@ pub fn encoded(message: &UserMessage) -> Bytes {
 }
 
 pub async fn connect(address: SocketAddr) -> Result<OutgoingSession, DialError> {
-    dial(Clock::start(), &[address], Guid::NULL, settings(), PATIENCE).await
+    dial(Clock::start(), &[address], Guid::NULL, settings(), TIMEOUT).await
 }
 
-/// Sends messages in order within the window and waits until all are acknowledged. Gives back how many were, from the
-/// first one on, when the session ends before.
+/// Sends the packets in order and waits until all are acknowledged. If the session ends first, the error has the number
+/// of leading packets that were acknowledged.
 pub async fn send_all(dialed: &mut OutgoingSession, packets: &[(Bytes, bool)]) -> Result<(), (usize, DialError)> {
     let mut next = 0;
     let mut acknowledged = vec![false; packets.len()];
@@ -84,12 +83,12 @@ pub async fn send_all(dialed: &mut OutgoingSession, packets: &[(Bytes, bool)]) -
     }
 }
 
-/// Sends messages over a session of their own.
+/// Sends the messages on a new session and waits until all are acknowledged.
 pub fn deliver(address: SocketAddr, messages: &[UserMessage]) {
     let packets: Vec<_> = messages.iter().map(|message| (encoded(message), message.is_recoverable())).collect();
     runtime().block_on(async {
         let mut dialed = connect(address).await.unwrap();
-        let sending = tokio::time::timeout(PATIENCE, send_all(&mut dialed, &packets));
+        let sending = tokio::time::timeout(TIMEOUT, send_all(&mut dialed, &packets));
         sending.await.expect("acknowledged in time").unwrap();
         dialed.close().await;
     });
@@ -99,18 +98,18 @@ pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// A connection that sends what the test says.
-pub struct Raw(pub TcpStream);
+/// A TCP connection on which the test writes raw bytes.
+pub struct RawConnection(pub TcpStream);
 
-impl Raw {
+impl RawConnection {
     pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self(stream)
     }
 
-    /// A session after its handshake.
+    /// Connects and completes the session handshake.
     pub fn open(address: SocketAddr) -> Self {
         let mut raw = Self::connect(address);
         let mut packet = BytesMut::new();
@@ -134,7 +133,7 @@ impl Raw {
         bytes
     }
 
-    /// Reads until the bridge closes the connection; what came before is of no interest.
+    /// Discards incoming data until the bridge closes the connection.
     pub fn wait_for_close(&mut self) {
         let mut rest = [0; 1024];
         loop {

@@ -1,4 +1,4 @@
-//! A bridge in this process, between a foreign system in memory and machines of the test.
+//! A bridge in the test process, with an in-memory broker and a directory of fake machines.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,24 +19,24 @@ use mqbridge::store::Store;
 use crate::bridge;
 use crate::machine::Machine;
 
-pub struct Site {
+pub struct Setup {
     directory: tempfile::TempDir,
     pub system: MemoryBroker,
     pub guid: Guid,
-    /// The clock of the next bridge that is started; its own when there is none.
+    /// The clock for the next bridge that is started. If `None`, the bridge gets a real clock.
     pub clock: Option<Clock>,
     wall_is_off_by: &'static AtomicI64,
 }
 
-pub use crate::bridge::Running;
+pub use crate::bridge::RunningBridge;
 
-impl Site {
-    /// With these keys below `[queue_manager]`, and these routes.
+impl Setup {
+    /// Creates a setup with these routes. `process` is added to `[queue_manager]`.
     pub fn new(process: &str, routes: &[(&str, String)]) -> Self {
         Self::named("bridge01", 0, process, routes)
     }
 
-    /// Of this name, at a port of its own.
+    /// Like [`Setup::new`], with another queue manager name and port.
     pub fn named(name: &str, port: u16, process: &str, routes: &[(&str, String)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let quick = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\nclock_skew = \"0s\"";
@@ -47,13 +47,12 @@ impl Site {
         Self { directory, system, guid: Guid::derived(Guid::from_random([1; 16]), name), clock: None, wall_is_off_by }
     }
 
-    /// The clock on the wall of its bridges is set forward by so many seconds. What has a limit in time ends when the test says
-    /// so, and not on a busy machine that has not sent it yet.
+    /// Sets the bridges' wall clock forward, so that a test decides when messages expire, however slow the machine is.
     pub fn set_forward(&self, seconds: i64) {
         self.wall_is_off_by.store(seconds, Ordering::Relaxed);
     }
 
-    /// Puts machines into the directory, by their names.
+    /// Adds the machines to the directory file.
     pub fn know(&self, machines: &[&Machine]) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
@@ -64,8 +63,8 @@ impl Site {
         std::fs::write(path, known + &entries.collect::<String>()).unwrap();
     }
 
-    /// Puts another bridge into the directory, at this address.
-    pub fn know_site(&self, name: &str, guid: Guid, address: SocketAddr) {
+    /// Replaces the directory file with one that lists another bridge at this address.
+    pub fn know_bridge(&self, name: &str, guid: Guid, address: SocketAddr) {
         let entry = format!("[[machine]]\nguid = \"{guid}\"\nname = \"{name}\"\naddresses = [\"{address}\"]\n");
         std::fs::write(self.path().join("directory.toml"), entry).unwrap();
     }
@@ -86,23 +85,23 @@ impl Site {
         self.directory.path()
     }
 
-    pub async fn start(&self) -> Running {
+    pub async fn start(&self) -> RunningBridge {
         self.start_on(bridge::store(self.path()).await).await
     }
 
-    pub async fn start_on(&self, store: Store) -> Running {
+    pub async fn start_on(&self, store: Store) -> RunningBridge {
         let clock = self.clock.unwrap_or_else(|| Clock::start().off_by(self.wall_is_off_by));
         let parts = bridge::parts(self.path(), &self.system, store);
         bridge::start(BridgeParts { guid: self.guid, directory: self.directory(), clock, ..parts }).await
     }
 }
 
-impl Running {
+impl RunningBridge {
     pub fn report(&self) -> StatusReport {
         self.bridge.view().report()
     }
 
-    /// As if the process were killed: nothing is waited for.
+    /// Drops the bridge without a shutdown, to simulate a crash.
     pub async fn crash(self) {
         drop(self.bridge);
         tokio::time::sleep(Duration::from_millis(100)).await;

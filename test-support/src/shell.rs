@@ -1,6 +1,7 @@
-//! Lines for a shell, as far as documents and helps show them.
+//! Splits the shell commands that the manual and the help texts show.
 
-/// The words of each simple command, as a shell would split them. A redirection is one of its own: its sign, and the file.
+/// Splits text into simple commands and their words, as a shell would. A redirection becomes a separate command of its
+/// operator and its file.
 pub fn commands(text: &str) -> Vec<Vec<String>> {
     let mut all = Vec::new();
     let mut words: Vec<String> = Vec::new();
@@ -14,7 +15,7 @@ pub fn commands(text: &str) -> Vec<Vec<String>> {
             '"' => {
                 let word = word.get_or_insert_default();
                 while let Some(letter) = letters.next().filter(|letter| *letter != '"') {
-                    // Within double quotes a backslash stands for itself but before these.
+                    // Within double quotes, a backslash escapes only these characters.
                     let escaped = (letter == '\\').then(|| letters.next_if(|next| "\"\\$`".contains(*next))).flatten();
                     word.push(escaped.unwrap_or(letter));
                 }

@@ -1,4 +1,4 @@
-//! Generators of legal packets and names. Flags, paddings and lists are put together here by the text of the
+//! Proptest strategies for valid packets and format names. Flags, padding and lists are built here from the
 //! specification, not by the code under test.
 
 use std::net::Ipv4Addr;
@@ -27,7 +27,7 @@ fn padding(length: usize, noise: [u8; 3]) -> Padding {
     Padding::new(&noise[..(4 - length % 4) % 4])
 }
 
-/// Any row of UTF-16 units but NUL, unpaired surrogates included.
+/// Any sequence of UTF-16 units except NUL, including unpaired surrogates.
 fn wide_text(units: std::ops::Range<usize>) -> impl Strategy<Value = WideText> {
     prop::collection::vec(1_u16.., units)
         .prop_map(|units| WideText::from_wire(units.into_iter().flat_map(u16::to_le_bytes).collect()).unwrap())
@@ -282,7 +282,7 @@ pub fn user_message() -> impl Strategy<Value = UserMessage> {
         )
 }
 
-/// The flags say what is there.
+/// Sets the flags to match the headers that are present.
 fn with_true_flags(mut message: UserMessage) -> UserMessage {
     let base = [(3, false), (4, message.session.is_some()), (5, message.debug.is_some())];
     for (bit, set) in base {

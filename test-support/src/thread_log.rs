@@ -1,4 +1,4 @@
-//! What each test's thread has logged.
+//! Captures the log separately for each test thread.
 
 use std::cell::RefCell;
 use std::io::{self, Write};
@@ -8,13 +8,14 @@ thread_local! {
     static TEXT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// One log for all threads, before any of them logs: whether a line is wanted is decided once for all of them.
+/// Installs the global subscriber. Call it before the code under test logs, because `tracing` caches for all threads
+/// whether an event is enabled.
 pub fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| ThisThread).init());
 }
 
-/// Takes the lines of this thread, from `info` up, that have this in them; the others are forgotten.
+/// Returns this thread's lines (`info` and above) that contain `what`, and discards the others.
 pub fn take_lines(what: &str) -> Vec<String> {
     let text = String::from_utf8(TEXT.take()).unwrap();
     text.lines().filter(|line| line.contains(what)).map(str::to_owned).collect()

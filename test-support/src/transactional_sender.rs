@@ -1,4 +1,4 @@
-//! A machine that sends transactional messages on sessions of its own, and gets what comes back on them.
+//! A fake machine that sends transactional messages, and records the order and final acknowledgments.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -34,14 +34,14 @@ impl Sender {
         self.session = Some((lanes, switch, lane));
     }
 
-    /// Without a goodbye.
+    /// Drops the session without closing it.
     pub fn disconnect(&mut self) {
         if let Some((lanes, ..)) = self.session.take() {
             lanes.abandon();
         }
     }
 
-    /// The message of this number, which follows the one of `previous`. It asks for its final acknowledgment.
+    /// Returns the message with this sequence number and previous number. It requests a final acknowledgment.
     pub fn message(&self, previous: u32, number: u32) -> UserMessage {
         let name = WideText::from_text(&self.queue);
         let destination = QueueField::Direct(DirectField { name, ..Default::default() });
@@ -59,7 +59,7 @@ impl Sender {
         message
     }
 
-    /// Sends, and waits for the session's acknowledgment, which says nothing of what became of the messages.
+    /// Sends the messages and waits for their session acknowledgment, which does not mean that they were accepted.
     pub async fn send(&self, messages: &[UserMessage]) {
         let (_, _, lane) = self.session.as_ref().unwrap();
         let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
@@ -71,11 +71,11 @@ impl Sender {
             lane.send(consignment).await.unwrap();
         }
         for _ in messages {
-            tokio::time::timeout(crate::wait::PATIENCE, acknowledgments.recv()).await.unwrap().unwrap();
+            tokio::time::timeout(crate::wait::TIMEOUT, acknowledgments.recv()).await.unwrap().unwrap();
         }
     }
 
-    /// Sends without waiting: the session may be closed by it.
+    /// Sends a message without waiting, for messages that may make the bridge close the session.
     pub async fn throw(&self, message: &UserMessage) {
         let (_, _, lane) = self.session.as_ref().unwrap();
         let (acknowledged, _) = mpsc::unbounded_channel();
@@ -83,20 +83,21 @@ impl Sender {
         let _ = lane.send(SendRequest { token: 0, packet, recoverable: true, alone: false, acknowledged }).await;
     }
 
-    /// Sends these numbers, each after the one before it.
+    /// Sends consecutive messages with these sequence numbers.
     pub async fn send_numbers(&self, numbers: std::ops::RangeInclusive<u32>) {
         let messages: Vec<_> = numbers.map(|number| self.message(number - 1, number)).collect();
         self.send(&messages).await;
     }
 
-    /// Each once: what a session has not acknowledged before its end comes again, and queue managers know it then.
+    /// Returns the received messages of this kind without duplicates. As in MSMQ, a message that a session did not
+    /// acknowledge is sent again and recognised by its id.
     fn received(&self, kind: UserKind) -> Vec<UserMessage> {
         let mut seen = HashSet::new();
         let messages = self.machine.inbox.messages().into_iter();
         messages.filter(|message| message.kind() == kind && seen.insert(message.id())).collect()
     }
 
-    /// The numbers that order acknowledgments have said, in the order in which they came.
+    /// Returns the sequence numbers of the order acknowledgments, in order of arrival.
     pub fn ordered(&self) -> Vec<u32> {
         self.received(UserKind::OrderAck).iter().map(|ack| order_body(ack).sequence_number).collect()
     }
@@ -109,7 +110,7 @@ impl Sender {
         until(&format!("an order acknowledgment for {number}"), || self.ordered().last() == Some(&number)).await;
     }
 
-    /// What final acknowledgments have said of which number.
+    /// Returns the sequence number and class of each final acknowledgment.
     pub fn finals(&self) -> Vec<(u32, MessageClass)> {
         let acks = self.received(UserKind::FinalAck);
         acks.iter().map(|ack| (final_body(ack).sequence_number, ack.properties.class)).collect()

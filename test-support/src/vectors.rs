@@ -1,4 +1,4 @@
-//! The vectors, their keys and their directory, for the tests of the security room.
+//! The test vectors in `tests/fixtures/vectors`, their keys and their directory.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ pub struct Vector {
     pub needs: Vec<String>,
 }
 
-/// Every vector that a receiver gets as far as looking into.
+/// Returns all vectors that decode as user messages and so reach the security checks.
 pub fn vectors() -> Vec<Vector> {
     let mut vectors: Vec<Vector> = fs::read_dir(folder())
         .unwrap()
@@ -83,12 +83,12 @@ pub fn keyring() -> Keyring {
     ring
 }
 
-/// Takes everything.
+/// Returns a policy that accepts every cipher.
 pub fn any_cipher() -> CipherPolicy {
     CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 512 }
 }
 
-/// Takes everything that can be verified here.
+/// A policy that accepts every supported signature.
 pub const ANY_HASH: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
 
@@ -143,7 +143,7 @@ pub fn message(body: &[u8]) -> UserMessage {
     message
 }
 
-/// The same, signed by user A with SHA-256.
+/// Returns [`message`], signed by user A with SHA-256.
 pub fn signed(body: &[u8], version: SignatureVersion) -> UserMessage {
     let mut message = message(body);
     sign(&mut message, version);
@@ -157,19 +157,19 @@ pub fn sign(message: &mut UserMessage, version: SignatureVersion) {
     signer.sign(message, version, &mut rand::rng()).unwrap();
 }
 
-/// Signed by whoever has the certificate.
+/// Signs the message with the given key and certificate.
 pub fn sign_with(message: &mut UserMessage, key: &PrivateKey, certificate: &Certificate, form: SignatureForm) {
     let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
     signer.sign(message, SignatureVersion::V2, &mut rand::rng()).unwrap();
 }
 
-/// What a receiver finds in the packet of `message`.
+/// Encodes and decodes the message, to get it as a receiver would.
 pub fn sent(message: &UserMessage) -> UserMessage {
     let frame = Frame::new(message.to_packet().unwrap()).unwrap();
     UserMessage::decode(&frame).unwrap()
 }
 
-/// DER: a tag, a length, contents.
+/// Encodes a DER element: tag, length and content.
 pub fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut out = vec![tag];
     match content.len() {
@@ -181,12 +181,12 @@ pub fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// DER of a certificate with a modulus of as many bits as one likes, and a subject of any form.
+/// Encodes a DER certificate with a modulus of any size and an arbitrary issuer name.
 pub fn certificate_der(bits: usize, name: &[u8]) -> Bytes {
     certificate_with_exponent(bits, &[1, 0, 1], name)
 }
 
-/// The same with another public exponent, big-endian.
+/// Like [`certificate_der`], with another public exponent (big-endian).
 pub fn certificate_with_exponent(bits: usize, exponent: &[u8], name: &[u8]) -> Bytes {
     let modulus = [&[0][..], &vec![0xFF; bits / 8]].concat();
     let key = tagged(0x30, &[tagged(0x02, &modulus), tagged(0x02, exponent)].concat());
@@ -204,16 +204,17 @@ pub fn from_hex(text: &str) -> Bytes {
     text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
-/// Chance that is the same in every run: what comes out right once in 62,000 times by chance does so always or never.
-pub struct Chance(u64);
+/// A random number generator with a fixed seed. Wrong keys yield valid padding once in about 62,000 tries, which would
+/// make tests flaky with real randomness.
+pub struct SeededRng(u64);
 
-impl Default for Chance {
+impl Default for SeededRng {
     fn default() -> Self {
         Self(0x9E37_79B9_7F4A_7C15)
     }
 }
 
-impl TryRng for Chance {
+impl TryRng for SeededRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -237,4 +238,4 @@ impl TryRng for Chance {
     }
 }
 
-impl TryCryptoRng for Chance {}
+impl TryCryptoRng for SeededRng {}

@@ -1,28 +1,28 @@
-//! Waiting for what is going to happen.
+//! Waits for conditions in asynchronous tests.
 
 use std::time::{Duration, Instant};
 
-/// Much longer than anything takes: the machine may do other things first.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// Much longer than any operation takes, even a shutdown (30 s), so that tests also pass on a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Asks again and again until there is an answer.
+/// Polls until `ask` returns a value. Panics after the timeout.
 pub async fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(Instant::now() < deadline, "not in {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "not in {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Asks again and again until it is so.
+/// Polls until the condition holds. Panics after the timeout.
 pub async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     eventually(what, || is_so().then_some(())).await;
 }
 
-/// Lets time pass for the tasks of this thread. What is due by then has its turn.
+/// Advances this runtime's clock, and lets the tasks that become due run.
 pub async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;

@@ -1,4 +1,4 @@
-//! A private broker starts, breaks and goes as the tests that use it expect.
+//! Starting, breaking and stopping a private broker.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
@@ -11,25 +11,25 @@ use std::time::{Duration, Instant};
 
 use testkit::{BrokerOptions, PortBlock, PrivateBroker, Proxy, Release, require};
 
-/// What an AMQP 0-9-1 client says first, and the size of the frame header in which the broker answers.
+/// The protocol header with which an AMQP 0-9-1 client starts a connection.
 const PROTOCOL_HEADER: &[u8] = b"AMQP\0\0\x09\x01";
 const FRAME_HEADER: usize = 1 /* type */ + 2 /* channel */ + 4 /* size */;
 
-/// For what happens in a moment, beside whatever else the machine does.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Long enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn it_crashes_keeps_its_data_freezes_and_leaves_nothing_behind() {
     let broker = PrivateBroker::running().unwrap();
     let directory = broker.directory().to_owned();
-    assert!(speaks_amqp(broker.port(), PATIENCE));
+    assert!(speaks_amqp(broker.port(), TIMEOUT));
     broker.rabbitmqctl(&["add_vhost", "kept"]).unwrap();
     assert!(broker.cpu_time().unwrap() > Duration::from_millis(500), "starting costs seconds of processor time");
 
     broker.pause().unwrap();
     assert!(!speaks_amqp(broker.port(), Duration::from_millis(300)), "a frozen node answers nothing");
     broker.resume().unwrap();
-    assert!(speaks_amqp(broker.port(), PATIENCE));
+    assert!(speaks_amqp(broker.port(), TIMEOUT));
 
     broker.kill().unwrap();
     assert!(TcpStream::connect(("127.0.0.1", broker.port())).is_err(), "nothing listens after a crash");
@@ -59,7 +59,7 @@ fn the_newest_release_stands_beside_the_packaged_one() {
     let Some(newest) = require("rabbitmq-4", newest) else { return };
     assert!(version(&newest) >= 4);
     newest.restart().unwrap();
-    assert!(speaks_amqp(newest.port(), PATIENCE));
+    assert!(speaks_amqp(newest.port(), TIMEOUT));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn it_does_not_outlive_a_killed_owner() {
     let mut lines = BufReader::new(owner.stdout.take().unwrap()).lines().map_while(Result::ok);
     let directory = lines.find_map(|line| line.split_once("DIRECTORY=").map(|(_, path)| PathBuf::from(path))).unwrap();
     let port = lines.find_map(|line| line.split_once("PORT=").map(|(_, port)| port.parse::<u16>().unwrap())).unwrap();
-    assert!(speaks_amqp(port, PATIENCE));
+    assert!(speaks_amqp(port, TIMEOUT));
     let node = node_of(&directory);
     assert!(is_running(&node));
 
@@ -94,16 +94,16 @@ fn owner_of_a_broker() {
     }
     let broker = PrivateBroker::running().unwrap();
     println!("DIRECTORY={}\nPORT={}", broker.directory().display(), broker.port());
-    // Until the other process is gone.
+    // Block until the parent process kills this one or exits.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
 }
 
-/// The process of a node. Its port says nothing once the node is gone: another test may have it then.
+/// Finds the node's process. Its port cannot show whether it runs, because another test may reuse the port.
 fn node_of(directory: &Path) -> String {
     std::fs::read_to_string(directory.join("rabbitmq.pid")).unwrap().trim().to_owned()
 }
 
-/// One that has ended and that nobody has waited for has no command line any more.
+/// Returns whether the process runs. A zombie process has an empty command line.
 fn is_running(process: &str) -> bool {
     std::fs::read(format!("/proc/{process}/cmdline")).is_ok_and(|line| !line.is_empty())
 }
@@ -131,11 +131,11 @@ fn a_proxy_passes_cuts_stalls_and_heals() {
     proxy.heal().unwrap();
 
     let mut stream = connect().unwrap();
-    assert_eq!(echoed(&mut stream, PATIENCE), Some(b'x'));
+    assert_eq!(echoed(&mut stream, TIMEOUT), Some(b'x'));
     proxy.stall();
     assert_eq!(echoed(&mut stream, Duration::from_millis(200)), None, "stalled");
     proxy.heal().unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(read_one(&mut stream), Some(b'x'), "what was held back arrives");
 
     proxy.cut();
@@ -143,7 +143,7 @@ fn a_proxy_passes_cuts_stalls_and_heals() {
     assert!(matches!(&end, Ok(0)) || end.is_err_and(|error| error.kind() == ErrorKind::ConnectionReset), "closed");
     assert!(connect().is_err(), "refused");
     proxy.heal().unwrap();
-    assert_eq!(echoed(&mut connect().unwrap(), PATIENCE), Some(b'x'));
+    assert_eq!(echoed(&mut connect().unwrap(), TIMEOUT), Some(b'x'));
 }
 
 fn echoed(stream: &mut TcpStream, patience: Duration) -> Option<u8> {
@@ -167,7 +167,7 @@ fn speaks_amqp(port: u16, patience: Duration) -> bool {
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < PATIENCE, "waited for {what}");
+        assert!(started.elapsed() < TIMEOUT, "waited for {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }

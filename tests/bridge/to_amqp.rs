@@ -13,10 +13,10 @@ use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
 use test_support::bridge;
-use test_support::wait::{PATIENCE, pass, until};
+use test_support::wait::{TIMEOUT, pass, until};
 
 /// A bridge with one route, `private$\orders`, to the address `orders`/`x`.
-struct Site {
+struct Setup {
     directory: tempfile::TempDir,
     system: MemoryBroker,
     options: &'static str,
@@ -28,7 +28,7 @@ struct Site {
     wall: &'static AtomicI64,
 }
 
-impl Site {
+impl Setup {
     fn new(options: &'static str) -> Self {
         let (directory, system) = (tempfile::tempdir().unwrap(), MemoryBroker::new());
         let wall = Box::leak(Box::default());
@@ -39,7 +39,7 @@ impl Site {
         self.directory.path()
     }
 
-    async fn start(&self) -> Running {
+    async fn start(&self) -> RunningBridge {
         let process = format!("clock_skew = \"{}\"\n{}", self.clock_skew, self.process);
         let route = format!(
             "[from]\nqueue = 'private$\\orders'\n{}\n[to]\nconnector = \"memory\"\nexchange = \"orders\"\nrouting_key = \"x\"\n{}",
@@ -47,9 +47,9 @@ impl Site {
         );
         bridge::configure(self.path(), "bridge01", 0, &process, &[("orders", route)]);
         let parts = bridge::parts(self.path(), &self.system, bridge::store(self.path()).await);
-        let bridge::Running { bridge, address } =
+        let bridge::RunningBridge { bridge, address } =
             bridge::start(BridgeParts { clock: Clock::start().off_by(self.wall), ..parts }).await;
-        Running { bridge, address }
+        RunningBridge { bridge, address }
     }
 
     fn arrived(&self) -> Vec<Message> {
@@ -78,12 +78,12 @@ fn is_marked(message: &Message) -> bool {
 }
 
 /// A running bridge, with shortcuts for its only route.
-struct Running {
+struct RunningBridge {
     bridge: Bridge,
     address: SocketAddr,
 }
 
-impl Running {
+impl RunningBridge {
     async fn send(&self, ordinals: impl IntoIterator<Item = u32>) {
         self.send_each(ordinals.into_iter().map(message)).await;
     }
@@ -95,7 +95,7 @@ impl Running {
     /// Hands all of them over before any is acknowledged, and waits until the bridge has closed the session.
     async fn try_send_at_once(&self, messages: &[UserMessage]) {
         let settings = SessionSettings::new(Guid::from_random([2; 16]));
-        let mut dialed = dial(Clock::start(), &[self.address], Guid::NULL, settings, PATIENCE).await.unwrap();
+        let mut dialed = dial(Clock::start(), &[self.address], Guid::NULL, settings, TIMEOUT).await.unwrap();
         for message in messages {
             dialed.send(SendToken(0), message.to_packet().unwrap(), true).unwrap();
         }
@@ -133,18 +133,18 @@ fn message(ordinal: u32) -> UserMessage {
 
 #[tokio::test]
 async fn negative_confirms_hold_the_route_and_keep_the_order() {
-    let site = Site::new("max_in_flight = 8");
-    site.system.treat(address(), PublishResponse::Nack);
+    let setup = Setup::new("max_in_flight = 8");
+    setup.system.treat(address(), PublishResponse::Nack);
     // All are there before the first is published: then as many are as may be.
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     running.send(1..=50).await;
-    site.system.reconnect();
+    setup.system.reconnect();
     until("the route fails", || running.state() == "failing").await;
     assert_eq!(running.waiting(), 50);
-    assert!(site.arrived().is_empty());
-    site.system.treat(address(), PublishResponse::Accept);
-    let arrived = site.wait_for(50).await;
+    assert!(setup.arrived().is_empty());
+    setup.system.treat(address(), PublishResponse::Accept);
+    let arrived = setup.wait_for(50).await;
     assert_eq!(ordinals(&arrived), (1..=50).collect::<Vec<_>>());
     let marked: Vec<_> = arrived.iter().filter(|message| is_marked(message)).map(ordinal).collect();
     assert_eq!(marked, (1..=8).collect::<Vec<_>>(), "those that were published before, and no others");
@@ -156,46 +156,46 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
 /// A quorum queue without its majority confirms nothing, and does not say so.
 #[tokio::test]
 async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
-    let site = Site { process: "shutdown_timeout = \"2s\"", ..Site::new("max_in_flight = 8") };
-    site.system.treat(address(), PublishResponse::Nack);
-    site.system.confirm_after(Duration::from_mins(10));
-    let running = site.start().await;
+    let setup = Setup { process: "shutdown_timeout = \"2s\"", ..Setup::new("max_in_flight = 8") };
+    setup.system.treat(address(), PublishResponse::Nack);
+    setup.system.confirm_after(Duration::from_mins(10));
+    let running = setup.start().await;
     running.send(1..=1).await;
     running.wait_until_in_flight(1).await;
-    site.system.treat(address(), PublishResponse::Accept);
-    site.system.confirm_after(Duration::from_hours(2));
+    setup.system.treat(address(), PublishResponse::Accept);
+    setup.system.confirm_after(Duration::from_hours(2));
     running.send(2..=8).await;
-    site.wait_for(7).await;
+    setup.wait_for(7).await;
     // The first one is confirmed negatively; confirms of the others are owed for longer than any of this takes.
     tokio::time::pause();
     tokio::time::advance(Duration::from_mins(11)).await;
     tokio::time::resume();
     until("the route says that something is wrong", || running.state() == "failing").await;
-    let stopped = tokio::time::timeout(PATIENCE, running.bridge.stop()).await;
+    let stopped = tokio::time::timeout(TIMEOUT, running.bridge.stop()).await;
     stopped.expect("a stop within shutdown_timeout").unwrap();
     // Nothing is lost of what nobody has confirmed.
-    site.system.confirm_after(Duration::ZERO);
-    let running = site.start().await;
+    setup.system.confirm_after(Duration::ZERO);
+    let running = setup.start().await;
     running.wait_until_empty().await;
-    let arrived: std::collections::BTreeSet<_> = ordinals(&site.arrived()).into_iter().collect();
+    let arrived: std::collections::BTreeSet<_> = ordinals(&setup.arrived()).into_iter().collect();
     assert_eq!(arrived, (1..=8).collect());
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_connection_that_comes_and_goes_costs_nothing_but_marked_repeats() {
-    let site = Site::new("max_in_flight = 16");
-    let running = site.start().await;
+    let setup = Setup::new("max_in_flight = 16");
+    let running = setup.start().await;
     let sending = running.send(1..=2000);
     let breaking = async {
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            site.system.drop_connections("the test says so");
+            setup.system.drop_connections("the test says so");
         }
     };
     tokio::join!(sending, breaking);
     running.wait_until_empty().await;
-    let arrived = site.arrived();
+    let arrived = setup.arrived();
     let mut newest = 0;
     for message in &arrived {
         if ordinal(message) > newest {
@@ -211,16 +211,16 @@ async fn a_connection_that_comes_and_goes_costs_nothing_but_marked_repeats() {
 
 #[tokio::test]
 async fn an_idle_route_notices_that_its_connection_is_gone() {
-    let site = Site::new("");
-    let running = site.start().await;
+    let setup = Setup::new("");
+    let running = setup.start().await;
     running.send([1]).await;
-    site.wait_for(1).await;
+    setup.wait_for(1).await;
     until("it forwards", || running.state() == "forwarding").await;
-    site.system.disconnect("gone");
+    setup.system.disconnect("gone");
     until("it waits", || running.state() == "waiting").await;
     running.send([2]).await;
-    site.system.reconnect();
-    let arrived = site.wait_for(2).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(2).await;
     assert_eq!(ordinals(&arrived), [1, 2]);
     assert!(!is_marked(&arrived[1]), "it was never published before");
     running.bridge.stop().await.unwrap();
@@ -228,48 +228,48 @@ async fn an_idle_route_notices_that_its_connection_is_gone() {
 
 #[tokio::test]
 async fn strict_order_has_one_message_on_its_way() {
-    let site = Site::new("strict_order = true");
-    site.system.confirm_after(Duration::from_millis(30));
-    let running = site.start().await;
+    let setup = Setup::new("strict_order = true");
+    setup.system.confirm_after(Duration::from_millis(30));
+    let running = setup.start().await;
     running.send(1..=5).await;
-    let (mut seen, deadline) = (0, Instant::now() + PATIENCE);
+    let (mut seen, deadline) = (0, Instant::now() + TIMEOUT);
     while seen < 5 {
         assert!(Instant::now() < deadline, "{seen} of 5 are confirmed");
-        let arrived = site.arrived().len() as u64;
+        let arrived = setup.arrived().len() as u64;
         let confirmed = running.bridge.view().report().routes[0].confirmed_messages;
         assert!(arrived <= confirmed + 1, "{arrived} arrived and {confirmed} confirmed");
         seen = confirmed;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    assert_eq!(ordinals(&site.arrived()), [1, 2, 3, 4, 5]);
+    assert_eq!(ordinals(&setup.arrived()), [1, 2, 3, 4, 5]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_refused_message_becomes_a_dead_letter_where_the_route_says_so_and_the_next_one_proceeds() {
-    let site = Site::new("[on_failure]\nrefused = \"dead-letter\"");
-    site.system.treat(address(), PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("[on_failure]\nrefused = \"dead-letter\"");
+    setup.system.treat(address(), PublishResponse::Refuse);
+    let running = setup.start().await;
     running.send([1]).await;
     until("a dead letter", || running.dead_letters() == 1).await;
-    site.system.treat(address(), PublishResponse::Accept);
+    setup.system.treat(address(), PublishResponse::Accept);
     running.send([2]).await;
-    assert_eq!(ordinals(&site.wait_for(1).await), [2]);
+    assert_eq!(ordinals(&setup.wait_for(1).await), [2]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_message_that_expires_while_it_waits_becomes_a_dead_letter() {
-    let site = Site::new("");
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    let setup = Setup::new("");
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     let mut short = message(1);
     short.user.time_to_be_received = 3600;
     running.send_each([short, message(2)]).await;
     // Not by waiting: on a busy machine it might have expired before it was here.
-    site.wall.store(2 * 3600, Ordering::Relaxed);
-    site.system.reconnect();
-    assert_eq!(ordinals(&site.wait_for(1).await), [2]);
+    setup.wall.store(2 * 3600, Ordering::Relaxed);
+    setup.system.reconnect();
+    assert_eq!(ordinals(&setup.wait_for(1).await), [2]);
     assert_eq!(running.dead_letters(), 1);
     running.bridge.stop().await.unwrap();
 }
@@ -288,19 +288,19 @@ fn expiration(message: &Message) -> Duration {
 #[tokio::test]
 async fn time_does_not_stand_still_while_a_message_waits() {
     const DAY: i64 = 86_400;
-    let site = Site { clock_skew: "5m", ..Site::new("") };
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    let setup = Setup { clock_skew: "5m", ..Setup::new("") };
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     // The sender's clock is behind by four minutes.
     let mut behind = lasting(2, 100);
     behind.user.sent_time -= 240;
     running.send_each([lasting(1, 3), behind, lasting(3, 3600)]).await;
     pass(Duration::from_secs(11)).await;
     // Somebody sets the clock back meanwhile.
-    site.wall.store(-DAY, Ordering::Relaxed);
+    setup.wall.store(-DAY, Ordering::Relaxed);
     running.send_each([lasting(4, 100)]).await;
-    site.system.reconnect();
-    let arrived = site.wait_for(3).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(3).await;
     assert_eq!(ordinals(&arrived), [2, 3, 4]);
     for (message, most) in arrived.iter().zip([89, 3589, 100]) {
         let (left, most) = (expiration(message), Duration::from_secs(most));
@@ -313,15 +313,15 @@ async fn time_does_not_stand_still_while_a_message_waits() {
 
 #[tokio::test]
 async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside() {
-    let site = Site { clock_skew: "5m", ..Site::new("[on_failure]\nrefused = \";aside\"") };
-    site.system.treat(address(), PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup { clock_skew: "5m", ..Setup::new("[on_failure]\nrefused = \";aside\"") };
+    setup.system.treat(address(), PublishResponse::Refuse);
+    let running = setup.start().await;
     running.send_each([lasting(1, 100), lasting(2, 1000), message(3)]).await;
     running.wait_until_empty().await;
     running.bridge.stop().await.unwrap();
-    site.wall.store(200, Ordering::Relaxed);
-    site.system.treat(address(), PublishResponse::Accept);
-    let running = site.start().await;
+    setup.wall.store(200, Ordering::Relaxed);
+    setup.system.treat(address(), PublishResponse::Accept);
+    let running = setup.start().await;
     let order = MoveRequest {
         from: r"private$\orders;aside".to_owned(),
         to: r"private$\orders".to_owned(),
@@ -329,7 +329,7 @@ async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside(
     };
     let mut back = running.bridge.view().internal().begin_move(order).unwrap();
     while back.step().await.unwrap() {}
-    let arrived = site.wait_for(2).await;
+    let arrived = setup.wait_for(2).await;
     assert_eq!(ordinals(&arrived), [2, 3]);
     let left = expiration(&arrived[0]);
     assert!(left <= Duration::from_secs(800) && left > Duration::from_secs(700), "{left:?}");
@@ -339,40 +339,40 @@ async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside(
 
 #[tokio::test]
 async fn higher_priorities_overtake_what_waits_and_nothing_else_does() {
-    let site = Site::new("");
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    let setup = Setup::new("");
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     let with_priority = |ordinal, priority| {
         let mut message = message(ordinal);
         message.base.flags = priority;
         message
     };
     running.send_each(vec![with_priority(1, 3), with_priority(2, 0), with_priority(3, 7), with_priority(4, 3)]).await;
-    site.system.reconnect();
-    assert_eq!(ordinals(&site.wait_for(4).await), [3, 1, 4, 2]);
+    setup.system.reconnect();
+    assert_eq!(ordinals(&setup.wait_for(4).await), [3, 1, 4, 2]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn after_an_orderly_stop_nothing_is_taken_for_a_repeat_and_after_a_crash_everything_is() {
-    let site = Site::new("");
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    let setup = Setup::new("");
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     running.send(1..=3).await;
     running.bridge.stop().await.unwrap();
-    let running = site.start().await;
-    site.system.reconnect();
-    assert!(site.wait_for(3).await.iter().all(|message| !is_marked(message)));
+    let running = setup.start().await;
+    setup.system.reconnect();
+    assert!(setup.wait_for(3).await.iter().all(|message| !is_marked(message)));
     running.wait_until_empty().await;
 
-    site.system.disconnect("again");
+    setup.system.disconnect("again");
     running.send(4..=5).await;
     // Dropped without a stop, as far as that goes in one process.
     drop(running);
-    let running = site.start().await;
+    let running = setup.start().await;
     running.send([6]).await;
-    site.system.reconnect();
-    let arrived = site.wait_for(6).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(6).await;
     assert_eq!(ordinals(&arrived), [1, 2, 3, 4, 5, 6]);
     assert_eq!(arrived.iter().map(is_marked).collect::<Vec<_>>(), [false, false, false, true, true, false]);
     running.bridge.stop().await.unwrap();
@@ -380,23 +380,23 @@ async fn after_an_orderly_stop_nothing_is_taken_for_a_repeat_and_after_a_crash_e
 
 #[tokio::test]
 async fn a_stop_waits_for_the_confirms_that_are_owed() {
-    let site = Site::new("");
-    site.system.confirm_after(Duration::from_millis(500));
-    let running = site.start().await;
+    let setup = Setup::new("");
+    setup.system.confirm_after(Duration::from_millis(500));
+    let running = setup.start().await;
     running.send(1..=20).await;
-    site.wait_for(20).await;
+    setup.wait_for(20).await;
     running.bridge.stop().await.unwrap();
-    let running = site.start().await;
+    let running = setup.start().await;
     assert_eq!(running.waiting(), 0);
-    assert_eq!(site.arrived().len(), 20);
+    assert_eq!(setup.arrived().len(), 20);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn behind_a_message_that_could_not_be_stored_nothing_of_its_session_is() {
-    let site = Site { quota: "quota = \"1 MiB\"", ..Site::new("") };
-    site.system.disconnect("not yet");
-    let running = site.start().await;
+    let setup = Setup { quota: "quota = \"1 MiB\"", ..Setup::new("") };
+    setup.system.disconnect("not yet");
+    let running = setup.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.body = vec![7; 600_000].into();
@@ -405,9 +405,9 @@ async fn behind_a_message_that_could_not_be_stored_nothing_of_its_session_is() {
     let messages = vec![large(1), large(2), message(3), message(4)];
     running.try_send_at_once(&messages).await;
     assert_eq!(running.waiting(), 1, "the second did not fit, and those behind it must not overtake it");
-    site.system.reconnect();
+    setup.system.reconnect();
     running.wait_until_empty().await;
     running.send_each(messages).await;
-    assert_eq!(ordinals(&site.wait_for(4).await), [1, 2, 3, 4]);
+    assert_eq!(ordinals(&setup.wait_for(4).await), [1, 2, 3, 4]);
     running.bridge.stop().await.unwrap();
 }

@@ -6,20 +6,20 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
-use test_support::process::{Bridge, Site, eventually, route, status};
-use test_support::sender::{Raw, deliver, encoded, message, source};
+use test_support::process::{BridgeProcess, Setup, eventually, route, status};
+use test_support::sender::{RawConnection, deliver, encoded, message, source};
 use testkit::SharedBroker;
 
 use crate::broker::unique;
 
-fn site(process: &str) -> Site {
+fn setup(process: &str) -> Setup {
     // A broker is of no interest here: messages are acknowledged once they are on disk.
     let uri = SharedBroker::uri().unwrap();
-    Site::new(&uri, process, &[("orders", &route("orders", &unique("nowhere"), "x", "", ""))])
+    Setup::new(&uri, process, &[("orders", &route("orders", &unique("nowhere"), "x", "", ""))])
 }
 
 /// The one line about a connection.
-fn closing_line(bridge: &Bridge, local: SocketAddr) -> Value {
+fn closing_line(bridge: &BridgeProcess, local: SocketAddr) -> Value {
     let peer = local.to_string();
     let line = bridge.wait_for(|line| line["event"] == "session_closed" && line["peer"] == peer);
     let closed = |line: &&Value| line["event"] == "session_closed" && line["peer"] == peer;
@@ -29,10 +29,10 @@ fn closing_line(bridge: &Bridge, local: SocketAddr) -> Value {
 
 #[test]
 fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field() {
-    let site = site("");
-    let bridge = site.start();
+    let setup = setup("");
+    let bridge = setup.start();
     // This session stays open through all of it.
-    let mut witness = Raw::open(bridge.address);
+    let mut witness = RawConnection::open(bridge.address);
     let mut tried = 0;
     let mut vectors: Vec<_> =
         std::fs::read_dir("tests/fixtures/vectors").unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -46,7 +46,7 @@ fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field(
         let packet = vector["packet"].as_str().unwrap();
         let bytes: Vec<u8> =
             (0..packet.len()).step_by(2).map(|at| u8::from_str_radix(&packet[at..at + 2], 16).unwrap()).collect();
-        let mut raw = Raw::open(bridge.address);
+        let mut raw = RawConnection::open(bridge.address);
         let local = raw.0.local_addr().unwrap();
         raw.write(&bytes);
         raw.wait_for_close();
@@ -59,25 +59,25 @@ fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field(
     assert_eq!(tried, 105);
     witness.write(&encoded(&message("orders", 1)));
     eventually("the witness's message is stored", || {
-        (status(&site)["routes"][0]["received_messages"] == 1).then_some(())
+        (status(&setup)["routes"][0]["received_messages"] == 1).then_some(())
     });
     assert!(bridge.stop().success());
 }
 
 /// What it is, what is sent, and what the reason says.
-type Case<'a> = (&'a str, &'a dyn Fn(&mut Raw), &'a str);
+type Case<'a> = (&'a str, &'a dyn Fn(&mut RawConnection), &'a str);
 
 #[test]
 fn packets_at_the_wrong_time_close_the_session() {
-    let site = site("");
-    let bridge = site.start();
+    let setup = setup("");
+    let bridge = setup.start();
     let mut establish = BytesMut::new();
     EstablishConnection::request(source(), Guid::NULL, 1, false).encode(&mut establish);
     let mut wrong_server = BytesMut::new();
     EstablishConnection::request(source(), Guid::from_random([9; 16]), 1, false).encode(&mut wrong_server);
 
-    let user_first = |raw: &mut Raw| raw.write(&encoded(&message("orders", 1)));
-    let establish_twice = |raw: &mut Raw| {
+    let user_first = |raw: &mut RawConnection| raw.write(&encoded(&message("orders", 1)));
+    let establish_twice = |raw: &mut RawConnection| {
         raw.write(&establish);
         raw.write(&establish);
     };
@@ -91,7 +91,7 @@ fn packets_at_the_wrong_time_close_the_session() {
         ("HTTP", &|raw| raw.write(b"GET / HTTP/1.1\r\nHost: bridge01\r\n\r\n"), "malformed packet"),
     ];
     for (what, send, reason) in cases {
-        let mut raw = Raw::connect(bridge.address);
+        let mut raw = RawConnection::connect(bridge.address);
         let local = raw.0.local_addr().unwrap();
         send(&mut raw);
         if what == "another server" {
@@ -107,14 +107,14 @@ fn packets_at_the_wrong_time_close_the_session() {
 #[test]
 fn slow_and_silent_senders_are_sent_away() {
     // Each limit for those alone that are to meet it: the handshake of another might take longer than the one of the second.
-    let (slow, mute) = (site("slow_sender_timeout = \"1s\""), site("handshake_timeout = \"1s\""));
+    let (slow, mute) = (setup("slow_sender_timeout = \"1s\""), setup("handshake_timeout = \"1s\""));
     let bridge = slow.start();
-    let mut half = Raw::open(bridge.address);
+    let mut half = RawConnection::open(bridge.address);
     let packet = encoded(&message("orders", 1));
     half.write(&packet[..packet.len() / 2]);
     let half_address = half.0.local_addr().unwrap();
 
-    let mut drip = Raw::connect(bridge.address);
+    let mut drip = RawConnection::connect(bridge.address);
     let drip_address = drip.0.local_addr().unwrap();
     let dripping = std::thread::spawn(move || {
         // The bridge hangs up long before the packet is whole.
@@ -133,7 +133,7 @@ fn slow_and_silent_senders_are_sent_away() {
     assert!(closing_line(&bridge, drip_address)["reason"].as_str().unwrap().contains("incomplete"));
 
     let bridge = mute.start();
-    let mut silent = Raw::connect(bridge.address);
+    let mut silent = RawConnection::connect(bridge.address);
     let silent_address = silent.0.local_addr().unwrap();
     silent.wait_for_close();
     assert!(closing_line(&bridge, silent_address)["reason"].as_str().unwrap().contains("handshake"));
@@ -141,14 +141,14 @@ fn slow_and_silent_senders_are_sent_away() {
 
 #[test]
 fn two_thousand_silent_connections_keep_nobody_out() {
-    let site = site("max_sessions = 100");
-    let bridge = site.start();
+    let setup = setup("max_sessions = 100");
+    let bridge = setup.start();
     let mut silent = Vec::new();
     for _ in 0..2000 {
         silent.push(std::net::TcpStream::connect(bridge.address).unwrap());
     }
     deliver(bridge.address, &[message("orders", 1)]);
-    assert_eq!(status(&site)["routes"][0]["received_messages"], 1);
+    assert_eq!(status(&setup)["routes"][0]["received_messages"], 1);
     let kilobytes = resident_kilobytes(bridge.pid());
     assert!(kilobytes < 200 * 1024, "{kilobytes} KiB are resident");
     drop(silent);
@@ -157,13 +157,13 @@ fn two_thousand_silent_connections_keep_nobody_out() {
 
 #[test]
 fn connections_stay_within_the_limit_of_open_files() {
-    let site = site("");
-    let bridge = Bridge::start_with_open_files(&site.config(), 256);
+    let setup = setup("");
+    let bridge = BridgeProcess::start_with_open_files(&setup.config(), 256);
     let warned = bridge.wait_for(|line| line["event"] == "sessions_limited");
     assert_eq!((&warned["limit"], &warned["max_sessions"]), (&256.into(), &1024.into()));
     assert!(warned["message"].as_str().unwrap().contains("LimitNOFILE="), "{warned}");
     let silent: Vec<_> = (0..400).map(|_| std::net::TcpStream::connect(bridge.address).unwrap()).collect();
-    let sessions: Vec<_> = (0..100).map(|_| Raw::open(bridge.address)).collect();
+    let sessions: Vec<_> = (0..100).map(|_| RawConnection::open(bridge.address)).collect();
     let mut message = message("orders", 1);
     // The last of them still finds an open file for everything that a message needs.
     message.properties.body = vec![1; 100_000].into();
@@ -178,11 +178,11 @@ fn connections_stay_within_the_limit_of_open_files() {
 
 #[test]
 fn more_sessions_than_allowed_are_refused_and_places_become_free_again() {
-    let site = site("max_sessions = 2");
-    let bridge = site.start();
-    let first = Raw::open(bridge.address);
-    let _second = Raw::open(bridge.address);
-    let mut third = Raw::connect(bridge.address);
+    let setup = setup("max_sessions = 2");
+    let bridge = setup.start();
+    let first = RawConnection::open(bridge.address);
+    let _second = RawConnection::open(bridge.address);
+    let mut third = RawConnection::connect(bridge.address);
     let mut establish = BytesMut::new();
     EstablishConnection::request(source(), Guid::NULL, 1, false).encode(&mut establish);
     third.write(&establish);
@@ -191,7 +191,7 @@ fn more_sessions_than_allowed_are_refused_and_places_become_free_again() {
     third.wait_for_close();
     assert!(closing_line(&bridge, third.0.local_addr().unwrap())["reason"].as_str().unwrap().contains("max_sessions"));
     drop(first);
-    eventually("a place is free again", || (status(&site)["sessions"].as_array().unwrap().len() == 1).then_some(()));
+    eventually("a place is free again", || (status(&setup)["sessions"].as_array().unwrap().len() == 1).then_some(()));
     deliver(bridge.address, &[message("orders", 1)]);
 }
 

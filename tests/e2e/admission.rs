@@ -6,7 +6,7 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
-use test_support::process::{Bridge, Site, eventually, route, status};
+use test_support::process::{BridgeProcess, Setup, eventually, route, status};
 use test_support::sender::{deliver, message, message_to, now, runtime};
 use testkit::SharedBroker;
 
@@ -22,9 +22,9 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
          [to]\nconnector = \"rabbit\"\nexchange = \"{exchange}\"\nrouting_key = \"public\"\n"
     );
     let process = r#"accept_as = ["bridge01.corp.example", "10.1.2.3"]"#;
-    let site = Site::new(&uri, process, &[("orders", &private), ("invoices", &public)]);
-    let bridge = site.start();
-    let own: Guid = status(&site)["queue_manager"]["guid"].as_str().unwrap().parse().unwrap();
+    let setup = Setup::new(&uri, process, &[("orders", &private), ("invoices", &public)]);
+    let bridge = setup.start();
+    let own: Guid = status(&setup)["queue_manager"]["guid"].as_str().unwrap().parse().unwrap();
 
     let mut messages: Vec<UserMessage> = [
         r"OS:bridge01\private$\orders",
@@ -74,9 +74,9 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("refusals");
     let orders = route("orders", &exchange, "orders", "", "");
-    let site = Site::new(&uri, "max_message = \"64 KiB\"", &[("orders", &orders)]);
+    let setup = Setup::new(&uri, "max_message = \"64 KiB\"", &[("orders", &orders)]);
     let refusals = refusals();
-    let bridge = site.start();
+    let bridge = setup.start();
     for refused in &refusals {
         // Acknowledged to the session all the same: MSMQ's sender has done its part.
         deliver(bridge.address, std::slice::from_ref(&refused.message));
@@ -92,7 +92,7 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
         assert!(!line["reason"].as_str().unwrap().is_empty(), "{what}");
         assert_eq!(lines_about(&bridge, &id), 1, "{what}");
     }
-    let status = status(&site);
+    let status = status(&setup);
     // Transactional ones leave an acknowledgment each, for their machine.
     let queues = status["queues"].as_array().unwrap().iter();
     let queues = queues.filter(|queue| !queue["name"].as_str().unwrap().starts_with("outgoing:"));
@@ -101,7 +101,7 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
     assert_eq!(status["routes"][0]["received_messages"], 0);
 }
 
-fn lines_about(bridge: &Bridge, id: &str) -> usize {
+fn lines_about(bridge: &BridgeProcess, id: &str) -> usize {
     bridge.log().iter().filter(|line| line["message_id"] == id).count()
 }
 
@@ -166,20 +166,20 @@ fn refusals() -> Vec<Refused> {
 fn a_message_that_comes_again_is_published_once() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("again");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
     let (first, other) = (message("orders", 1), message("orders", 2));
     let ordinals = runtime().block_on(async {
         let application = Application::declare(&uri, &exchange).await;
-        let bridge = site.start();
+        let bridge = setup.start();
         let address = bridge.address;
         let sent = [first.clone(), first.clone()];
         tokio::task::spawn_blocking(move || deliver(address, &sent)).await.unwrap();
         application.receive(1).await;
-        eventually("it has left", || (status(&site)["routes"][0]["queue_messages"] == 0).then_some(()));
+        eventually("it has left", || (status(&setup)["routes"][0]["queue_messages"] == 0).then_some(()));
         bridge.kill();
         // It is remembered although it has long been forwarded and the bridge was killed; by source and number, not by
         // number alone.
-        let bridge = site.start();
+        let bridge = setup.start();
         let address = bridge.address;
         let mut elsewhere = first.clone();
         elsewhere.user.source_queue_manager = Guid::from_random([9; 16]);

@@ -5,18 +5,18 @@ mod on_rabbitmq4;
 
 use std::fs;
 
-use test_support::process::{RETURNING, Site, mqbridge};
+use test_support::process::{RETURNING, Setup, mqbridge};
 use testkit::{Release, SharedBroker};
 
 const WINDOWS_QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
 
 /// Its connector speaks 1.0. `more` follows the connector's `uris`.
-fn site(uri: &str, more: &str, routes: &[(&str, &str)]) -> Site {
-    let site = Site::new(uri, RETURNING, routes);
-    let text = fs::read_to_string(site.config()).unwrap().replace("amqp091", "amqp10");
-    fs::write(site.config(), text.replace("[admin]", &format!("{more}\n[admin]"))).unwrap();
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    site
+fn setup(uri: &str, more: &str, routes: &[(&str, &str)]) -> Setup {
+    let setup = Setup::new(uri, RETURNING, routes);
+    let text = fs::read_to_string(setup.config()).unwrap().replace("amqp091", "amqp10");
+    fs::write(setup.config(), text.replace("[admin]", &format!("{more}\n[admin]"))).unwrap();
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    setup
 }
 
 fn route_to(queue: &str, address: &str, from: &str, to: &str) -> String {
@@ -24,8 +24,8 @@ fn route_to(queue: &str, address: &str, from: &str, to: &str) -> String {
 }
 
 #[track_caller]
-fn assert_command(site: &Site, arguments: &[&str], succeeds: bool, words: &[&str]) {
-    let output = mqbridge(arguments).arg("--config").arg(site.config()).output().unwrap();
+fn assert_command(setup: &Setup, arguments: &[&str], succeeds: bool, words: &[&str]) {
+    let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success() == succeeds && words.iter().all(|word| said.contains(word)), "{words:?}: {said}");
 }
@@ -35,9 +35,9 @@ fn the_plugin_of_rabbitmq_3_is_refused() {
     if Release::of_this_run() != Release::Packaged {
         return testkit::skip("rabbitmq-3", &"the shared broker of this run is RabbitMQ 4");
     }
-    let site = site(&SharedBroker::uri().unwrap(), "", &[("orders", &route_to("orders", "orders", "", ""))]);
-    assert_command(&site, &["check", "--online"], false, &["this is RabbitMQ 3.", "amqp091"]);
-    let retry = site.start().wait_for_event("connector_retry");
+    let setup = setup(&SharedBroker::uri().unwrap(), "", &[("orders", &route_to("orders", "orders", "", ""))]);
+    assert_command(&setup, &["check", "--online"], false, &["this is RabbitMQ 3.", "amqp091"]);
+    let retry = setup.start().wait_for_event("connector_retry");
     assert!(retry["reason"].as_str().unwrap().contains("rabbitmq_amqp1_0"), "{retry}");
 }
 
@@ -52,25 +52,25 @@ fn faults_of_the_configuration_are_named() {
         ("user = 'u'", "q", "", "password_file: is missing"),
         ("password = 'p'", "q", "", "user: is missing"),
     ] {
-        let site = site("amqp://127.0.0.1", more, &[("orders", &route_to("orders", address, "", to))]);
-        assert_command(&site, &["check"], false, &[words]);
+        let setup = setup("amqp://127.0.0.1", more, &[("orders", &route_to("orders", address, "", to))]);
+        assert_command(&setup, &["check"], false, &[words]);
     }
-    let older = Site::new("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "q", "", ""))]);
+    let older = Setup::new("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "q", "", ""))]);
     assert_command(&older, &["check"], false, &["to.address: is for connectors of the type \"amqp10\""]);
 }
 
 #[test]
 fn a_route_is_explained_in_the_terms_of_1_0() {
     let route = route_to("orders", "/queues/{queue}", "transactional = true", "group_id = 'g-{queue}'");
-    let site = site("amqp://127.0.0.1", "", &[("orders", &route)]);
-    assert_command(&site, &["check"], true, &["AMQP 1.0 at", "address \"/queues/{queue}\", group id \"g-{queue}\""]);
+    let setup = setup("amqp://127.0.0.1", "", &[("orders", &route)]);
+    assert_command(&setup, &["check"], true, &["AMQP 1.0 at", "address \"/queues/{queue}\", group id \"g-{queue}\""]);
     let words = ["sent to address \"/queues/orders\"", "group-id: g-orders", "durable: true", "msmq-transaction-last"];
-    assert_command(&site, &["route", "explain", r"DIRECT=OS:bridge01\private$\orders"], true, &words);
+    assert_command(&setup, &["route", "explain", r"DIRECT=OS:bridge01\private$\orders"], true, &words);
 }
 
 #[test]
 fn a_label_does_not_choose_an_exchange() {
-    let site = site("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "{label}", "", ""))]);
+    let setup = setup("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "{label}", "", ""))]);
     let explain = ["route", "explain", r"DIRECT=OS:bridge01\private$\orders", "--label", "/exchanges/x/key"];
-    assert_command(&site, &explain, true, &["sent to address \"%2Fexchanges%2Fx%2Fkey\""]);
+    assert_command(&setup, &explain, true, &["sent to address \"%2Fexchanges%2Fx%2Fkey\""]);
 }

@@ -7,7 +7,9 @@ use std::process::Command;
 
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::process::{Bridge, NO_BROKER, RETURNING, Site, eventually, mqbridge, return_route, route, until};
+use test_support::process::{
+    BridgeProcess, NO_BROKER, RETURNING, Setup, eventually, mqbridge, return_route, route, until,
+};
 use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
 use test_support::sender::{deliver, message, runtime};
 use test_support::upgrade_fixtures;
@@ -47,11 +49,11 @@ fn orders(numbers: std::ops::RangeInclusive<u32>) -> Vec<UserMessage> {
     numbers.map(with_body).collect()
 }
 
-/// A site whose broker is away, so that messages wait.
-fn site(queue: &str) -> Site {
-    let site = Site::new(NO_BROKER, WITH_DIRECTORY, &[("orders", &route("orders", "", queue, "", ""))]);
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    site
+/// A setup whose broker is away, so that messages wait.
+fn setup(queue: &str) -> Setup {
+    let setup = Setup::new(NO_BROKER, WITH_DIRECTORY, &[("orders", &route("orders", "", queue, "", ""))]);
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    setup
 }
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
@@ -70,19 +72,19 @@ fn zero_pages_of(store: &Path, number: u32) {
     fs::write(store, bytes).unwrap();
 }
 
-/// Runs the commands of a section of the manual in `site`. Returns the exit code and output of those of the bridge.
-fn follow(section: &str, site: &Site, bridge: &mut Option<Bridge>) -> Vec<(i32, String)> {
+/// Runs the commands of a section of the manual in `setup`. Returns the exit code and output of those of the bridge.
+fn follow(section: &str, setup: &Setup, bridge: &mut Option<BridgeProcess>) -> Vec<(i32, String)> {
     let manual = fs::read_to_string("docs/backup.md").unwrap();
     let lines = manual.lines().skip_while(|line| *line != section).skip(1).take_while(|line| !line.starts_with('#'));
     let mut results = Vec::new();
     for line in lines.filter_map(|line| line.strip_prefix("    sudo ")) {
         let line = line
-            .replace("/var/lib/mqbridge", text(&site.path().join("state")))
-            .replace("/var/backups", text(site.path()));
+            .replace("/var/lib/mqbridge", text(&setup.path().join("state")))
+            .replace("/var/backups", text(setup.path()));
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["systemctl", "stop", "mqbridge"] => assert!(bridge.take().is_none_or(|it| it.stop().success())),
-            ["systemctl", "start", "mqbridge"] => *bridge = Some(site.start()),
-            ["mqbridge", ref words @ ..] => results.push(run(&site.config(), words)),
+            ["systemctl", "start", "mqbridge"] => *bridge = Some(setup.start()),
+            ["mqbridge", ref words @ ..] => results.push(run(&setup.config(), words)),
             _ => assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success(), "{line}"),
         }
     }
@@ -92,31 +94,31 @@ fn follow(section: &str, site: &Site, bridge: &mut Option<Bridge>) -> Vec<(i32, 
 #[test]
 fn the_manual_backs_up_restores_and_salvages() {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("backup"));
-    let site = site(&queue);
-    let mut bridge = Some(site.start());
+    let setup = setup(&queue);
+    let mut bridge = Some(setup.start());
     deliver(bridge.as_ref().unwrap().address, &orders(1..=2000));
-    let [(0, said)] = &follow("## Back up", &site, &mut bridge)[..] else { panic!("the backup has failed") };
+    let [(0, said)] = &follow("## Back up", &setup, &mut bridge)[..] else { panic!("the backup has failed") };
     assert!(said.contains("2000 messages"), "{said}");
     deliver(bridge.as_ref().unwrap().address, &orders(2001..=2010));
 
-    let identity = succeeds(&site.config(), &["id"]);
-    let results = follow("## Restore", &site, &mut bridge);
+    let identity = succeeds(&setup.config(), &["id"]);
+    let results = follow("## Restore", &setup, &mut bridge);
     assert!(matches!(&results[..], [(0, said)] if said.contains("2000 messages")), "{results:?}");
     assert_eq!(bridge.as_ref().unwrap().wait_for_event("store_restored")["count"], 2000);
-    assert_eq!(succeeds(&site.config(), &["id"]), identity);
+    assert_eq!(succeeds(&setup.config(), &["id"]), identity);
 
     assert!(bridge.take().unwrap().stop().success());
-    zero_pages_of(&site.path().join("state/store.redb"), 500);
-    let damaged = site.start();
-    let export = site.path().join("export");
-    fails(&site.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
-    fails(&site.config(), &["store", "backup", text(&site.path().join("mqbridge.tar"))], "mqbridge store salvage");
+    zero_pages_of(&setup.path().join("state/store.redb"), 500);
+    let damaged = setup.start();
+    let export = setup.path().join("export");
+    fails(&setup.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
+    fails(&setup.config(), &["store", "backup", text(&setup.path().join("mqbridge.tar"))], "mqbridge store salvage");
     damaged.wait_for_event("store_damaged");
-    assert!(succeeds(&site.config(), &["status"]).starts_with("problem: the store is damaged"));
+    assert!(succeeds(&setup.config(), &["status"]).starts_with("problem: the store is damaged"));
     damaged.kill();
     runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
-    fs::write(site.config(), fs::read_to_string(site.config()).unwrap().replace(NO_BROKER, &uri)).unwrap();
-    let results = follow("## A damaged store", &site, &mut bridge);
+    fs::write(setup.config(), fs::read_to_string(setup.config()).unwrap().replace(NO_BROKER, &uri)).unwrap();
+    let results = follow("## A damaged store", &setup, &mut bridge);
     let [(1, verified), (0, salvaged)] = &results[..] else { panic!("{results:?}") };
     for said in [verified, salvaged] {
         assert!(said.contains(r"private$\orders: 1997 intact, 3 lost, 0 may repeat"), "{said}");
@@ -129,7 +131,7 @@ fn the_manual_backs_up_restores_and_salvages() {
             .all(|(order, it)| (order.id().ordinal, &order.properties.body[..]) == (it.ordinal(), it.body()))
     );
     assert!(arrived.iter().all(Received::redelivered), "they come from a backup");
-    assert!(files_below(&site.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
+    assert!(files_below(&setup.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
     assert!(bridge.unwrap().stop().success());
 }
 
@@ -139,8 +141,8 @@ fn windows_gets_new_messages_however_the_state_goes_back() {
     for delivery in ["recoverable", "transactional"] {
         let (uri, queue, windows) = (SharedBroker::uri().unwrap(), unique("back"), Receiver::start(OrderAcks::AtOnce));
         let back = return_route(&queue, DESTINATION, "", &format!("delivery = '{delivery}'\ndead_letter = false"));
-        let site = Site::new(&uri, RETURNING, &[("back", &back)]);
-        fs::write(site.path().join("directory.toml"), windows.directory()).unwrap();
+        let setup = Setup::new(&uri, RETURNING, &[("back", &back)]);
+        fs::write(setup.path().join("directory.toml"), windows.directory()).unwrap();
         let runtime = runtime();
         let publisher = runtime.block_on(Publisher::connect(&uri));
         runtime.block_on(publisher.declare(&queue, None));
@@ -157,9 +159,9 @@ fn windows_gets_new_messages_however_the_state_goes_back() {
         ];
         for (number, script) in (1_u32..).zip(rounds) {
             let mut shell = Command::new("sh");
-            let done = shell.args(["-ec", script, env!("CARGO_BIN_EXE_mqbridge")]).current_dir(site.path()).output();
+            let done = shell.args(["-ec", script, env!("CARGO_BIN_EXE_mqbridge")]).current_dir(setup.path()).output();
             assert!(done.as_ref().unwrap().status.success(), "{done:?}");
-            let bridge = site.start();
+            let bridge = setup.start();
             runtime.block_on(publisher.publish(&queue, lapin::BasicProperties::default(), &number.to_be_bytes()));
             until(script, || windows.state().highest == number || windows.state().discarded > 0);
             assert!(bridge.stop().success());
@@ -170,16 +172,16 @@ fn windows_gets_new_messages_however_the_state_goes_back() {
 
 #[test]
 fn a_backup_under_load_has_every_message_that_was_acknowledged_before_it() {
-    let site = site("q");
-    let (bridge, file) = (site.start(), site.path().join("b.tar"));
+    let setup = setup("q");
+    let (bridge, file) = (setup.start(), setup.path().join("b.tar"));
     deliver(bridge.address, &orders(1..=500));
     let (later, address) = (orders(501..=6000), bridge.address);
     let counts = std::thread::scope(|scope| {
         let sending = scope.spawn(|| deliver(address, &later));
         let mut counts = Vec::new();
         while counts.is_empty() || !sending.is_finished() && counts.len() < 100 {
-            succeeds(&site.config(), &["store", "verify"]);
-            let said = succeeds(&site.config(), &["store", "backup", text(&file), "--json"]);
+            succeeds(&setup.config(), &["store", "verify"]);
+            let said = succeeds(&setup.config(), &["store", "backup", text(&file), "--json"]);
             counts.push(serde_json::from_str::<Value>(&said).unwrap()["messages"].as_u64().unwrap());
         }
         counts
@@ -188,7 +190,7 @@ fn a_backup_under_load_has_every_message_that_was_acknowledged_before_it() {
     let elsewhere = tempfile::tempdir().unwrap();
     let config = elsewhere.path().join("mqbridge.toml");
     succeeds(&config, &["store", "restore", text(&file)]);
-    let restored = Bridge::start(&config);
+    let restored = BridgeProcess::start(&config);
     let peeked = succeeds(&config, &["queue", "peek", r"private$\orders", "--limit", "10000", "--json"]);
     let labels = serde_json::from_str::<Vec<Value>>(&peeked).unwrap().into_iter().map(|row| row["label"].clone());
     assert!(labels.eq((1..=*counts.last().unwrap()).map(|number| Value::from(format!("message {number}")))));
@@ -197,27 +199,27 @@ fn a_backup_under_load_has_every_message_that_was_acknowledged_before_it() {
 
 #[test]
 fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_machine() {
-    let (site, outside) = (site("q"), tempfile::tempdir().unwrap());
-    let (config, secret, file) = (site.config(), outside.path().join("rabbit.uri"), outside.path().join("b.tar"));
+    let (setup, outside) = (setup("q"), tempfile::tempdir().unwrap());
+    let (config, secret, file) = (setup.config(), outside.path().join("rabbit.uri"), outside.path().join("b.tar"));
     fs::write(&secret, NO_BROKER).unwrap();
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     let main = fs::read_to_string(&config).unwrap();
     fs::write(&config, main.replace(&format!("uris = [\"{NO_BROKER}\"]"), &format!("uri_file = '{}'", text(&secret))))
         .unwrap();
-    let certificate = site.path().join("win01.der");
+    let certificate = setup.path().join("win01.der");
     succeeds(&config, &["init"]);
     succeeds(&config, &["key", "new-cert"]);
-    fs::copy(site.path().join("state/qm-cert.der"), &certificate).unwrap();
+    fs::copy(setup.path().join("state/qm-cert.der"), &certificate).unwrap();
     succeeds(&config, &["key", "rotate"]);
     succeeds(&config, &["directory", "add-machine", "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", "--name", "win01"]);
     succeeds(&config, &["directory", "add-cert", "win01", text(&certificate)]);
     let is_root = fs::metadata(&config).unwrap().uid() == 0;
-    for file in files_below(&site.path().join("state")).iter().filter(|_| is_root) {
+    for file in files_below(&setup.path().join("state")).iter().filter(|_| is_root) {
         chown(file, Some(10_001), Some(10_001)).unwrap();
     }
     let described = || {
         let is_rebuilt = |file: &PathBuf| file.file_stem().is_some_and(|stem| stem == "store");
-        let files = files_below(site.path()).into_iter().chain([secret.clone()]).filter(|file| !is_rebuilt(file));
+        let files = files_below(setup.path()).into_iter().chain([secret.clone()]).filter(|file| !is_rebuilt(file));
         let describe = |file: PathBuf| {
             (fs::metadata(&file).map(|it| (it.mode(), it.uid())).unwrap(), fs::read(&file).unwrap(), file)
         };
@@ -230,17 +232,17 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
     let listed = Command::new("tar").arg("-tf").arg(&file).output().unwrap();
     assert!(listed.status.success() && listed.stderr.is_empty() && listed.stdout.ends_with(b"state/store.redb\n"));
 
-    fs::remove_dir_all(site.path()).unwrap();
+    fs::remove_dir_all(setup.path()).unwrap();
     fs::remove_file(&secret).unwrap();
     succeeds(&config, &["store", "restore", text(&file)]);
     assert!(described() == before);
     succeeds(&config, &["check"]);
-    fs::remove_file(site.path().join("state/store.redb")).unwrap();
+    fs::remove_file(setup.path().join("state/store.redb")).unwrap();
     succeeds(&config, &["init"]);
-    let owner = |name: &str| fs::metadata(site.path().join("state").join(name)).unwrap().uid();
+    let owner = |name: &str| fs::metadata(setup.path().join("state").join(name)).unwrap().uid();
     assert_eq!(owner("store.redb"), owner("identity"));
 
-    fs::remove_dir_all(site.path().join("state")).unwrap();
+    fs::remove_dir_all(setup.path().join("state")).unwrap();
     fs::write(&secret, "amqp://rotated").unwrap();
     assert!(succeeds(&config, &["store", "restore", text(&file)]).contains("rabbit.uri.from-backup"));
     assert_eq!(fs::read_to_string(&secret).unwrap(), "amqp://rotated");
@@ -248,8 +250,8 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
 
 #[test]
 fn what_is_refused_changes_nothing() {
-    let site = site("q");
-    let (config, file, bridge) = (site.config(), site.path().join("b.tar"), site.start());
+    let setup = setup("q");
+    let (config, file, bridge) = (setup.config(), setup.path().join("b.tar"), setup.start());
     deliver(bridge.address, &orders(1..=50));
     succeeds(&config, &["store", "backup", text(&file)]);
     fails(&config, &["store", "restore", text(&file)], "in use by a running bridge");
@@ -260,7 +262,7 @@ fn what_is_refused_changes_nothing() {
     fails(&config, &["store", "restore", text(&config)], "is not a file made by");
 
     // A full volume: the earlier backup stays.
-    let (good, before) = (fs::read(&file).unwrap(), files_below(site.path()));
+    let (good, before) = (fs::read(&file).unwrap(), files_below(setup.path()));
     let script = "trap '' XFSZ; ulimit -f 100; exec \"$0\" store backup \"$1\" --config \"$2\"";
     let output = Command::new("sh")
         .args(["-c", script, env!("CARGO_BIN_EXE_mqbridge"), text(&file), text(&config)])
@@ -270,7 +272,7 @@ fn what_is_refused_changes_nothing() {
         output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains("cannot write"),
         "{output:?}"
     );
-    assert!(fs::read(&file).unwrap() == good && files_below(site.path()) == before);
+    assert!(fs::read(&file).unwrap() == good && files_below(setup.path()) == before);
 
     let find = |what: &[u8]| good.windows(what.len()).position(|window| window == what).unwrap();
     let changed = |at: usize| [&good[..at], b"\xFF\xFF", &good[at + 2..]].concat();
@@ -287,8 +289,8 @@ fn what_is_refused_changes_nothing() {
 
 #[test]
 fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start() {
-    let site = site("q");
-    let (config, file, state) = (site.config(), site.path().join("b.tar"), site.path().join("state"));
+    let setup = setup("q");
+    let (config, file, state) = (setup.config(), setup.path().join("b.tar"), setup.path().join("state"));
     succeeds(&config, &["init"]);
     succeeds(&config, &["store", "backup", text(&file)]);
     let main = fs::read_to_string(&config).unwrap();
@@ -308,18 +310,18 @@ fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start
     fails(&config, &["run"], "a restore is running or was interrupted");
     fails(&config, &["init"], "a restore is running or was interrupted");
     succeeds(&config, &["store", "restore", text(&file)]);
-    assert!(site.start().stop().success());
+    assert!(setup.start().stop().success());
 }
 
 #[test]
 fn progress_is_shown_on_a_terminal_only() {
-    let site = site("q");
-    succeeds(&site.config(), &["init"]);
+    let setup = setup("q");
+    succeeds(&setup.config(), &["init"]);
     let backup = format!("'{}' store backup b.tar --config mqbridge.toml", env!("CARGO_BIN_EXE_mqbridge"));
     for (program, flags, more, is_terminal) in [("script", "-qec", &["/dev/null"][..], true), ("sh", "-c", &[], false)]
     {
         let mut command = Command::new(program);
-        command.args([flags, &backup]).args(more).current_dir(site.path()).env("TERM", "xterm").env_remove("NO_COLOR");
+        command.args([flags, &backup]).args(more).current_dir(setup.path()).env("TERM", "xterm").env_remove("NO_COLOR");
         let output = command.output().unwrap();
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.success() && said.contains(" 0 messages, ") == is_terminal, "{program}: {said:?}");
@@ -328,17 +330,17 @@ fn progress_is_shown_on_a_terminal_only() {
 
 #[test]
 fn a_store_of_a_later_format_fails_the_check_and_is_not_salvaged() {
-    let site = site("q");
-    succeeds(&site.config(), &["init"]);
-    let database = redb::Database::open(site.path().join("state/store.redb")).unwrap();
+    let setup = setup("q");
+    succeeds(&setup.config(), &["init"]);
+    let database = redb::Database::open(setup.path().join("state/store.redb")).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("version", 99).unwrap();
     transaction.commit().unwrap();
     drop(database);
-    let (code, said) = run(&site.config(), &["check"]);
+    let (code, said) = run(&setup.config(), &["check"]);
     assert!(code == 78 && said.contains("in format 99"), "{code}: {said}");
     eventually("no child of another test has the file's lock", || {
-        let (code, said) = run(&site.config(), &["store", "salvage"]);
+        let (code, said) = run(&setup.config(), &["store", "salvage"]);
         (!said.contains("in use")).then(|| assert!(code == 1 && said.contains("in format 99"), "{code}: {said}"))
     });
 }
@@ -346,19 +348,19 @@ fn a_store_of_a_later_format_fails_the_check_and_is_not_salvaged() {
 #[test]
 fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
     for (state, _) in upgrade_fixtures::STATES {
-        let (site, format) = (site("q"), u64::from(state.as_bytes()[7] - b'0'));
-        upgrade_fixtures::unpack(state, site.path());
-        let (config, file, store) = (site.config(), site.path().join("b.tar"), site.path().join("state/store.redb"));
+        let (setup, format) = (setup("q"), u64::from(state.as_bytes()[7] - b'0'));
+        upgrade_fixtures::unpack(state, setup.path());
+        let (config, file, store) = (setup.config(), setup.path().join("b.tar"), setup.path().join("state/store.redb"));
         let (bytes, announcement) = (fs::read(&store).unwrap(), format!("from format {format} to format 3"));
         assert_eq!(succeeds(&config, &["check"]).contains(&announcement), format < 3, "{state}");
         succeeds(&config, &["store", "backup", text(&file)]);
         assert!(fs::read(&store).unwrap() == bytes, "{state}: neither command changes the store");
-        fs::remove_dir_all(site.path().join("state")).unwrap();
+        fs::remove_dir_all(setup.path().join("state")).unwrap();
         succeeds(&config, &["store", "restore", text(&file)]);
         let verified: Value = serde_json::from_str(&succeeds(&config, &["store", "verify", "--json"])).unwrap();
         let messages = upgrade_fixtures::manifest(state).values().map(Vec::len).sum::<usize>();
         assert_eq!((&verified["format"], &verified["messages"]), (&format.into(), &messages.into()), "{state}");
-        let bridge = site.start();
+        let bridge = setup.start();
         assert_eq!(bridge.count("store_converting"), usize::from(format < 3), "{state}");
         assert!(!succeeds(&config, &["check"]).contains("from format"));
         assert!(bridge.stop().success());

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::process::{RETURNING, Site, mqbridge, return_route, route};
+use test_support::process::{RETURNING, Setup, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{Mono, SharedBroker};
 
@@ -30,8 +30,8 @@ fn stdout(command: &mut Command) -> Vec<u8> {
     output.stdout
 }
 
-fn ask(site: &Site, arguments: &[&str]) -> String {
-    String::from_utf8(stdout(mqbridge(arguments).arg("--config").arg(site.config()))).unwrap()
+fn ask(setup: &Setup, arguments: &[&str]) -> String {
+    String::from_utf8(stdout(mqbridge(arguments).arg("--config").arg(setup.config()))).unwrap()
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     let text = route("text", &name, "k", "", "body = 'text'\ncontent_type = 'text/csv'");
     let strict = format!("body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nrefused = 'exchange:{name}'");
     let strict = route("strict", &name, "k", "", &strict);
-    let site = Site::new(&uri, "", &[("json", &json), ("text", &text), ("strict", &strict)]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("json", &json), ("text", &text), ("strict", &strict)]);
+    let bridge = setup.start();
     let long = "x".repeat(100_000);
     let sent = [
         with_body("json", 1, BINARY, 768),
@@ -73,7 +73,7 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     for event in bridge.wait_for_events("body_unread", 2) {
         assert_eq!(event["reason"], arrived[4].text("msmq-body-unread").unwrap());
     }
-    let explained = ask(&site, &["route", "explain", r"DIRECT=OS:bridge01\private$\json"]);
+    let explained = ask(&setup, &["route", "explain", r"DIRECT=OS:bridge01\private$\json"]);
     for part in ["bodies become JSON", "application/json", "msmq-body-form"] {
         assert!(explained.contains(part), "{explained}");
     }
@@ -93,9 +93,9 @@ fn answers_reach_windows_converted_or_as_they_came_or_are_rejected() {
     });
     let lenient = return_route(&lenient, WINDOWS, "", "body = 'activex-string'");
     let strict = return_route(&strict, WINDOWS, "", "body = 'xml-string'\nbody_policy = 'set-aside'");
-    let site = Site::new(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     let messages = machine.wait_for(3);
     let mut arrived: Vec<_> = messages.iter().map(|it| (&it.properties.body[..], it.properties.body_type)).collect();
     arrived.sort_unstable();
@@ -103,14 +103,14 @@ fn answers_reach_windows_converted_or_as_they_came_or_are_rejected() {
     assert_eq!(arrived[2].0, b"\xff");
     assert_eq!(bridge.wait_for_event("body_unwritten")["route"], "lenient");
     assert_eq!(bridge.wait_for_event("delivery_refused")["route"], "strict");
-    assert!(ask(&site, &["route", "explain", WINDOWS]).contains("a string for XmlMessageFormatter"));
+    assert!(ask(&setup, &["route", "explain", WINDOWS]).contains("a string for XmlMessageFormatter"));
 }
 
 #[test]
 fn commands_write_and_show_bodies() {
     let keys = "body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nunroutable = ';failed'";
-    let site = Site::new(&SharedBroker::uri().unwrap(), "", &[("q", &route("q", "", &unique("nowhere"), "", keys))]);
-    let bridge = site.start();
+    let setup = Setup::new(&SharedBroker::uri().unwrap(), "", &[("q", &route("q", "", &unique("nowhere"), "", keys))]);
+    let bridge = setup.start();
     let binary = with_body("q", 1, BINARY, 768);
     deliver(bridge.address, &[binary.clone(), with_body("q", 2, b"<a>", 0)]);
     let send = |form| {
@@ -124,7 +124,7 @@ fn commands_write_and_show_bodies() {
     assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("it is not JSON"));
     bridge.wait_for_events("message_set_aside", 3);
 
-    let peek = |options: &[&str]| ask(&site, &[&["queue", "peek", r"private$\q;failed"], options].concat());
+    let peek = |options: &[&str]| ask(&setup, &[&["queue", "peek", r"private$\q;failed"], options].concat());
     let text = peek(&["--body"]);
     for part in [
         "body (dotnet-binary):\n      \"hi\"",
@@ -139,7 +139,7 @@ fn commands_write_and_show_bodies() {
     );
     assert!(!peek(&["--json"]).contains("readable_body"));
 
-    let packet = site.path().join("packet");
+    let packet = setup.path().join("packet");
     fs::write(&packet, encoded(&binary)).unwrap();
     let decode = |arguments: &[&str]| String::from_utf8(stdout(mqbridge(arguments).arg(&packet))).unwrap();
     assert!(decode(&["decode", "--body"]).contains("shown: \"hi\""));
@@ -165,12 +165,12 @@ fn csharp_and(consumer: &mut Command, language: &str) {
             .unwrap()
             .replace("shop-", &format!("{name}-"))
     });
-    let site = Site::new(&uri, RETURNING, &[("shop", &shop), ("receipts", &receipts)]);
-    let (program, receipt) = (site.path().join("Shop.exe"), site.path().join("receipt"));
+    let setup = Setup::new(&uri, RETURNING, &[("shop", &shop), ("receipts", &receipts)]);
+    let (program, receipt) = (setup.path().join("Shop.exe"), setup.path().join("receipt"));
     mono.compile("examples/bodies/Shop.cs".as_ref(), &["System.Messaging"], &program).unwrap();
     let [xml, binary] = ["xml", "binary"].map(|form| stdout(mono.command(&program).arg(form)));
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     deliver(bridge.address, &[with_body("shop", 1, &xml, 0), with_body("shop", 2, &binary, 768)]);
     for answer in machine.wait_for(2) {
         fs::write(&receipt, &answer.properties.body).unwrap();

@@ -10,7 +10,7 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ExchangeKind};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use testkit::Release;
 
 pub(crate) struct Application {
@@ -28,7 +28,7 @@ pub(crate) fn unique(what: &str) -> String {
 
 /// What comes in time.
 async fn in_time<T>(what: &str, comes: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, comes).await.unwrap_or_else(|_| panic!("not in {PATIENCE:?}: {what}"))
+    tokio::time::timeout(TIMEOUT, comes).await.unwrap_or_else(|_| panic!("not in {TIMEOUT:?}: {what}"))
 }
 
 async fn connect(uri: &str) -> Connection {
@@ -65,7 +65,7 @@ impl Application {
     /// Everything that waits in the queue, which is at least so many messages. What the broker's lists say is some
     /// seconds old, and one that has just been started counts while it reads its log.
     pub(crate) async fn receive_all(&self, at_least: usize) -> Vec<Received> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let (mut counted, mut since) = (0, Instant::now());
         while counted < at_least || since.elapsed() < Duration::from_secs(2) {
             assert!(Instant::now() < deadline, "{counted} of {at_least} messages are there");

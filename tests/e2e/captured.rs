@@ -1,7 +1,7 @@
 //! A message as a Windows machine sent it, replayed byte for byte.
 
 use bytes::Bytes;
-use test_support::process::{PATIENCE, Site};
+use test_support::process::{Setup, TIMEOUT};
 use test_support::sender::{connect, runtime, send_all};
 use testkit::SharedBroker;
 
@@ -30,14 +30,14 @@ exchange = "{exchange}"
 routing_key = "captured.{{queue}}.{{label}}"
 "#
     );
-    let site = Site::new(&uri, r#"accept_as = ["a04bm02"]"#, &[("captured", &routing)]);
+    let setup = Setup::new(&uri, r#"accept_as = ["a04bm02"]"#, &[("captured", &routing)]);
     runtime().block_on(async {
         let application = Application::declare(&uri, &exchange).await;
-        let bridge = site.start();
+        let bridge = setup.start();
         let mut dialed = connect(bridge.address).await.unwrap();
         let packets = [(captured(), false)];
         let sending = send_all(&mut dialed, &packets);
-        tokio::time::timeout(PATIENCE, sending).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, sending).await.unwrap().unwrap();
         let message = &application.receive(1).await[0];
 
         assert_eq!(message.body(), b"a\0".repeat(1000), "2000 bytes of UTF-16");

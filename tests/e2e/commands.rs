@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
-use test_support::process::{NO_BROKER, PATIENCE, Site, eventually, mqbridge, return_route, route, status};
+use test_support::process::{NO_BROKER, Setup, TIMEOUT, eventually, mqbridge, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
 use testkit::{PrivateBroker, SharedBroker};
 
@@ -19,23 +19,23 @@ fn run(arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn status_begins_with_the_problems_without_an_http_port() {
-    let site = Site::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = setup.start();
     deliver(bridge.address, &[message("nowhere", 1)]);
-    eventually("the refusal is counted", || (status(&site)["rejected_without_route"] == 1).then_some(()));
-    let (code, text, errors) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    eventually("the refusal is counted", || (status(&setup)["rejected_without_route"] == 1).then_some(()));
+    let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!((code, errors.as_str()), (0, ""));
     assert!(text.starts_with("problem: route orders: connector rabbit is not connected\n"), "{text}");
     assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: route orders: "), "{text}");
-    let report = status(&site);
+    let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
     assert_eq!(kinds, ["not-ready", "connector", "refused"]);
 }
 
 /// The text of `status` for a bridge that sends this answer.
 fn status_text(answer: &Value) -> String {
-    let site = Site::new(NO_BROKER, "", &[]);
-    let listener = UnixListener::bind(site.path().join("admin.sock")).unwrap();
+    let setup = Setup::new(NO_BROKER, "", &[]);
+    let listener = UnixListener::bind(setup.path().join("admin.sock")).unwrap();
     let line = json!({ "ok": answer }).to_string();
     let bridge = std::thread::spawn(move || {
         let (mut stream, mut request) = (listener.accept().unwrap().0, String::new());
@@ -43,7 +43,7 @@ fn status_text(answer: &Value) -> String {
         assert_eq!(request, "{\"command\":\"status\"}\n", "the request that every version knows");
         writeln!(stream, "{line}").unwrap();
     });
-    let (code, text, errors) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 0, "{errors}");
     bridge.join().unwrap();
     text
@@ -73,8 +73,8 @@ fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
 
 #[test]
 fn wrong_configuration_shows_all_problems_at_once_and_exits_with_78() {
-    let site = Site::new("amqp://127.0.0.1", "quota = 1", &[("a", &route("a", "x", "{lable}", "sendrs = []", ""))]);
-    let config = site.config();
+    let setup = Setup::new("amqp://127.0.0.1", "quota = 1", &[("a", &route("a", "x", "{lable}", "sendrs = []", ""))]);
+    let config = setup.config();
     for command in ["check", "run"] {
         let (code, _, errors) = run(&[command, "--config", config.to_str().unwrap()]);
         assert_eq!(code, 78, "{command}: {errors}");
@@ -82,7 +82,7 @@ fn wrong_configuration_shows_all_problems_at_once_and_exits_with_78() {
             assert!(errors.contains(wanted), "{command}: no word of {wanted} in: {errors}");
         }
     }
-    assert!(!site.path().join("state").exists(), "nothing was made");
+    assert!(!setup.path().join("state").exists(), "nothing was made");
     let (code, _, errors) = run(&["frobnicate"]);
     assert_eq!(code, 2, "{errors}");
     let (code, _, errors) = run(&["status", "--config", "/nonexistent/mqbridge.toml"]);
@@ -91,8 +91,8 @@ fn wrong_configuration_shows_all_problems_at_once_and_exits_with_78() {
 
 #[test]
 fn the_identity_is_made_once_and_kept() {
-    let site = Site::new("amqp://127.0.0.1", "", &[]);
-    let config = site.config();
+    let setup = Setup::new("amqp://127.0.0.1", "", &[]);
+    let config = setup.config();
     let config = config.to_str().unwrap();
     assert_eq!(run(&["init", "--config", config]).0, 0);
     let id = |arguments: &[&str]| -> Value { serde_json::from_str(&run(arguments).1).unwrap() };
@@ -107,7 +107,7 @@ fn the_identity_is_made_once_and_kept() {
 #[test]
 fn check_online_says_whether_the_broker_lets_us_in() {
     let uri = SharedBroker::uri().unwrap();
-    let good = Site::new(&uri, "", &[("a", &route("a", "amq.topic", "x", "", ""))]);
+    let good = Setup::new(&uri, "", &[("a", &route("a", "amq.topic", "x", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", good.config().to_str().unwrap()]);
     assert_eq!(code, 0, "{out}{errors}");
     let [exchange, queue] = [unique("exchange"), unique("queue")];
@@ -116,7 +116,7 @@ fn check_online_says_whether_the_broker_lets_us_in() {
         ("b", route("b", "", &queue, "", "")),
         ("c", route("c", "", "{label}", "", "")),
     ];
-    let nowhere = Site::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let nowhere = Setup::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let (code, out, errors) = run(&["check", "--online", "--config", nowhere.config().to_str().unwrap()]);
     assert_eq!(
         (code, errors.lines().count()),
@@ -127,7 +127,7 @@ fn check_online_says_whether_the_broker_lets_us_in() {
         errors.contains(&format!("exchange {exchange:?}")) && errors.contains(&format!("queue {queue:?}")),
         "{errors}"
     );
-    let dead = Site::new("amqp://guest:secret@127.0.0.1:1/%2f", "", &[("a", &route("a", "x", "x", "", ""))]);
+    let dead = Setup::new("amqp://guest:secret@127.0.0.1:1/%2f", "", &[("a", &route("a", "x", "x", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", dead.config().to_str().unwrap()]);
     assert_eq!(code, 1, "{out}{errors}");
     assert!(errors.contains("127.0.0.1:1"), "{errors}");
@@ -138,8 +138,8 @@ fn check_online_says_whether_the_broker_lets_us_in() {
 fn check_online_refuses_a_stream_as_a_source() {
     let (uri, stream) = (SharedBroker::uri().unwrap(), unique("stream"));
     runtime().block_on(async { Publisher::connect(&uri).await.declare_stream(&stream).await });
-    let site = Site::new(&uri, "", &[("back", &return_route(&stream, r"DIRECT=OS:win01\private$\q", "", ""))]);
-    let (code, out, errors) = run(&["check", "--online", "--config", site.config().to_str().unwrap()]);
+    let setup = Setup::new(&uri, "", &[("back", &return_route(&stream, r"DIRECT=OS:win01\private$\q", "", ""))]);
+    let (code, out, errors) = run(&["check", "--online", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 1, "{out}{errors}");
     assert!(errors.contains(&format!("queue {stream:?} is a stream")), "{errors}");
 }
@@ -148,8 +148,8 @@ fn check_online_refuses_a_stream_as_a_source() {
 fn send_decode_and_status_work_together() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("send");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", ""))]);
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let send = |extra: &[&str]| {
         let mut arguments = vec!["send", "--port", &port, "--timeout", "2m"];
@@ -162,9 +162,9 @@ fn send_decode_and_status_work_together() {
     let (code, out, errors) =
         send(&["--to", r"direct=tcp:127.0.0.1\private$\orders", "--delivery", "recoverable", "--body", "b"]);
     assert_eq!(code, 0, "{out}{errors}");
-    let report = status(&site);
+    let report = status(&setup);
     assert_eq!(report["routes"][0]["received_messages"], 101);
-    let (code, text, _) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    let (code, text, _) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 0);
     assert!(text.contains("orders"), "{text}");
 
@@ -178,16 +178,16 @@ fn send_decode_and_status_work_together() {
     assert_eq!(code, 0, "{errors}");
     assert!(text.contains("mqsender label"), "{text}");
     assert!(bridge.stop().success());
-    let (code, _, errors) = run(&["status", "--config", site.config().to_str().unwrap()]);
+    let (code, _, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 1);
     assert!(errors.contains("no bridge answers"), "{errors}");
 }
 
 #[test]
 fn a_second_bridge_on_one_state_directory_is_told_who_has_it() {
-    let site = Site::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = site.start();
-    let (code, _, errors) = run(&["run", "--config", site.config().to_str().unwrap()]);
+    let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = setup.start();
+    let (code, _, errors) = run(&["run", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 1);
     assert!(errors.contains(&format!("store.redb is in use by another process, pid {};", bridge.pid())), "{errors}");
     assert!(bridge.stop().success());
@@ -196,13 +196,13 @@ fn a_second_bridge_on_one_state_directory_is_told_who_has_it() {
 #[test]
 fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged() {
     let uri = SharedBroker::uri().unwrap();
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &unique("vanished"), "x", "", ""))]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &unique("vanished"), "x", "", ""))]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
+    let bridge = setup.start();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     deliver(bridge.address, &[message("orders", 1)]);
-    let (state, elsewhere) = (site.path().join("state"), site.path().join("elsewhere"));
+    let (state, elsewhere) = (setup.path().join("state"), setup.path().join("elsewhere"));
     std::fs::rename(&state, &elsewhere).unwrap();
     // Nobody sends: it is noticed all the same.
     let line = bridge.wait_for(|line| line["event"] == "store_missing");
@@ -224,7 +224,7 @@ fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged()
 
 pub(crate) fn http(address: &str, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
@@ -237,10 +237,10 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
     let broker = PrivateBroker::running().unwrap();
     let uri = broker.uri();
     broker.kill().unwrap();
-    let site = Site::new(&uri, "", &[("orders", &route("orders", "orders", "x", "", ""))]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", "orders", "x", "", ""))]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
+    let bridge = setup.start();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let health = health["address"].as_str().unwrap();
     // Messages are taken and acknowledged meanwhile.
@@ -249,7 +249,7 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
     let (code, why) = http(health, "/readyz");
     assert_eq!(code, 503);
     assert!(why.contains("orders") && why.contains("rabbit"), "{why}");
-    let report = status(&site);
+    let report = status(&setup);
     assert_eq!(report["connectors"][0]["state"], "connecting");
     assert_eq!(report["routes"][0]["queue_messages"], 100);
 
@@ -264,7 +264,7 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
         (1..=100).collect::<Vec<_>>()
     );
     eventually("ready", || (http(health, "/readyz").0 == 200).then_some(()));
-    eventually("nothing waits", || (status(&site)["routes"][0]["queue_messages"] == 0).then_some(()));
+    eventually("nothing waits", || (status(&setup)["routes"][0]["queue_messages"] == 0).then_some(()));
     assert!(bridge.stop().success());
 }
 
@@ -274,10 +274,10 @@ fn a_bridge_is_not_ready_while_the_broker_has_no_channel_for_a_route() {
     broker.rabbitmqctl(&["set_user_limits", "guest", r#"{"max-connections": 1}"#]).unwrap();
     let [first, second] = ["first", "second"].map(|name| route(name, "amq.topic", "x", "", ""));
     let uri = format!("{}?channel_max=1", broker.uri());
-    let site = Site::new(&uri, "", &[("first", &first), ("second", &second)]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("first", &first), ("second", &second)]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
+    let bridge = setup.start();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let health = health["address"].as_str().unwrap();
     let (code, why) =
@@ -294,8 +294,8 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
     let exchange = unique("unroutable");
     let waits = route("waits", &exchange, "x", "", "");
     let aside = route("aside", &exchange, "x", "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
-    let site = Site::new(&uri, "", &[("waits", &waits), ("aside", &aside)]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("waits", &waits), ("aside", &aside)]);
+    let bridge = setup.start();
     runtime().block_on(async {
         // An exchange without a queue behind it.
         let application = Application::declare(&uri, &exchange).await;
@@ -307,7 +307,7 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
         assert_eq!(line["route"], "aside");
         assert!(line["reason"].as_str().unwrap().contains("NO_ROUTE"), "{line}");
         bridge.wait_for(|line| line["event"] == "route_failing" && line["route"] == "waits");
-        assert_eq!(status(&site)["routes"].as_array().unwrap().iter().find(|r| r["name"] == "waits").unwrap()["queue_messages"], 1);
+        assert_eq!(status(&setup)["routes"].as_array().unwrap().iter().find(|r| r["name"] == "waits").unwrap()["queue_messages"], 1);
         // Somebody binds a queue, and the one that waited arrives.
         let application = Application::declare(&uri, &exchange).await;
         let received = application.receive(1).await;
@@ -320,8 +320,8 @@ fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
     let uri = SharedBroker::uri().unwrap();
     let hold = route("hold", &unique("full"), "x", "quota = \"1 MiB\"", "");
     let refuse = route("refuse", &unique("full"), "x", "quota = \"1 MiB\"\non_quota = \"refuse\"", "");
-    let site = Site::new(&uri, "", &[("hold", &hold), ("refuse", &refuse)]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("hold", &hold), ("refuse", &refuse)]);
+    let bridge = setup.start();
     let large = |queue, ordinal| {
         let mut message = message(queue, ordinal);
         message.properties.body = vec![7; 600_000].into();
@@ -348,17 +348,17 @@ fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
 fn messages_whose_route_is_gone_are_not_forgotten() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("forsaken");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
+    let bridge = setup.start();
     deliver(bridge.address, &[message("orders", 1)]);
     bridge.wait_for(|line| line["event"] == "route_failing");
     assert!(bridge.stop().success());
-    let (there, away) = (site.path().join("routes/orders.toml"), site.path().join("orders.away"));
+    let (there, away) = (setup.path().join("routes/orders.toml"), setup.path().join("orders.away"));
     std::fs::rename(&there, &away).unwrap();
-    let bridge = site.start();
+    let bridge = setup.start();
     let line = bridge.wait_for(|line| line["event"] == "queue_without_route");
     assert_eq!((line["queue"].as_str(), line["count"].as_u64()), (Some("private$\\orders"), Some(1)));
-    let queues = status(&site)["queues"].as_array().unwrap().clone();
+    let queues = status(&setup)["queues"].as_array().unwrap().clone();
     assert!(
         queues.iter().any(|queue| queue["name"] == "private$\\orders" && queue["kind"] == "no-route"),
         "{queues:?}"
@@ -367,7 +367,7 @@ fn messages_whose_route_is_gone_are_not_forgotten() {
     std::fs::rename(&away, &there).unwrap();
     runtime().block_on(async {
         let application = Application::declare(&uri, &exchange).await;
-        let bridge = site.start();
+        let bridge = setup.start();
         assert_eq!(application.receive(1).await[0].body(), b"body 1");
         assert!(bridge.stop().success());
     });

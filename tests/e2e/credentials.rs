@@ -1,8 +1,8 @@
 //! A rotated `uri_file` or `password_file` takes effect without a reload.
 
 use serde_json::Value;
-use test_support::process::{Bridge, Site, route};
-use test_support::projected_volume::Projected;
+use test_support::process::{BridgeProcess, Setup, route};
+use test_support::projected_volume::ProjectedVolume;
 use test_support::sender::{deliver, message, runtime};
 use testkit::PrivateBroker;
 
@@ -13,15 +13,15 @@ const OLD: &str = "old-s3cret";
 const NEW: &str = "new-s3cret";
 
 /// A bridge whose connector has these `keys`, and a secret volume with the file `login`.
-fn start(protocol: &str, keys: &str, route: &str, login: &str) -> (Site, Projected, Bridge) {
-    let site = Site::new("URI", "", &[("orders", route)]);
-    let text = std::fs::read_to_string(site.config()).unwrap();
+fn start(protocol: &str, keys: &str, route: &str, login: &str) -> (Setup, ProjectedVolume, BridgeProcess) {
+    let setup = Setup::new("URI", "", &[("orders", route)]);
+    let text = std::fs::read_to_string(setup.config()).unwrap();
     let text = text.replace("uris = [\"URI\"]", keys).replace("amqp091", protocol).replace("\"info\"", "\"debug\"");
-    std::fs::write(site.config(), text).unwrap();
-    let mut secret = Projected::at(&site.path().join("secret"));
+    std::fs::write(setup.config(), text).unwrap();
+    let mut secret = ProjectedVolume::at(&setup.path().join("secret"));
     secret.publish(&[("login", login)]);
-    let bridge = site.start();
-    (site, secret, bridge)
+    let bridge = setup.start();
+    (setup, secret, bridge)
 }
 
 fn route_to(address: &str) -> String {
@@ -37,12 +37,12 @@ fn add_user(broker: &PrivateBroker, user: &str) {
     broker.rabbitmqctl(&["set_permissions", user, ".*", ".*", ".*"]).unwrap();
 }
 
-fn wait_for_warning(bridge: &Bridge, words: &[&str]) {
+fn wait_for_warning(bridge: &BridgeProcess, words: &[&str]) {
     let has_words = |reason: &str| words.iter().all(|word| reason.contains(word));
     bridge.wait_for(|line| line["level"] == "warn" && line["reason"].as_str().is_some_and(has_words));
 }
 
-fn assert_rotated_once(mut bridge: Bridge) {
+fn assert_rotated_once(mut bridge: BridgeProcess) {
     bridge.signal("TERM");
     assert!(bridge.wait().success());
     assert_eq!(["credentials_reloaded", "reloading"].map(|event| bridge.count(event)), [1, 0]);

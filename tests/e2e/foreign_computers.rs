@@ -6,8 +6,8 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use mqbridge::security::PrivateKey;
 use serde_json::Value;
-use test_support::process::{Bridge, NO_BROKER, RETURNING, Site, mqbridge, return_route, status, until};
-use test_support::sender::{Raw, deliver, message_to, runtime, source};
+use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, Setup, mqbridge, return_route, status, until};
+use test_support::sender::{RawConnection, deliver, message_to, runtime, source};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
@@ -31,7 +31,7 @@ fn transparent(queue: &str, target: &str, from: &str) -> String {
 }
 
 /// The directory of the bridge and of its senders, with public keys only. Both computers have a private queue 1.
-fn write_directory(site: &Site, address: &str) {
+fn write_directory(setup: &Setup, address: &str) {
     let mut text = format!(
         "[[queue]]\npath = 'warehouse\\orders'\nguid = \"{ORDERS}\"\n\
          [[queue]]\npath = 'warehouse\\private$\\orders'\nprivate_id = 1\n\
@@ -39,12 +39,12 @@ fn write_directory(site: &Site, address: &str) {
     );
     for ((name, private), guid) in PRIVATE_KEYS.into_iter().zip([WAREHOUSE, BILLING]) {
         let key = PrivateKey::from_pem(&std::fs::read_to_string(private).unwrap()).unwrap();
-        std::fs::write(site.path().join(format!("{name}.pub")), key.public().to_pem().unwrap()).unwrap();
+        std::fs::write(setup.path().join(format!("{name}.pub")), key.public().to_pem().unwrap()).unwrap();
         let machine =
             format!("name = \"{name}\"\nguid = \"{guid}\"\naddresses = [\"{address}\"]\nkey_files = [\"{name}.pub\"]");
         text = format!("{text}[[machine]]\n{machine}\n");
     }
-    std::fs::write(site.path().join("directory.toml"), text).unwrap();
+    std::fs::write(setup.path().join("directory.toml"), text).unwrap();
 }
 
 /// What a consumer in Python decrypts of the next message with this key; `None` if it fails.
@@ -54,15 +54,15 @@ fn consume(uri: &str, queue: &str, private_key: &str) -> Option<String> {
     output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }
 
-fn run(site: &Site, arguments: &[&str]) -> String {
-    let output = mqbridge(arguments).arg("--config").arg(site.config()).output().unwrap();
+fn run(setup: &Setup, arguments: &[&str]) -> String {
+    let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success(), "{text}");
     text
 }
 
-fn depth(site: &Site, queue: &str) -> u64 {
-    let report = status(site);
+fn depth(setup: &Setup, queue: &str) -> u64 {
+    let report = status(setup);
     let found = report["queues"].as_array().unwrap().iter().find(|it| it["name"] == queue);
     found.map_or(0, |queue| queue["messages"].as_u64().unwrap())
 }
@@ -80,9 +80,9 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
             &*transparent(r"billing\private$\orders", &billing, "privacy = \"required\"\ntransactional = true"),
         ),
     ];
-    let site = Site::new(&uri, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
-    write_directory(&site, "127.0.0.1");
-    let bridge = site.start();
+    let setup = Setup::new(&uri, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
+    write_directory(&setup, "127.0.0.1");
+    let bridge = setup.start();
 
     // Both are transactional: the sender believes an acknowledgment only from the computer that it addressed.
     let encrypt = "[security]\nencrypt = \"aes256\"";
@@ -91,7 +91,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
         ("warehouse", &*return_route(&to_warehouse, &format!("PUBLIC={ORDERS}"), "", &transactional)),
         ("billing", &*return_route(&to_billing, &format!(r"PRIVATE={BILLING}\1"), "", &transactional)),
     ];
-    let windows = Site::called("win01", "127.0.0.1:0", &uri, RETURNING, &routes);
+    let windows = Setup::called("win01", "127.0.0.1:0", &uri, RETURNING, &routes);
     write_directory(&windows, &bridge.address.to_string());
     runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;
@@ -119,7 +119,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
     assert_eq!(consume(&uri, &warehouse, billing_key), None);
     assert_eq!(consume(&uri, &billing, warehouse_key), None);
 
-    let cache = &status(&site)["key_cache"];
+    let cache = &status(&setup)["key_cache"];
     assert_eq!(cache["rsa_operations"], 0);
     for (_, private) in PRIVATE_KEYS {
         let key = PrivateKey::from_pem(&std::fs::read_to_string(private).unwrap()).unwrap();
@@ -129,16 +129,16 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
 }
 
 /// The bridge and both computers each have `private$\orders`. The broker is down, so messages stay in their queues.
-fn three_queues_of_one_name() -> (Site, Bridge) {
+fn three_queues_of_one_name() -> (Setup, BridgeProcess) {
     let [own, warehouse, billing] =
         [r"private$\orders", r"Warehouse\private$\orders", r"DIRECT=OS:billing.corp.example\private$\orders"]
             .map(|queue| transparent(queue, "x", ""));
     let public = transparent(r"warehouse\orders", "x", "");
     let routes = [("own", &*own), ("warehouse", &*warehouse), ("billing", &*billing), ("public", &*public)];
-    let site = Site::new(NO_BROKER, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
-    write_directory(&site, "127.0.0.1");
-    let bridge = site.start();
-    (site, bridge)
+    let setup = Setup::new(NO_BROKER, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
+    write_directory(&setup, "127.0.0.1");
+    let bridge = setup.start();
+    (setup, bridge)
 }
 
 fn addressed(machine: &str, destination: QueueField, ordinal: u32) -> UserMessage {
@@ -154,7 +154,7 @@ fn the_handshake_is_answered_as_the_computer_that_was_called() {
     let (_site, bridge) = three_queues_of_one_name();
     for (server, is_accepted) in [(WAREHOUSE, true), (BILLING, true), (ORDERS, false)] {
         let server: Guid = server.parse().unwrap();
-        let (mut raw, mut request) = (Raw::connect(bridge.address), bytes::BytesMut::new());
+        let (mut raw, mut request) = (RawConnection::connect(bridge.address), bytes::BytesMut::new());
         EstablishConnection::request(source(), server, 1, false).encode(&mut request);
         raw.write(&request);
         // BaseHeader, InternalHeader with its flag CS, ClientGuid, ServerGuid.
@@ -169,7 +169,7 @@ fn the_handshake_is_answered_as_the_computer_that_was_called() {
 
 #[test]
 fn every_name_reaches_the_queue_of_its_own_computer() {
-    let (site, bridge) = three_queues_of_one_name();
+    let (setup, bridge) = three_queues_of_one_name();
     let public = QueueField::Public(ORDERS.parse().unwrap());
     deliver(
         bridge.address,
@@ -187,7 +187,7 @@ fn every_name_reaches_the_queue_of_its_own_computer() {
         ],
     );
     let queues = [r"private$\orders", r"warehouse\private$\orders", r"billing\private$\orders", r"warehouse\orders"];
-    assert_eq!(queues.map(|queue| depth(&site, queue)), [1, 2, 3, 1]);
+    assert_eq!(queues.map(|queue| depth(&setup, queue)), [1, 2, 3, 1]);
     let refused = bridge.wait_for_events("message_refused", 2);
     assert!(refused.iter().all(|line| line["outcome"] == "unknown-queue"), "{refused:?}");
     assert!(
@@ -196,43 +196,43 @@ fn every_name_reaches_the_queue_of_its_own_computer() {
     );
 
     let explained: Value =
-        serde_json::from_str(&run(&site, &["route", "explain", &format!(r"PRIVATE={BILLING}\1"), "--json"])).unwrap();
+        serde_json::from_str(&run(&setup, &["route", "explain", &format!(r"PRIVATE={BILLING}\1"), "--json"])).unwrap();
     let explained = explained.to_string();
     assert!(
         explained.contains(r#""verdict":"taken""#) && explained.contains(r#""becomes":"published""#),
         "{explained}"
     );
     assert!(explained.contains("foreign computer billing"), "{explained}");
-    assert!(!run(&site, &["check"]).contains("warning"));
+    assert!(!run(&setup, &["check"]).contains("warning"));
 }
 
 #[test]
 fn messages_of_a_foreign_computer_can_be_moved_and_outlast_its_removal() {
-    let (site, bridge) = three_queues_of_one_name();
+    let (setup, bridge) = three_queues_of_one_name();
     let (queue, aside) = (r"billing\private$\orders", r"billing\private$\orders;failed");
     deliver(bridge.address, &[message_to(r"OS:billing.corp.example\private$\orders", 1)]);
-    run(&site, &["queue", "move", queue, aside]);
-    assert_eq!((depth(&site, queue), depth(&site, aside)), (0, 1));
-    run(&site, &["queue", "move", aside, r"DIRECT=OS:billing\private$\orders"]);
+    run(&setup, &["queue", "move", queue, aside]);
+    assert_eq!((depth(&setup, queue), depth(&setup, aside)), (0, 1));
+    run(&setup, &["queue", "move", aside, r"DIRECT=OS:billing\private$\orders"]);
 
-    let main = std::fs::read_to_string(site.config()).unwrap();
-    let route = site.path().join("routes/billing.toml");
+    let main = std::fs::read_to_string(setup.config()).unwrap();
+    let route = setup.path().join("routes/billing.toml");
     let text = std::fs::read_to_string(&route).unwrap();
-    std::fs::write(site.config(), main.replace("[foreign_computers.billing]\npublic_key_file = \"billing.pub\"", ""))
+    std::fs::write(setup.config(), main.replace("[foreign_computers.billing]\npublic_key_file = \"billing.pub\"", ""))
         .unwrap();
     std::fs::remove_file(&route).unwrap();
     assert!(bridge.stop().success());
-    let bridge = site.start();
-    assert!(run(&site, &["queue", "peek", queue]).contains("message 1"));
+    let bridge = setup.start();
+    assert!(run(&setup, &["queue", "peek", queue]).contains("message 1"));
     deliver(bridge.address, &[message_to(r"OS:billing\private$\orders", 2)]);
     assert_eq!(bridge.wait_for_event("message_refused")["outcome"], "other-host");
     // As after a rename.
-    run(&site, &["queue", "move", queue, r"warehouse\orders"]);
-    assert_eq!((depth(&site, queue), depth(&site, r"warehouse\orders")), (0, 1));
+    run(&setup, &["queue", "move", queue, r"warehouse\orders"]);
+    assert_eq!((depth(&setup, queue), depth(&setup, r"warehouse\orders")), (0, 1));
 
-    std::fs::write(site.config(), main).unwrap();
+    std::fs::write(setup.config(), main).unwrap();
     std::fs::write(&route, text).unwrap();
-    run(&site, &["reload"]);
+    run(&setup, &["reload"]);
     deliver(bridge.address, &[addressed(BILLING, QueueField::PrivateOnDestination(1), 3)]);
-    assert_eq!(depth(&site, queue), 1);
+    assert_eq!(depth(&setup, queue), 1);
 }

@@ -8,7 +8,7 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
-use test_support::process::{Site, route};
+use test_support::process::{Setup, route};
 use test_support::sender::{deliver, message, now, runtime, source};
 use testkit::SharedBroker;
 
@@ -83,8 +83,8 @@ fn rich(ordinal: u32, sent: u32) -> UserMessage {
 fn a_label_with_a_nul_inside_passes_and_stops_nobody() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("nul");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "{label}", "", ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "{label}", "", ""))]);
+    let bridge = setup.start();
     let mut odd = message("orders", 1);
     odd.properties.label = Some(WideText::from_text("order\0rest"));
     let received = runtime().block_on(async {
@@ -107,9 +107,9 @@ fn a_client_in_another_language_reads_properties_and_headers() {
         "[from]\n{from}\n[to]\nconnector = \"rabbit\"\nexchange = \"{exchange}\"\n\
          routing_key = \"{{queue}}.{{class}}.{{app_specific}}.{{sender_machine}}\"\n"
     );
-    let site = Site::new(&uri, "", &[("rich", &routes)]);
+    let setup = Setup::new(&uri, "", &[("rich", &routes)]);
     runtime().block_on(async { drop(Application::declare(&uri, &exchange).await) });
-    let bridge = site.start();
+    let bridge = setup.start();
     let sent = now();
     let mut bare = message("rich", 2);
     bare.delivery = DeliveryMode::Express;
@@ -167,9 +167,9 @@ fn a_transparent_route_hands_everything_on_untouched() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("sealed");
     let text = route("sealed", &exchange, "sealed", "", "") + "[security]\nmode = \"transparent\"\n";
-    let site = Site::new(&uri, "", &[("sealed", &text)]);
+    let setup = Setup::new(&uri, "", &[("sealed", &text)]);
     runtime().block_on(async { drop(Application::declare(&uri, &exchange).await) });
-    let bridge = site.start();
+    let bridge = setup.start();
     let mut sealed = message("sealed", 1);
     let provider: Vec<u8> = 0x18_u32
         .to_le_bytes()
@@ -217,9 +217,9 @@ fn an_extension_over_the_limit_is_left_out_or_the_message_set_aside_as_the_route
     let omit = route("omit", &exchange, "omit", "", "extension_limit = \"1 KiB\"");
     let strict =
         route("strict", &exchange, "strict", "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"");
-    let site = Site::new(&uri, "", &[("omit", &omit), ("strict", &strict)]);
+    let setup = Setup::new(&uri, "", &[("omit", &omit), ("strict", &strict)]);
     runtime().block_on(async { drop(Application::declare(&uri, &exchange).await) });
-    let bridge = site.start();
+    let bridge = setup.start();
     let large = |queue, ordinal| {
         let mut message = message(queue, ordinal);
         message.properties.extension = vec![1; 1025].into();
@@ -233,7 +233,7 @@ fn an_extension_over_the_limit_is_left_out_or_the_message_set_aside_as_the_route
     let line = bridge.wait_for(|line| line["event"] == "message_dead_lettered");
     assert_eq!(line["message_id"], format!("{}\\2", source()));
     assert!(line["reason"].as_str().unwrap().contains("1025"));
-    let status = test_support::process::status(&site);
+    let status = test_support::process::status(&setup);
     let dead = status["queues"].as_array().unwrap().iter().find(|queue| queue["kind"] == "dead-letter").unwrap();
     assert_eq!(dead["messages"], 1);
 }

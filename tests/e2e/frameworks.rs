@@ -6,7 +6,7 @@ use lapin::types::{AMQPValue, FieldTable, LongString};
 use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
-use test_support::process::{RETURNING, Site, return_route, route};
+use test_support::process::{RETURNING, Setup, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
@@ -102,8 +102,8 @@ fn headers_in_the_extension_become_headers_and_nothing_that_is_wrong_with_them_s
         ("auto", route("auto", "", &queue, "", &to("auto"))),
         ("sealed", sealed),
     ];
-    let site = Site::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let bridge = setup.start();
     let json = br#"{"rbs2-msg-id":"9d4f","rbs2-content-type":"application/json","rbs2-sent":17}"#;
     let padded = [json.as_slice(), &[0; 30]].concat();
     let orders = list(&[
@@ -203,9 +203,9 @@ fn headers_go_back_into_the_extension_in_the_form_of_their_framework() {
         ("nsb", return_route(&nsb, r"DIRECT=OS:win01\private$\sales", "", "pack = \"nservicebus\"")),
         ("rebus", return_route(&rebus, r"DIRECT=OS:win01\private$\sales", "", "pack = \"rebus\"")),
     ];
-    let site = Site::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     let mut plain = message("orders", 2);
     plain.properties.extension = Bytes::new();
     let sent = [ordered("orders", 1), plain];

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::process::{Bridge, Site, eventually_within, mqbridge, route, status};
+use test_support::process::{BridgeProcess, Setup, eventually_within, mqbridge, route, status};
 use test_support::sender::runtime;
 use testkit::{PortBlock, Proxy, SharedBroker};
 
@@ -37,9 +37,9 @@ fn a_full_disk_costs_nothing_but_time() {
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
     let routes = ["in", "other"].map(|name| (name, route(name, &sink, name, "transactional = true", "")));
     let routes: Vec<_> = routes.iter().map(|(name, text)| (*name, text.as_str())).collect();
-    let site = Site::called("bridge01", &address.to_string(), &proxy.uri(), "", &routes);
-    let Some(volume) = Volume::in_memory(&site.path().join("state"), VOLUME_MIB) else { return };
-    let bridge = site.start();
+    let setup = Setup::called("bridge01", &address.to_string(), &proxy.uri(), "", &routes);
+    let Some(volume) = Volume::in_memory(&setup.path().join("state"), VOLUME_MIB) else { return };
+    let bridge = setup.start();
     let sources = [(0, "in"), (1, "other")].map(|(number, queue)| {
         let queue = format!(r"OS:bridge01\private$\{queue}");
         Arc::new(Source::new(number, &queue, MESSAGES, Duration::ZERO).with_bodies_of(BODY))
@@ -47,13 +47,13 @@ fn a_full_disk_costs_nothing_but_time() {
 
     // Until it is full. The broker is away.
     let sending = Sending::start(&sources, address);
-    let measure = || Measures::of(&site, &sources);
+    let measure = || Measures::of(&setup, &sources);
     let while_it_moves = |what: &str, is_so: &dyn Fn(&Measures) -> bool| while_it_moves(what, &bridge, measure, is_so);
     while_it_moves("the disk is full", &|_| bridge.log().iter().any(is_full));
     wait_until_quiet(&sources);
     bridge.wait_for(|line| line["event"] == "session_closed" && line["level"] == "warn");
     sending.stop();
-    while_it_moves("their sessions are closed", &|_| status(&site)["sessions"] == Value::Array(Vec::new()));
+    while_it_moves("their sessions are closed", &|_| status(&setup)["sessions"] == Value::Array(Vec::new()));
     let held = measure().waiting;
     let ordered = sources.each_ref().map(|source| source.told().ordered);
     assert!(ordered.iter().zip(&held).all(|(ordered, held)| u64::from(*ordered) <= *held), "{ordered:?} of {held:?}");
@@ -61,7 +61,7 @@ fn a_full_disk_costs_nothing_but_time() {
     assert!(sources.iter().all(|source| source.told().finals.is_empty()));
 
     // Their senders are away, so that what they are told has to be kept: for each purged message, and for each forwarded one.
-    let config = site.config();
+    let config = setup.config();
     let purge = ["queue", "purge", r"private$\other", "--yes", "--config", config.to_str().unwrap()];
     let purged = mqbridge(&purge).output().unwrap();
     assert!(purged.status.success(), "{}", String::from_utf8_lossy(&purged.stderr));
@@ -116,9 +116,9 @@ fn a_safe_route_goes_on_with_a_full_disk_while_the_broker_confirms() {
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
     let route = route("in", &sink, "in", "transactional = true\nacknowledge = \"safe\"", "");
     let proxy = Proxy::to(port_of(&uri)).unwrap();
-    let site = Site::called("bridge01", &address.to_string(), &proxy.uri(), "", &[("in", route.as_str())]);
-    let Some(volume) = Volume::in_memory(&site.path().join("state"), VOLUME_MIB) else { return };
-    let bridge = site.start();
+    let setup = Setup::called("bridge01", &address.to_string(), &proxy.uri(), "", &[("in", route.as_str())]);
+    let Some(volume) = Volume::in_memory(&setup.path().join("state"), VOLUME_MIB) else { return };
+    let bridge = setup.start();
     bridge.wait_for_event("route_forwarding");
     proxy.stall();
     let _others = volume.fill_up();
@@ -140,7 +140,7 @@ fn port_of(uri: &str) -> u16 {
     uri.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()?.parse().ok()).unwrap()
 }
 
-fn report(bridge: &Bridge, held: &[u64; 2], told: &[crate::source::Told; 2]) {
+fn report(bridge: &BridgeProcess, held: &[u64; 2], told: &[crate::source::Told; 2]) {
     let log = bridge.log();
     let count = |event: &str| log.iter().filter(|line| line["event"] == event).count();
     let [first, second] = told;
@@ -200,8 +200,8 @@ struct Measures {
 }
 
 impl Measures {
-    fn of(site: &Site, sources: &[Arc<Source>; 2]) -> Self {
-        let report = status(site);
+    fn of(setup: &Setup, sources: &[Arc<Source>; 2]) -> Self {
+        let report = status(setup);
         let told = sources.each_ref().map(|source| source.told());
         Self {
             waiting: [0, 1].map(|number| report["routes"][number]["queue_messages"].as_u64().unwrap()),
@@ -213,7 +213,12 @@ impl Measures {
 }
 
 /// Waits as long as anything changes.
-fn while_it_moves(what: &str, bridge: &Bridge, measure: impl Fn() -> Measures, is_so: impl Fn(&Measures) -> bool) {
+fn while_it_moves(
+    what: &str,
+    bridge: &BridgeProcess,
+    measure: impl Fn() -> Measures,
+    is_so: impl Fn(&Measures) -> bool,
+) {
     let last = || {
         let log = bridge.log();
         let lines: Vec<_> = log[log.len().saturating_sub(30)..].iter().map(ToString::to_string).collect();

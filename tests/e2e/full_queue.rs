@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lapin::options::{BasicGetOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use test_support::process::{Site, route, status, until};
+use test_support::process::{Setup, route, status, until};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
@@ -38,8 +38,8 @@ fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
         client
     });
     let from = format!("transactional = {}", manner != Manner::Recoverable);
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
+    let bridge = setup.start();
     bridge.wait_for_event("connector_up");
     let source = Source::new(1, r"OS:bridge01\private$\orders", MESSAGES, Duration::ZERO).sending(manner, false);
     let sending = Sending::start(&[Arc::new(source)], bridge.address);
@@ -54,7 +54,7 @@ fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
         }
         arrivals.len() == MESSAGES as usize
     });
-    until("the route is empty", || status(&site)["routes"][0]["queue_messages"] == 0);
+    until("the route is empty", || status(&setup)["routes"][0]["queue_messages"] == 0);
     sending.stop();
     let copies = runtime.block_on(client.depth(&exchange));
     eprintln!("{manner:?}: {copies} copies of {MESSAGES} messages in the healthy queue");

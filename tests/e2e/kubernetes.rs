@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mqbridge::config::Settings;
-use test_support::process::{Bridge, NO_BROKER, mqbridge, until};
-use test_support::projected_volume::{Projected, create_public_dir};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
+use test_support::projected_volume::{ProjectedVolume, create_public_dir};
 use testkit::{SharedBroker, skip};
 
 use crate::volume::Volume;
@@ -62,8 +62,8 @@ fn assert_output(mut command: Command, code: i32, words: &[&str]) -> String {
 
 struct Pod {
     root: tempfile::TempDir,
-    config: Projected,
-    secret: Projected,
+    config: ProjectedVolume,
+    secret: ProjectedVolume,
 }
 
 impl Pod {
@@ -75,7 +75,7 @@ impl Pod {
                 create_public_dir(&root.path().join(path));
             }
         }
-        let [config, secret] = [CONFIG, SECRET].map(|mount| Projected::at(&root.path().join(&mount[1..])));
+        let [config, secret] = [CONFIG, SECRET].map(|mount| ProjectedVolume::at(&root.path().join(&mount[1..])));
         let mut pod = Self { root, config, secret };
         pod.config.mode = 0o644;
         pod.configure(str::to_owned);
@@ -171,7 +171,7 @@ impl Pod {
 
     /// Starts and stops the bridge. Returns its lines with this event.
     fn run_once(&self, event: &str) -> Vec<serde_json::Value> {
-        let mut bridge = Bridge::follow(self.main_container());
+        let mut bridge = BridgeProcess::follow(self.main_container());
         bridge.signal("TERM");
         assert!(bridge.wait().success());
         bridge.log().into_iter().filter(|line| line["event"] == event).collect()
@@ -224,7 +224,7 @@ fn the_manifest_agrees_with_its_configuration() {
 fn the_probes_answer_and_only_readiness_needs_the_broker() {
     let Some(mut pod) = Pod::new() else { return };
     pod.run_init_container();
-    let bridge = Bridge::follow(pod.main_container());
+    let bridge = BridgeProcess::follow(pod.main_container());
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let status = |probe| {
         let mut stream = TcpStream::connect(listening["address"].as_str().unwrap()).unwrap();

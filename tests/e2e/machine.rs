@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::UserMessage;
 use test_support::machine;
-use test_support::process::Site;
+use test_support::process::Setup;
 use tokio::runtime::Runtime;
 
 pub(crate) struct Machine {
@@ -18,16 +18,16 @@ impl Machine {
         Self { runtime, peer: machine::Machine::new(name) }
     }
 
-    /// A machine that is on, and that the bridge of `site` knows.
-    pub(crate) fn known_to(site: &Site, name: &str) -> Self {
+    /// A machine that is on, and that the bridge of `setup` knows.
+    pub(crate) fn known_to(setup: &Setup, name: &str) -> Self {
         let mut machine = Self::new(name);
         machine.switch_on();
-        machine.introduce_to(site);
+        machine.introduce_to(setup);
         machine
     }
 
-    pub(crate) fn introduce_to(&self, site: &Site) {
-        site.know(&self.peer.name, self.peer.guid, self.peer.address);
+    pub(crate) fn introduce_to(&self, setup: &Setup) {
+        setup.know(&self.peer.name, self.peer.guid, self.peer.address);
     }
 
     pub(crate) const fn address(&self) -> SocketAddr {

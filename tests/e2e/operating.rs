@@ -7,16 +7,16 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use test_support::json_docs;
-use test_support::process::{Bridge, Site, eventually, mqbridge, route, status};
+use test_support::process::{BridgeProcess, Setup, eventually, mqbridge, route, status};
 use test_support::sender::{encoded, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
 
 /// No broker is there: what comes waits.
-fn site() -> Site {
+fn setup() -> Setup {
     let queue = |name: &str| route(name, "x", "{label}", "", "");
-    Site::new("amqp://127.0.0.1:1", "", &[("orders", &queue("orders")), ("later", &queue("later"))])
+    Setup::new("amqp://127.0.0.1:1", "", &[("orders", &queue("orders")), ("later", &queue("later"))])
 }
 
 fn json(arguments: &[&str]) -> (i32, Value, String) {
@@ -28,8 +28,8 @@ fn json(arguments: &[&str]) -> (i32, Value, String) {
 
 #[test]
 fn commands_say_in_json_what_they_did() {
-    let site = site();
-    let file = site.config();
+    let setup = setup();
+    let file = setup.config();
     let config = file.to_str().unwrap();
     let told = |arguments: &[&str]| {
         let (code, value, errors) = json(&[arguments, &["--json", "--config", config]].concat());
@@ -52,21 +52,21 @@ fn commands_say_in_json_what_they_did() {
     let (code, version, _) = json(&["version", "--json"]);
     assert_eq!((code, &version["version"]), (0, &env!("CARGO_PKG_VERSION").into()));
 
-    let bridge = site.start();
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let (code, sent, errors) = json(&["send", "--port", &port, "--to", to, "--count", "50", "--json"]);
     assert_eq!((code, &sent["messages"]), (0, &50.into()), "{errors}");
     assert_eq!(sent["taken_by"], made["guid"]);
     let explain = |name: &str| told(&["route", "explain", name])["names"][0].clone();
-    let report = status(&site);
+    let report = status(&setup);
     let routes = report["routes"].as_array().unwrap();
     let orders = routes.iter().find(|route| route["name"] == "orders").unwrap();
     let private = orders["format_names"][0].as_str().unwrap();
     assert_eq!(explain(private)["route"]["name"], "orders");
 
     let orders = r"private$\orders";
-    let exported = site.path().join("orders.jsonl");
+    let exported = setup.path().join("orders.jsonl");
     let exported = exported.to_str().unwrap();
     let export = told(&["queue", "export", orders, exported]);
     assert_eq!((&export["messages"], &export["unreadable"]), (&50.into(), &0.into()), "{export}");
@@ -88,15 +88,15 @@ fn commands_say_in_json_what_they_did() {
     of(&told(&["key", "show"]), &["key", "published", "former"]);
     assert_eq!(told(&["key", "retire", "--former", "1"])["remains_in"], Value::Null);
     of(&told(&["key", "new-cert"]), &["file", "md5", "owner"]);
-    let key = site.path().join("new.pem");
+    let key = setup.path().join("new.pem");
     let (code, new, _) = json(&["key", "new", key.to_str().unwrap(), "--json"]);
     assert_eq!((code, &new["file"]), (0, &key.to_str().unwrap().into()));
 }
 
 #[test]
 fn what_is_explained_of_this_machines_queues_needs_no_machine_and_tells_of_what_waits_without_a_route() {
-    let site = site();
-    let file = site.config();
+    let setup = setup();
+    let file = setup.config();
     let config = file.to_str().unwrap();
     let explain = |name: &str| {
         let (code, told, _) = json(&["route", "explain", name, "--json", "--config", config]);
@@ -109,11 +109,11 @@ fn what_is_explained_of_this_machines_queues_needs_no_machine_and_tells_of_what_
     let failures = told_failures(&explain(r"private$\orders").1);
     assert!(failures.iter().any(|line| line.contains("full") && line.contains("the route retries")), "{failures:?}");
 
-    let bridge = site.start();
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\later";
     assert_eq!(json(&["send", "--port", &port, "--to", to, "--count", "3", "--json"]).0, 0);
-    std::fs::remove_file(site.path().join("routes/later.toml")).unwrap();
+    std::fs::remove_file(setup.path().join("routes/later.toml")).unwrap();
     assert_eq!(json(&["reload", "--json", "--config", config]).0, 0);
     let (code, told) = explain(r"DIRECT=OS:bridge01\PRIVATE$\Later");
     let because = told["because"].as_str().unwrap();
@@ -133,12 +133,12 @@ const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", 
 #[test]
 fn every_command_prints_the_object_that_the_document_says() {
     let queue = |name: &str| route(name, "x", "{label}", "", "");
-    let site = Site::new(
+    let setup = Setup::new(
         "amqp://127.0.0.1:1",
         "[directory]\nkind = \"file\"",
         &[("orders", &queue("orders")), ("later", &queue("later"))],
     );
-    let (file, folder) = (site.config(), site.path().to_owned());
+    let (file, folder) = (setup.config(), setup.path().to_owned());
     let config = file.to_str().unwrap();
     let path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     let compared = RefCell::new(BTreeSet::new());
@@ -184,7 +184,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     std::fs::write(path("inventory"), r#"{"machine": "win01", "queues": []}"#).unwrap();
     run("route import", &[&path("inventory"), "--dry-run"], "", 0);
 
-    let bridge = site.start();
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let sent = run("send", &["--port", &port, "--to", to, "--count", "3"], "", 0);
@@ -237,8 +237,8 @@ fn a_message_that_was_waited_for_to_the_end_is_said_to_have_been_read() {
     let uri = SharedBroker::uri().unwrap();
     let sink = unique("waited");
     runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &sink, "x", "transactional = true", ""))]);
-    let bridge = site.start();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &sink, "x", "transactional = true", ""))]);
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let wait = ["--delivery", "transactional", "--wait-final", "--timeout", "2m", "--json"];
@@ -251,14 +251,14 @@ fn a_message_that_was_waited_for_to_the_end_is_said_to_have_been_read() {
 /// Whoever sends the rest has to know where it ended.
 #[test]
 fn a_sender_that_is_cut_off_says_how_many_were_acknowledged() {
-    let site = site();
-    let bridge = site.start();
+    let setup = setup();
+    let bridge = setup.start();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let many = ["send", "--port", &port, "--to", to, "--count", "1000000", "--timeout", "10m"];
     let sender = mqbridge(&many).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     // Several windows of them: of the first ones it has been told.
-    eventually("hundreds are stored", || (waiting(&site) > 500).then_some(()));
+    eventually("hundreds are stored", || (waiting(&setup) > 500).then_some(()));
     bridge.kill();
     let Output { status, stderr, .. } = sender.wait_with_output().unwrap();
     let said = String::from_utf8(stderr).unwrap();
@@ -269,46 +269,46 @@ fn a_sender_that_is_cut_off_says_how_many_were_acknowledged() {
         .unwrap_or_else(|| panic!("{said}"));
     let acknowledged: u64 = count.parse().unwrap();
     assert!(acknowledged > 100 && !why.trim().is_empty(), "{said}");
-    let bridge = site.start();
-    assert!(waiting(&site) >= acknowledged, "{} of {acknowledged} are there", waiting(&site));
+    let bridge = setup.start();
+    assert!(waiting(&setup) >= acknowledged, "{} of {acknowledged} are there", waiting(&setup));
     assert!(bridge.stop().success());
 }
 
 /// How many messages wait for the route `orders`.
-fn waiting(site: &Site) -> u64 {
-    let report = status(site);
+fn waiting(setup: &Setup) -> u64 {
+    let report = status(setup);
     let orders = report["routes"].as_array().unwrap().iter().find(|route| route["name"] == "orders").unwrap();
     orders["queue_messages"].as_u64().unwrap()
 }
 
 /// A bridge with 20 messages, and commands that are typed at a terminal.
 struct Terminal {
-    site: Site,
-    _bridge: Bridge,
+    setup: Setup,
+    _bridge: BridgeProcess,
 }
 
 const ORDERS: &str = r"private$\orders";
 
 impl Terminal {
     fn new() -> Self {
-        let site = site();
-        let bridge = site.start();
+        let setup = setup();
+        let bridge = setup.start();
         let port = bridge.address.port().to_string();
         let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
         let sent = mqbridge(&["send", "--port", &port, "--to", to, "--count", "20"]).output().unwrap();
         assert!(sent.status.success());
-        Self { site, _bridge: bridge }
+        Self { setup, _bridge: bridge }
     }
 
     /// Types the command of `queue`, what goes behind it for the shell, and then the answer. What the terminal shows, and the
     /// exit code.
     fn types(&self, command: &[&str], behind: &str, answer: &str) -> (String, i32) {
-        let (program, config) = (mqbridge(&[]).get_program().to_string_lossy().into_owned(), self.site.config());
+        let (program, config) = (mqbridge(&[]).get_program().to_string_lossy().into_owned(), self.setup.config());
         let words = [&[&program, "queue"][..], command, &["--config", config.to_str().unwrap()]].concat();
         let line = words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>().join(" ") + behind;
         // script gives its command a terminal; what that shows comes out of script.
         let mut script = Command::new("script");
-        script.args(["-qec", &line, "/dev/null"]).current_dir(self.site.path());
+        script.args(["-qec", &line, "/dev/null"]).current_dir(self.setup.path());
         // Of a kind that lines can be drawn on, whatever the tests run in.
         script.env("TERM", "xterm");
         let mut script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -318,7 +318,7 @@ impl Terminal {
     }
 
     fn file(&self, name: &str) -> String {
-        std::fs::read_to_string(self.site.path().join(name)).unwrap()
+        std::fs::read_to_string(self.setup.path().join(name)).unwrap()
     }
 }
 
@@ -353,9 +353,9 @@ fn who_does_not_say_yes_at_a_terminal_removes_nothing() {
             "{answer:?}: {shown:?}"
         );
         assert!(code == 1 && shown.contains("nothing was removed"), "{answer:?}: {shown:?}");
-        assert_eq!(waiting(&terminal.site), 20, "{answer:?}");
+        assert_eq!(waiting(&terminal.setup), 20, "{answer:?}");
     }
     let (shown, code) = terminal.types(&["purge", ORDERS], "", "y\n");
     assert!(code == 0 && shown.contains("20 messages, "), "{shown:?}");
-    assert_eq!(waiting(&terminal.site), 0);
+    assert_eq!(waiting(&terminal.setup), 0);
 }

@@ -17,7 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use serde_json::Value;
-use test_support::process::{Bridge, mqbridge, until};
+use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::{PortBlock, SharedBroker};
 
 use self::fault::{ECHO, FAULTS, Fault, SILENCE};
@@ -29,7 +29,7 @@ use crate::broker::unique;
 const PUBLIC_QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
 struct Pilot {
-    bridge: Option<Bridge>,
+    bridge: Option<BridgeProcess>,
     shell: PowerShell,
     windows: QueueManager,
     address: SocketAddr,
@@ -83,7 +83,7 @@ impl Pilot {
             pilot.windows.guid, pilot.windows.network.address
         );
         fs::write(file("directory.toml"), directory).unwrap();
-        pilot.bridge = Some(Bridge::start(&file("mqbridge.toml")));
+        pilot.bridge = Some(BridgeProcess::start(&file("mqbridge.toml")));
         Some(pilot)
     }
 
@@ -95,7 +95,7 @@ impl Pilot {
                     assert!(self.bridge.take().unwrap().stop().success());
                     fs::rename(self.shell.file("state"), self.shell.file("state.old")).unwrap();
                 }
-                "prompt" => self.bridge = Some(Bridge::start(&self.shell.file("mqbridge.toml"))),
+                "prompt" => self.bridge = Some(BridgeProcess::start(&self.shell.file("mqbridge.toml"))),
                 "pktmon" => self.pktmon.push(text.split(' ').take(2).collect::<Vec<_>>().join(" ")),
                 _ => return self.windows.answer(call, body),
             }

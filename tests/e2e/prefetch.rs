@@ -2,7 +2,7 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use test_support::process::{RETURNING, Site, return_route, status, until};
+use test_support::process::{RETURNING, Setup, return_route, status, until};
 use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
@@ -28,9 +28,9 @@ fn prefetch_is_bounded_in_bytes() {
     });
     let receiver = Receiver::start(OrderAcks::AtOnce);
     let route = return_route(&queue, DESTINATION, "", "delivery = 'recoverable'");
-    let site = Site::new(&uri, RETURNING, &[("back", &route)]);
-    std::fs::write(site.path().join("directory.toml"), receiver.directory()).unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
+    std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
+    let bridge = setup.start();
     for number in 1..=MESSAGES {
         until("the next message arrives", || receiver.state().highest >= number);
     }
@@ -59,12 +59,12 @@ fn large_messages_keep_their_order_when_a_blocked_route_returns_them() {
     receiver.switch_off();
     let route =
         return_route(&queue, DESTINATION, "settle_after = '3s'", "delivery = 'transactional'\nquota = '16 MiB'");
-    let site = Site::new(&uri, RETURNING, &[("back", &route)]);
-    std::fs::write(site.path().join("directory.toml"), receiver.directory()).unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
+    std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
+    let bridge = setup.start();
     bridge.wait_for_event("route_failing");
     until("the rest is back in RabbitMQ", || {
-        let stored = status(&site)["outgoing"][0]["queue_messages"].as_u64().unwrap_or(0);
+        let stored = status(&setup)["outgoing"][0]["queue_messages"].as_u64().unwrap_or(0);
         stored > 0 && stored + u64::from(runtime.block_on(publisher.depth(&queue))) == u64::from(COUNT)
     });
     receiver.switch_on();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::process::{NO_BROKER, Site, eventually, mqbridge, route};
+use test_support::process::{NO_BROKER, Setup, eventually, mqbridge, route};
 use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker};
 
@@ -21,13 +21,13 @@ use crate::volume::Volume;
 #[test]
 fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
     for has_run_before in [false, true] {
-        let site = Site::new(NO_BROKER, "", &[("in", &route("in", "in", "in", "", ""))]);
-        let state = site.path().join("state");
+        let setup = Setup::new(NO_BROKER, "", &[("in", &route("in", "in", "in", "", ""))]);
+        let state = setup.path().join("state");
         let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
         let volume = if is_root { Volume::in_memory(&state, 16) } else { None };
         std::fs::create_dir_all(&state).unwrap();
         if has_run_before {
-            assert!(site.start().stop().success());
+            assert!(setup.start().stop().success());
         }
         match &volume {
             Some(volume) => volume.become_read_only(),
@@ -38,7 +38,7 @@ fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
         let way = if volume.is_some() { "a volume that is mounted read-only" } else { "a directory of mode 500" };
         eprintln!("read-only: {way}, {}", if has_run_before { "with its state" } else { "empty" });
 
-        let output = mqbridge(&["run", "--config", site.config().to_str().unwrap()]).output().unwrap();
+        let output = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "failed, and not for its configuration");
         let log = String::from_utf8(output.stderr).unwrap();
         let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
@@ -69,9 +69,11 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     let ports = PortBlock::claim().unwrap();
     let address: SocketAddr = ([127, 0, 0, 1], ports.port(0)).into();
     let in_route = route("in", &sink, "in", "transactional = true", "");
-    let site = Site::called("bridge01", &address.to_string(), &uri, "", &[("in", &in_route)]);
-    let Some(volume) = Volume::on_a_device(&site.path().join("state"), &site.path().join("image"), 64) else { return };
-    let bridge = site.start();
+    let setup = Setup::called("bridge01", &address.to_string(), &uri, "", &[("in", &in_route)]);
+    let Some(volume) = Volume::on_a_device(&setup.path().join("state"), &setup.path().join("image"), 64) else {
+        return;
+    };
+    let bridge = setup.start();
     let source = Arc::new(Source::new(0, r"OS:bridge01\private$\in", MESSAGES, Duration::from_millis(5)));
     source.allow(MESSAGES / 2);
     let sending = Sending::start(&[Arc::clone(&source)], address);

@@ -6,35 +6,35 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
-use test_support::process::{PATIENCE, Site, mqbridge, route, status, until};
+use test_support::process::{Setup, TIMEOUT, mqbridge, route, status, until};
 use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 use crate::broker::{Application, Received, unique};
 
-fn site(uri: &str, exchange: &str, refused: &str) -> Site {
+fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");
     let orders = route("orders", exchange, "{label}{label}", "acknowledge = \"confirmed\"", &on_failure);
-    Site::new(uri, "", &[("orders", &orders)])
+    Setup::new(uri, "", &[("orders", &orders)])
 }
 
 /// Whether it succeeded, and all that it said.
-fn command(site: &Site, arguments: &[&str]) -> (bool, String) {
-    let output = mqbridge(arguments).arg("--config").arg(site.config()).output().unwrap();
+fn command(setup: &Setup, arguments: &[&str]) -> (bool, String) {
+    let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-fn import(site: &Site, contents: &[u8]) -> (bool, String) {
-    let file = site.path().join("saved");
+fn import(setup: &Setup, contents: &[u8]) -> (bool, String) {
+    let file = setup.path().join("saved");
     fs::write(&file, contents).unwrap();
-    command(site, &["queue", "import", r"private$\orders", file.to_str().unwrap()])
+    command(setup, &["queue", "import", r"private$\orders", file.to_str().unwrap()])
 }
 
 /// The request of docs/queues.md.
 fn listed(broker: &PrivateBroker) -> String {
     let body = r#"{"count":1000,"ackmode":"ack_requeue_true","encoding":"base64"}"#;
     let mut stream = TcpStream::connect(("127.0.0.1", broker.management_port())).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let head = "POST /api/queues/%2f/refused/get HTTP/1.0\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nContent-Type: application/json";
     write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     let mut answer = String::new();
@@ -58,8 +58,8 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
         Application::declare(&uri, "orders").await.unbind().await;
         Application::declare(&uri, "refused").await
     });
-    let site = site(&uri, "orders", "refused");
-    let bridge = site.start();
+    let setup = setup(&uri, "orders", "refused");
+    let bridge = setup.start();
     bridge.wait_for_event("connector_up");
     until("the port is open", || TcpStream::connect(bridge.address).is_ok());
     let messages: Vec<_> = (1..=100).map(|ordinal| message("orders", ordinal)).collect();
@@ -83,11 +83,11 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
         (br#"[{"payload": "hello", "payload_encoding": "string"}]"#, "message 1 is not a complete"),
         (b"\xFF\xFE[\0", "UTF-16"),
     ] {
-        let (is_done, said) = import(&site, file);
+        let (is_done, said) = import(&setup, file);
         assert!(!is_done && said.contains(why) && said.contains("nothing was imported"), "{said}");
     }
     for file in [raw, bodies.join(&b'\n'), format!("\u{feff}{json}\r\n").into_bytes(), json.into_bytes()] {
-        let (is_done, said) = import(&site, &file);
+        let (is_done, said) = import(&setup, &file);
         assert!(is_done && said.starts_with("100 messages"), "{said}");
     }
     let received = runtime.block_on(orders.receive(400));
@@ -100,7 +100,7 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     messages[31].properties.body = vec![7; 5000].into();
     deliver(bridge.address, &messages);
     assert_eq!(bridge.wait_for_event("refusal_exchange_failed")["message_id"], messages[31].id().to_string());
-    until("it is on disk", || status(&site)["routes"][0]["set_aside_messages"] == 1);
+    until("it is on disk", || status(&setup)["routes"][0]["set_aside_messages"] == 1);
     let good: BTreeSet<_> = ordinals(&runtime.block_on(orders.receive_all(63))).into_iter().collect();
     assert_eq!(good, (101..=164).filter(|ordinal| *ordinal != 132).collect());
 }
@@ -110,10 +110,10 @@ fn a_missing_exchange_is_reported_and_does_not_disturb_the_good_messages() {
     let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
     let (exchange, missing) = (unique("good"), unique("missing"));
     let orders = runtime.block_on(Application::declare(&uri, &exchange));
-    let site = site(&uri, &exchange, &missing);
-    let (is_fine, said) = command(&site, &["check", "--online"]);
+    let setup = setup(&uri, &exchange, &missing);
+    let (is_fine, said) = command(&setup, &["check", "--online"]);
     assert!(!is_fine && said.contains(&format!("no exchange '{missing}'")), "{said}");
-    let bridge = site.start();
+    let bridge = setup.start();
     bridge.wait_for_event("connector_up");
     until("the port is open", || TcpStream::connect(bridge.address).is_ok());
     let mut messages: Vec<_> = (1..=300).map(|ordinal| message("orders", ordinal)).collect();
@@ -123,7 +123,7 @@ fn a_missing_exchange_is_reported_and_does_not_disturb_the_good_messages() {
     deliver(bridge.address, &messages);
     let line = bridge.wait_for_event("refusal_exchange_failed");
     assert!(line["reason"].as_str().unwrap().contains("no exchange"), "{line}");
-    until("they are on disk", || status(&site)["routes"][0]["set_aside_messages"] == 30);
+    until("they are on disk", || status(&setup)["routes"][0]["set_aside_messages"] == 30);
     let good: Vec<_> = (1..=300).filter(|ordinal| ordinal % 10 != 0).collect();
     assert_eq!(ordinals(&runtime.block_on(orders.receive_all(270))), good);
     assert_eq!(bridge.count("route_failing"), 0);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{Bridge, RETURNING, Site, return_route, route};
+use test_support::process::{BridgeProcess, RETURNING, Setup, return_route, route};
 use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker};
 
@@ -30,9 +30,9 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     });
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
-    let second = Site::called("second", &address, &uri, "", &[("in", &route("in", &sink, "in", "", ""))]);
+    let second = Setup::called("second", &address, &uri, "", &[("in", &route("in", &sink, "in", "", ""))]);
     let back = return_route(&source, r"DIRECT=OS:second\private$\in", "", "delivery = \"recoverable\"");
-    let first = Site::called("first", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
+    let first = Setup::called("first", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
     first.know("second", Guid::from_random([2; 16]), address.parse().unwrap());
 
     let mut bridges = [first.start(), second.start()].map(Some);
@@ -45,7 +45,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
             let _ = done.send(());
         })
     };
-    let mut chance = Chance(0x2545_F491_4F6C_DD1D);
+    let mut chance = SeededRng(0x2545_F491_4F6C_DD1D);
     for _ in 0..KILLS {
         std::thread::sleep(Duration::from_millis(chance.below(300)));
         let victim = chance.below(2) as usize;
@@ -67,7 +67,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
         application.receive_until(all, &mut received).await;
         received
     });
-    assert!(bridges.into_iter().flatten().map(Bridge::stop).all(|status| status.success()));
+    assert!(bridges.into_iter().flatten().map(BridgeProcess::stop).all(|status| status.success()));
 
     let mut ids = HashMap::new();
     let mut expected = 0;
@@ -116,9 +116,9 @@ async fn feed(uri: &str, queue: &str) {
 }
 
 /// xorshift: the same moments each time.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

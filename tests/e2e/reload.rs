@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use lapin::BasicProperties;
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::OutgoingSession;
-use test_support::process::{Bridge, PATIENCE, RETURNING, Site, eventually, return_route, route, status};
+use test_support::process::{BridgeProcess, RETURNING, Setup, TIMEOUT, eventually, return_route, route, status};
 use test_support::sender::{self, connect, encoded, message, runtime};
 use testkit::SharedBroker;
 
@@ -35,22 +35,22 @@ struct Names {
 }
 
 /// Puts a route into its place, as a whole.
-fn put(site: &Site, name: &str, text: &str) {
-    let new = site.path().join("new");
+fn put(setup: &Setup, name: &str, text: &str) {
+    let new = setup.path().join("new");
     fs::write(&new, text).unwrap();
-    fs::rename(new, site.path().join(format!("routes/{name}.toml"))).unwrap();
+    fs::rename(new, setup.path().join(format!("routes/{name}.toml"))).unwrap();
 }
 
 /// Every route but the steady one is another one with each round; one is there in every other round only.
-fn change(site: &Site, names: &Names, round: usize) {
+fn change(setup: &Setup, names: &Names, round: usize) {
     let to = format!("max_in_flight = {}", 8 + round % 50);
-    put(site, "shifting", &route("shifting", &names.shifting, "x", "transactional = true", &to));
+    put(setup, "shifting", &route("shifting", &names.shifting, "x", "transactional = true", &to));
     let from = format!("prefetch = {}", 16 + round % 30);
-    put(site, "back", &return_route(&names.out, r"DIRECT=OS:win01\private$\in", &from, ""));
+    put(setup, "back", &return_route(&names.out, r"DIRECT=OS:win01\private$\in", &from, ""));
     if round % 2 == 1 {
-        put(site, "coming", &route("coming", &names.coming, "x", "", ""));
+        put(setup, "coming", &route("coming", &names.coming, "x", "", ""));
     } else if round > 0 {
-        fs::remove_file(site.path().join("routes/coming.toml")).unwrap();
+        fs::remove_file(setup.path().join("routes/coming.toml")).unwrap();
     }
 }
 
@@ -65,11 +65,11 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
         }
         Publisher::connect(&uri).await.declare(&names.out, None).await;
     });
-    let site =
-        Site::new(&uri, RETURNING, &[("steady", &route("steady", &names.steady, "x", "", "max_in_flight = 32"))]);
-    change(&site, &names, 0);
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let setup =
+        Setup::new(&uri, RETURNING, &[("steady", &route("steady", &names.steady, "x", "", "max_in_flight = 32"))]);
+    change(&setup, &names, 0);
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     let address = bridge.address;
 
     let source = Arc::new(Source::new(0, r"OS:bridge01\private$\shifting", MESSAGES, PACE));
@@ -84,7 +84,7 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     let mut came = 0;
     let mut longest = Duration::ZERO;
     for round in 1..=RELOADS {
-        change(&site, &names, round);
+        change(&setup, &names, round);
         let asked = Instant::now();
         bridge.signal("HUP");
         bridge.wait_for_count(round, |line| line["event"] == "config_reloaded");
@@ -103,7 +103,7 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     publishing.join().unwrap();
     assert_eq!(source.told().sessions, 1, "the session of the transactional messages stayed");
     // So did the other one, and everything came on it.
-    let shown = status(&site);
+    let shown = status(&setup);
     let sessions = shown["sessions"].as_array().unwrap();
     // The bridge may not have noticed yet that those of others have ended.
     let its_own = sessions.iter().filter(|session| session["source_machine"] == sender::source().to_string());
@@ -125,7 +125,7 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     machine.wait_for(MESSAGES as usize);
     assert_eq!(numbers(&machine), expected, "each once, in order");
     eventually("nothing waits", || {
-        let shown = status(&site);
+        let shown = status(&setup);
         let routes = shown["routes"].as_array().unwrap().iter();
         routes.clone().all(|route| route["queue_messages"].as_u64() == Some(0)).then_some(())
     });
@@ -144,7 +144,7 @@ fn send_steadily(address: SocketAddr, sent: &Arc<AtomicU32>) -> JoinHandle<Outgo
         runtime().block_on(async {
             let mut dialed = connect(address).await.unwrap();
             let acknowledged = async |dialed: &mut OutgoingSession| {
-                tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
+                tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
             };
             for ordinal in 1..=MESSAGES {
                 // An error would be the end of the session.
@@ -173,7 +173,7 @@ fn publish_steadily(uri: &str, queue: &str) -> JoinHandle<()> {
                 let properties = BasicProperties::default().with_delivery_mode(2).with_message_id(id.as_str().into());
                 let body = number.to_string();
                 let published = publisher.publish(&queue, properties, body.as_bytes());
-                tokio::time::timeout(PATIENCE, published).await.expect("a confirm");
+                tokio::time::timeout(TIMEOUT, published).await.expect("a confirm");
                 tokio::time::sleep(PACE).await;
             }
         });
@@ -181,7 +181,7 @@ fn publish_steadily(uri: &str, queue: &str) -> JoinHandle<()> {
 }
 
 /// Some messages for the route that comes and goes, while it is there.
-fn send_some(bridge: &Bridge, came: u32) -> u32 {
+fn send_some(bridge: &BridgeProcess, came: u32) -> u32 {
     let messages: Vec<_> = (came + 1..=came + 20).map(|ordinal| message("coming", ordinal)).collect();
     sender::deliver(bridge.address, &messages);
     came + 20

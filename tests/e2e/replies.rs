@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
-use test_support::process::{RETURNING, Site, return_route, route};
+use test_support::process::{RETURNING, Setup, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
@@ -24,9 +24,9 @@ fn a_thousand_requests_at_once_are_answered_each_with_its_own_answer() {
     });
     let there = route("requests", &requests, "request", "", "");
     let back = return_route(&answers, r"DIRECT=OS:win01\private$\answers", "", "");
-    let site = Site::new(&uri, RETURNING, &[("requests", &there), ("answers", &back)]);
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &[("requests", &there), ("answers", &back)]);
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     let mut responder = Command::new(python())
         .args(["tests/e2e/respond_with_pika.py", &uri, &requests, &REQUESTS.to_string()])
         .stdin(Stdio::null())

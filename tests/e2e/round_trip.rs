@@ -5,7 +5,7 @@ use futures_util::StreamExt;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions};
 use lapin::types::FieldTable;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
-use test_support::process::{PATIENCE, RETURNING, Site, return_route, route};
+use test_support::process::{RETURNING, Setup, TIMEOUT, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
@@ -27,9 +27,9 @@ fn a_message_comes_back_as_it_went_byte_for_byte() {
         ("there", route("orders", "", &there, "", "")),
         ("back", return_route(&back, r"DIRECT=OS:win01\private$\orders", "", "")),
     ];
-    let site = Site::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let machine = Machine::known_to(&site, "win01");
-    let bridge = site.start();
+    let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let machine = Machine::known_to(&setup, "win01");
+    let bridge = setup.start();
     let sent = assorted();
 
     deliver(bridge.address, &sent);
@@ -106,7 +106,7 @@ async fn relay(uri: &str, from: &str, to: &str, count: usize) {
     let (options, arguments) = (BasicConsumeOptions::default(), FieldTable::default());
     let mut consumer = publisher.channel.basic_consume(from.into(), "relay".into(), options, arguments).await.unwrap();
     for _ in 0..count {
-        let next = tokio::time::timeout(PATIENCE, consumer.next()).await;
+        let next = tokio::time::timeout(TIMEOUT, consumer.next()).await;
         let delivery = next.expect("messages come").unwrap().unwrap();
         publisher.publish(to, delivery.properties.clone(), &delivery.data).await;
         delivery.ack(BasicAckOptions::default()).await.unwrap();

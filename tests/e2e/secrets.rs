@@ -5,7 +5,7 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
-use test_support::process::{Site, mqbridge, route};
+use test_support::process::{Setup, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
@@ -32,9 +32,9 @@ fn a_consumer_in_another_language_opens_what_a_transparent_route_passes_on() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("transparent");
     let transparent = route("orders", &exchange, "orders", "", "[security]\nmode = \"transparent\"");
-    let site = Site::new(&uri, "", &[("orders", &transparent)]);
+    let setup = Setup::new(&uri, "", &[("orders", &transparent)]);
     runtime().block_on(Application::declare(&uri, &exchange));
-    let bridge = site.start();
+    let bridge = setup.start();
     let warehouse = key(WAREHOUSE);
     let messages: Vec<_> = (1..)
         .zip([Cipher::Aes128, Cipher::Aes192, Cipher::Aes256])
@@ -63,14 +63,14 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
         ("strict", route("strict", &exchange, "x", "authenticate = \"required\"", "")),
     ];
     let routes: Vec<_> = routes.iter().map(|(name, text)| (*name, text.as_str())).collect();
-    let site = Site::new(&uri, "", &routes);
-    let config = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), config.replace("level = \"info\"", "level = \"trace\"")).unwrap();
-    assert!(mqbridge(&["init", "--config", site.config().to_str().unwrap()]).status().unwrap().success());
-    let own_key = key(site.path().join("state/qm.pem").to_str().unwrap());
+    let setup = Setup::new(&uri, "", &routes);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config.replace("level = \"info\"", "level = \"trace\"")).unwrap();
+    assert!(mqbridge(&["init", "--config", setup.config().to_str().unwrap()]).status().unwrap().success());
+    let own_key = key(setup.path().join("state/qm.pem").to_str().unwrap());
     let received = runtime().block_on(async {
         let application = Application::declare(&uri, &exchange).await;
-        let bridge = site.start();
+        let bridge = setup.start();
         let mut clear = message("orders", 1);
         clear.properties.body = Bytes::from_static(CANARY.as_bytes());
         let mut refused = message("strict", 2);
@@ -109,15 +109,16 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
 fn the_directory_is_read_anew_when_somebody_says_so() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("anew");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "senders = [\"clerks\"]", ""))]);
-    let main = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), main + "[directory]\nkind = \"file\"\n").unwrap();
-    let directory = site.path().join("directory.toml");
+    let setup =
+        Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "senders = [\"clerks\"]", ""))]);
+    let main = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), main + "[directory]\nkind = \"file\"\n").unwrap();
+    let directory = setup.path().join("directory.toml");
     let user =
         |group: &str| format!("[[user]]\nsid = \"S-1-5-21-1-2-3-1104\"\nname = 'CORP\\a'\ngroups = [\"{group}\"]\n");
     std::fs::write(&directory, user("others")).unwrap();
     runtime().block_on(Application::declare(&uri, &exchange));
-    let bridge = site.start();
+    let bridge = setup.start();
     let from_a = |ordinal| {
         let mut message = message("orders", ordinal);
         let sid = Bytes::from_static(&[

@@ -3,39 +3,39 @@
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::process::{Bridge, NO_BROKER, Site, mqbridge, route, status};
+use test_support::process::{BridgeProcess, NO_BROKER, Setup, mqbridge, route, status};
 
 use crate::commands::http;
 
 const RC2_LINE: &str = r#"from.ciphers = ["aes128", "aes192", "aes256", "rc2""#;
 
-fn output(site: &Site, arguments: &[&str]) -> String {
-    let output = mqbridge(arguments).current_dir(site.path()).output().unwrap();
+fn output(setup: &Setup, arguments: &[&str]) -> String {
+    let output = mqbridge(arguments).current_dir(setup.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// A bridge with one default route and no directory. Its public key is in `bridge.pem`.
-fn start() -> (Site, Bridge) {
+fn start() -> (Setup, BridgeProcess) {
     let orders = route("orders", "orders", "x", "", "");
-    let site = Site::new(NO_BROKER, "[http]\nlisten = \"127.0.0.1:0\"\npage = true", &[("orders", &orders)]);
-    let bridge = site.start();
-    let id: Value = serde_json::from_str(&output(&site, &["id", "--json", "--config", "mqbridge.toml"])).unwrap();
-    std::fs::write(site.path().join("bridge.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
-    (site, bridge)
+    let setup = Setup::new(NO_BROKER, "[http]\nlisten = \"127.0.0.1:0\"\npage = true", &[("orders", &orders)]);
+    let bridge = setup.start();
+    let id: Value = serde_json::from_str(&output(&setup, &["id", "--json", "--config", "mqbridge.toml"])).unwrap();
+    std::fs::write(setup.path().join("bridge.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
+    (setup, bridge)
 }
 
-fn send(site: &Site, bridge: &Bridge, more: &[&str]) {
+fn send(setup: &Setup, bridge: &BridgeProcess, more: &[&str]) {
     let port = bridge.address.port().to_string();
     let to = ["send", "--to", r"DIRECT=TCP:127.0.0.1\private$\orders", "--port", &port, "--body", "order"];
-    output(site, &[&to[..], more].concat());
+    output(setup, &[&to[..], more].concat());
 }
 
 /// The remedies for refusals in `status`, which must be those of the page.
-fn remedies(site: &Site, bridge: &Bridge) -> String {
+fn remedies(setup: &Setup, bridge: &BridgeProcess) -> String {
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let page = serde_json::from_str(&http(listening["address"].as_str().unwrap(), "/status.json").1).unwrap();
-    let [of_status, of_page] = [status(site), page].map(|report: Value| {
+    let [of_status, of_page] = [status(setup), page].map(|report: Value| {
         let refused = report["problems"].as_array().unwrap().iter().filter(|problem| problem["kind"] == "refused");
         refused.map(|problem| problem["remedy"].as_str().unwrap()).collect::<String>()
     });
@@ -45,39 +45,39 @@ fn remedies(site: &Site, bridge: &Bridge) -> String {
 
 #[test]
 fn rc2_is_refused_with_the_line_that_allows_it() {
-    let (site, bridge) = start();
-    let checked = output(&site, &["check", "--config", "mqbridge.toml"]);
+    let (setup, bridge) = start();
+    let checked = output(&setup, &["check", "--config", "mqbridge.toml"]);
     assert!(
         checked.contains("rc2 and rc4, the only ciphers of System.Messaging, are refused by route orders")
             && checked.contains(RC2_LINE),
         "{checked}"
     );
-    send(&site, &bridge, &["--encrypt", "rc2,bridge.pem"]);
+    send(&setup, &bridge, &["--encrypt", "rc2,bridge.pem"]);
     let reason = bridge.wait_for_event("message_refused")["reason"].as_str().unwrap().to_owned();
     assert!(reason.contains("encrypted with rc2") && reason.contains(RC2_LINE), "{reason}");
-    let remedies = remedies(&site, &bridge);
+    let remedies = remedies(&setup, &bridge);
     assert!(remedies.contains(RC2_LINE) && !remedies.contains("compare the keys"), "{remedies}");
 }
 
 #[test]
 fn a_signed_sid_is_refused_with_the_advice_to_add_a_directory() {
-    let (site, bridge) = start();
-    let checked = output(&site, &["check", "--config", "mqbridge.toml"]);
+    let (setup, bridge) = start();
+    let checked = output(&setup, &["check", "--config", "mqbridge.toml"]);
     assert!(checked.contains("without a [directory], signed messages with a sender SID"), "{checked}");
     let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
     let sign = format!("{0}/user-a-1024.pem,{0}/user-a-1024-internal.der", keys.display());
-    send(&site, &bridge, &["--sign", &sign, "--sender", "S-1-5-21-1-2-3-1104"]);
+    send(&setup, &bridge, &["--sign", &sign, "--sender", "S-1-5-21-1-2-3-1104"]);
     let reason = bridge.wait_for_event("message_refused")["reason"].as_str().unwrap().to_owned();
-    for text in [reason, remedies(&site, &bridge)] {
+    for text in [reason, remedies(&setup, &bridge)] {
         assert!(text.contains("add [directory] to the main file") && text.contains("AttachSenderId"), "{text}");
     }
 }
 
 #[test]
 fn the_log_names_the_machines_that_miss_the_key_cache() {
-    let (site, bridge) = start();
-    output(&site, &["reload", "--log-level", "debug", "--config", "mqbridge.toml"]);
-    send(&site, &bridge, &["--encrypt", "aes256,bridge.pem", "--count", "3"]);
+    let (setup, bridge) = start();
+    output(&setup, &["reload", "--log-level", "debug", "--config", "mqbridge.toml"]);
+    send(&setup, &bridge, &["--encrypt", "aes256,bridge.pem", "--count", "3"]);
     let miss = bridge.wait_for_event("key_cache_miss");
     assert_eq!((&miss["address"], &miss["cipher"]), (&"127.0.0.1".into(), &"aes256".into()));
     let summary = bridge.wait_for(|line| line["event"] == "key_cache_summary" && line["key_cache_hits"] == 2);

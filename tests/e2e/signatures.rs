@@ -9,7 +9,7 @@ use std::fs;
 
 use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
-use test_support::process::{Bridge, RETURNING, Site, eventually, mqbridge};
+use test_support::process::{BridgeProcess, RETURNING, Setup, eventually, mqbridge};
 use test_support::sender::{deliver, message_to, runtime, source};
 use testkit::{ProtonBroker, SharedBroker};
 
@@ -36,12 +36,12 @@ enum Protocol {
 
 /// Two bridges with a broker between them, and the machines around them.
 struct Detour {
-    first: Bridge,
-    second: Bridge,
+    first: BridgeProcess,
+    second: BridgeProcess,
     receiver: Machine,
     /// Gets the acknowledgments.
     _sender: Machine,
-    _sites: [Site; 2],
+    _sites: [Setup; 2],
 }
 
 /// A queue of the first bridge (its `[from]`), the broker's queue, and `[to]` and `[security]` of the second bridge.
@@ -59,27 +59,27 @@ impl Way {
 
 impl Detour {
     fn start(uri: &str, [there, back]: [Protocol; 2], ways: &[Way]) -> Self {
-        let site = |name, protocol, route: &dyn Fn(&Way) -> String| {
+        let setup = |name, protocol, route: &dyn Fn(&Way) -> String| {
             let routes: Vec<_> = ways.iter().map(route).collect();
             let routes: Vec<_> = ["a", "b", "c"].into_iter().zip(routes.iter().map(String::as_str)).collect();
-            let site = Site::called(name, "127.0.0.1:0", uri, RETURNING, &routes);
+            let setup = Setup::called(name, "127.0.0.1:0", uri, RETURNING, &routes);
             if protocol == Protocol::Amqp10 {
-                let text = fs::read_to_string(site.config()).unwrap();
-                fs::write(site.config(), text.replace("amqp091", "amqp10")).unwrap();
+                let text = fs::read_to_string(setup.config()).unwrap();
+                fs::write(setup.config(), text.replace("amqp091", "amqp10")).unwrap();
             }
-            site
+            setup
         };
-        let first = site(RECEIVER, there, &|Way { from, queue, .. }| {
+        let first = setup(RECEIVER, there, &|Way { from, queue, .. }| {
             let key = if there == Protocol::Amqp10 { "address" } else { "exchange = ''\nrouting_key" };
             format!("[from]\n{from}\n[to]\nconnector = 'rabbit'\n{key} = '{queue}'\n{TRANSPARENT}")
         });
-        let second = site("bridge02", back, &|Way { queue, to, .. }| {
+        let second = setup("bridge02", back, &|Way { queue, to, .. }| {
             format!("[from]\nconnector = 'rabbit'\nqueue = '{queue}'\n[to]\n{to}")
         });
         let mut sender = Machine::new("win-a");
         sender.switch_on();
-        for site in [&first, &second] {
-            site.know("win-a", source(), sender.address());
+        for setup in [&first, &second] {
+            setup.know("win-a", source(), sender.address());
         }
         let receiver = Machine::known_to(&second, RECEIVER);
         let directory = second.path().join("directory.toml");

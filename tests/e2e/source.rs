@@ -126,7 +126,7 @@ impl Source {
     /// Takes acknowledgments from bridges that call it, until it is dropped.
     pub(crate) async fn listen(&self, listener: Listener) {
         let (_switch, stop) = StopSwitch::new();
-        let desk: Arc<dyn SessionHandler> = Arc::new(Desk(Arc::clone(&self.told)));
+        let desk: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.told)));
         listener.run(Clock::start(), self.settings(), desk, Sessions::new(SessionLimits::new(100)), stop).await;
     }
 
@@ -142,7 +142,7 @@ impl Source {
         let lanes = SessionPool::new(SessionPoolConfig {
             clock: Clock::start(),
             settings: self.settings(),
-            reception: Arc::new(Desk(Arc::clone(&self.told))),
+            reception: Arc::new(TestHandler(Arc::clone(&self.told))),
             sessions: Sessions::new(SessionLimits::new(100)),
             schedule: RetrySchedule {
                 first: Duration::from_millis(40),
@@ -291,9 +291,9 @@ impl Sending {
     }
 }
 
-struct Desk(Arc<Mutex<Told>>);
+struct TestHandler(Arc<Mutex<Told>>);
 
-impl SessionHandler for Desk {
+impl SessionHandler for TestHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self(Arc::clone(&self.0)))
     }
@@ -303,7 +303,7 @@ impl SessionHandler for Desk {
     }
 }
 
-impl MessageHandler for Desk {
+impl MessageHandler for TestHandler {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         let message = arrival.message;
         let mut told = self.0.lock().unwrap();

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
-use test_support::process::{RETURNING, Site, eventually, eventually_within, return_route, route, status};
+use test_support::process::{RETURNING, Setup, eventually, eventually_within, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
 use testkit::{Proxy, SharedBroker};
 
@@ -24,9 +24,9 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     let queue = unique("standstill");
     let from = format!("prefetch = {PREFETCH}\nsettle_after = \"1s\"");
     let route = return_route(&queue, r"DIRECT=OS:win01\private$\q", &from, "quota = \"1 MiB\"");
-    let site = Site::new(&uri, RETURNING, &[("back", &route)]);
+    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
     let mut machine = Machine::new("win01");
-    machine.introduce_to(&site);
+    machine.introduce_to(&setup);
     let publisher = runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;
         publisher.declare(&queue, None).await;
@@ -34,14 +34,14 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     });
     drop(publisher);
     let began = Instant::now();
-    let mut bridge = site.start();
+    let mut bridge = setup.start();
     let before = bridge.memory();
     let feeder = {
         let (uri, queue) = (uri.clone(), queue.clone());
         std::thread::spawn(move || runtime().block_on(feed(&uri, &queue)))
     };
     eventually("the route says that its queue is full", || {
-        let report = status(&site);
+        let report = status(&setup);
         let route = &report["return_routes"][0];
         (route["state"] == "failing" && route["reason"].as_str().unwrap().contains("full")).then_some(())
     });
@@ -53,7 +53,7 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
         most = most.max(bridge.memory());
         std::thread::sleep(Duration::from_millis(100));
     }
-    let waiting = &status(&site)["outgoing"][0];
+    let waiting = &status(&setup)["outgoing"][0];
     let bytes = waiting["queue_bytes"].as_u64().unwrap();
     assert!((QUOTA / 2..=QUOTA).contains(&bytes), "{bytes} bytes wait in the bridge");
     let taken = waiting["queue_messages"].as_u64().unwrap();
@@ -87,7 +87,7 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     eprintln!("standstill: all had arrived {:.1} s after the machine was back", back.elapsed().as_secs_f64());
     assert_eq!(arrived, (0..MESSAGES).collect::<Vec<_>>());
     eventually("the route forwards again", || {
-        (status(&site)["return_routes"][0]["state"] == "forwarding").then_some(())
+        (status(&setup)["return_routes"][0]["state"] == "forwarding").then_some(())
     });
     let failing = bridge.log().iter().filter(|line| line["event"] == "route_failing").count();
     // Not one for each of the messages, nor one for each attempt. A route that has had no trouble for five seconds is called
@@ -116,11 +116,11 @@ fn a_second_signal_ends_at_once_and_says_so() {
     let sink = unique("second-signal");
     runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
     let route = route("orders", &sink, "x", "", "");
-    let site = Site::new(&proxy.uri(), "shutdown_timeout = \"10m\"", &[("orders", &route)]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
+    let setup = Setup::new(&proxy.uri(), "shutdown_timeout = \"10m\"", &[("orders", &route)]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
     let config = config.replace("level = \"info\"", "level = \"debug\"");
-    std::fs::write(site.config(), with_rare_heartbeats(&config, "1h")).unwrap();
-    let mut bridge = site.start();
+    std::fs::write(setup.config(), with_rare_heartbeats(&config, "1h")).unwrap();
+    let mut bridge = setup.start();
     bridge.wait_for(|line| line["event"] == "route_forwarding");
     proxy.stall();
     deliver(bridge.address, &[message("orders", 1)]);
@@ -137,7 +137,7 @@ fn a_second_signal_ends_at_once_and_says_so() {
     drop(bridge);
     proxy.drop_connections();
     proxy.heal().unwrap();
-    let bridge = site.start();
+    let bridge = setup.start();
     let received = runtime().block_on(async { Application::declare(&uri, &sink).await.receive(1).await });
     assert_eq!(received[0].body(), b"body 1");
     assert!(bridge.stop().success());
@@ -171,10 +171,10 @@ fn a_broker_that_confirms_nothing_is_reported_and_gets_its_messages_again() {
     let proxy = Proxy::to(port).unwrap();
     let sink = unique("no-confirm");
     runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
-    let site = Site::new(&proxy.uri(), "", &[("orders", &route("orders", &sink, "x", "", ""))]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
-    std::fs::write(site.config(), with_rare_heartbeats(&config, "1s")).unwrap();
-    let bridge = site.start();
+    let setup = Setup::new(&proxy.uri(), "", &[("orders", &route("orders", &sink, "x", "", ""))]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), with_rare_heartbeats(&config, "1s")).unwrap();
+    let bridge = setup.start();
     bridge.wait_for(|line| line["event"] == "route_forwarding");
     proxy.stall();
     deliver(bridge.address, &[message("orders", 1)]);

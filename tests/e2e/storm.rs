@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use test_support::process::{Bridge, Site, eventually_within, route};
+use test_support::process::{BridgeProcess, Setup, eventually_within, route};
 use test_support::sender::{connect, encoded, message, runtime, send_all};
 use testkit::PrivateBroker;
 
@@ -23,10 +23,10 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
     let uri = broker.uri();
     let exchange = "storm";
     let routes = [("storm", route("storm", exchange, "storm", "", "max_in_flight = 100").leak() as &str)];
-    let site = Site::new(&uri, "", &routes);
+    let setup = Setup::new(&uri, "", &routes);
     runtime().block_on(async { drop(Application::declare(&uri, exchange).await) });
 
-    let bridge = site.start();
+    let bridge = setup.start();
     let address = Arc::new(Mutex::new(bridge.address));
     let progress = Arc::new(Mutex::new(0));
     let sender = {
@@ -34,14 +34,14 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
         std::thread::spawn(move || send_until_done(&address, &progress))
     };
     wait_until(&progress, MESSAGES / 10);
-    let bridge = kill_and_restart(bridge, &site, &address);
+    let bridge = kill_and_restart(bridge, &setup, &address);
     wait_until(&progress, MESSAGES * 3 / 10);
     broker.kill().unwrap();
     wait_until(&progress, MESSAGES / 2);
-    let bridge = kill_and_restart(bridge, &site, &address);
+    let bridge = kill_and_restart(bridge, &setup, &address);
     broker.restart().unwrap();
     wait_until(&progress, MESSAGES * 8 / 10);
-    let bridge = kill_and_restart(bridge, &site, &address);
+    let bridge = kill_and_restart(bridge, &setup, &address);
     wait_until(&progress, MESSAGES);
     sender.join().unwrap();
 
@@ -73,9 +73,9 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
     eprintln!("storm: {MESSAGES} messages sent, {} arrived, {} repeats, all marked", received.len(), copies.repeats());
 }
 
-fn kill_and_restart(bridge: Bridge, site: &Site, address: &Mutex<SocketAddr>) -> Bridge {
+fn kill_and_restart(bridge: BridgeProcess, setup: &Setup, address: &Mutex<SocketAddr>) -> BridgeProcess {
     bridge.kill();
-    let bridge = site.start();
+    let bridge = setup.start();
     *address.lock().unwrap() = bridge.address;
     bridge
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
-use test_support::process::{RETURNING, Site, eventually, return_route, status};
+use test_support::process::{RETURNING, Setup, eventually, return_route, status};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
@@ -99,8 +99,8 @@ fn what_strangers_send_arrives_or_goes_to_the_dead_letters_of_its_queue() {
 
 fn check(uri: &str, destination: &str, cases: &[Case]) {
     let (queue, dead) = (unique("strangers"), unique("dead"));
-    let site = Site::new(uri, RETURNING, &[("back", &return_route(&queue, destination, "", ""))]);
-    let machine = Machine::known_to(&site, "win01");
+    let setup = Setup::new(uri, RETURNING, &[("back", &return_route(&queue, destination, "", ""))]);
+    let machine = Machine::known_to(&setup, "win01");
     runtime().block_on(async {
         let publisher = Publisher::connect(uri).await;
         publisher.declare(&dead, None).await;
@@ -109,7 +109,7 @@ fn check(uri: &str, destination: &str, cases: &[Case]) {
             publisher.publish(&queue, case.properties.clone(), &case.body).await;
         }
     });
-    let bridge = site.start();
+    let bridge = setup.start();
     let (refused, good): (Vec<_>, Vec<_>) = cases.iter().partition(|case| case.refused.is_some());
     let arrived = machine.wait_for(good.len());
     let bodies: Vec<_> = arrived.iter().map(|message| message.properties.body.to_vec()).collect();
@@ -126,7 +126,7 @@ fn check(uri: &str, destination: &str, cases: &[Case]) {
     assert_eq!(dead, refused.iter().map(|case| case.body.clone()).collect::<Vec<_>>());
 
     eventually("everything is settled", || {
-        let outgoing = status(&site)["outgoing"].as_array().unwrap().clone();
+        let outgoing = status(&setup)["outgoing"].as_array().unwrap().clone();
         outgoing.iter().all(|queue| queue["queue_messages"] == 0).then_some(())
     });
     let mut warnings = BTreeMap::<String, usize>::new();

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::process::{Site, mqbridge, route};
+use test_support::process::{Setup, mqbridge, route};
 use test_support::sender::runtime;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
@@ -19,15 +19,15 @@ fn manifest(state: &str, queue: &str) -> Vec<(String, String, String)> {
 }
 
 /// What a command says, which succeeds.
-fn said(site: &Site, command: &[&str]) -> String {
-    let config = site.config();
+fn said(setup: &Setup, command: &[&str]) -> String {
+    let config = setup.config();
     let output = mqbridge(command).arg("--config").arg(config).output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn json(site: &Site, command: &[&str]) -> Value {
-    serde_json::from_str(&said(site, &[command, &["--json"]].concat())).unwrap()
+fn json(setup: &Setup, command: &[&str]) -> Value {
+    serde_json::from_str(&said(setup, &[command, &["--json"]].concat())).unwrap()
 }
 
 fn described(message: &Received) -> (String, String) {
@@ -39,8 +39,8 @@ fn take(uri: &str, queue: &str, count: usize) -> Vec<Received> {
     runtime().block_on(async { Publisher::connect(uri).await.take(queue, count).await })
 }
 
-/// A site with a route from each queue that the states have into a queue of the broker, and those queues' names.
-fn site(uri: &str) -> (Site, [(&'static str, String); 2]) {
+/// A setup with a route from each queue that the states have into a queue of the broker, and those queues' names.
+fn setup(uri: &str) -> (Setup, [(&'static str, String); 2]) {
     let queues = ["orders", "invoices"].map(|name| (name, unique(name)));
     runtime().block_on(async {
         let publisher = Publisher::connect(uri).await;
@@ -49,17 +49,17 @@ fn site(uri: &str) -> (Site, [(&'static str, String); 2]) {
         }
     });
     let routes = queues.each_ref().map(|(name, queue)| (*name, route(name, "", queue, "transactional = \"both\"", "")));
-    (Site::new(uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str()))), queues)
+    (Setup::new(uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str()))), queues)
 }
 
 #[test]
 fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
     let uri = SharedBroker::uri().unwrap();
     for (state, was_stopped) in upgrade_fixtures::STATES {
-        let (site, queues) = site(&uri);
-        upgrade_fixtures::unpack(state, site.path());
-        let identity = fs::read_to_string(site.path().join("state/identity")).unwrap();
-        let bridge = site.start();
+        let (setup, queues) = setup(&uri);
+        upgrade_fixtures::unpack(state, setup.path());
+        let identity = fs::read_to_string(setup.path().join("state/identity")).unwrap();
+        let bridge = setup.start();
         for (name, queue) in &queues {
             let expected = manifest(state, &format!(r"private$\{name}"));
             let arrived = take(&uri, queue, expected.len());
@@ -67,7 +67,7 @@ fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
             assert_eq!(arrived.iter().map(described).collect::<Vec<_>>(), expected, "{state}: {name}, in order");
             assert!(arrived.iter().all(|message| message.redelivered() != was_stopped), "{state}");
         }
-        let dead = json(&site, &["queue", "peek", "system$;deadletter", "--limit", "100"]);
+        let dead = json(&setup, &["queue", "peek", "system$;deadletter", "--limit", "100"]);
         let listed: Vec<_> = dead.as_array().unwrap().iter().map(|row| (&row["message_id"], &row["reason"])).collect();
         let expected = manifest(state, "system$;deadletter");
         let expected: Vec<_> =
@@ -76,14 +76,14 @@ fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
         assert!(dead.as_array().unwrap().iter().all(|row| row["origin"] == r"private$\orders"), "{state}");
         let outgoing = r"outgoing:DIRECT=OS:win01\private$\replies";
         let waiting = manifest(state, outgoing).len();
-        let list = json(&site, &["queue", "list"]);
+        let list = json(&setup, &["queue", "list"]);
         let kept = list.as_array().unwrap().iter().find(|row| row["name"] == outgoing);
         assert_eq!(kept.map_or(0, |row| row["messages"].as_u64().unwrap()), waiting as u64, "{state}");
-        let id = json(&site, &["id"]);
+        let id = json(&setup, &["id"]);
         assert!(identity.contains(id["guid"].as_str().unwrap()), "{state}: it is who it was");
         assert!(bridge.stop().success());
 
-        let bridge = site.start();
+        let bridge = setup.start();
         bridge.wait_for_count(2, |line| line["event"] == "route_forwarding");
         assert!(bridge.stop().success());
         for (_, queue) in &queues {
@@ -96,15 +96,15 @@ fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
 #[test]
 fn an_export_of_the_first_version_that_had_them_is_imported_and_forwarded() {
     let uri = SharedBroker::uri().unwrap();
-    let (site, queues) = site(&uri);
-    let bridge = site.start();
+    let (setup, queues) = setup(&uri);
+    let bridge = setup.start();
     let export = upgrade_fixtures::file("deadletter.export");
-    said(&site, &["queue", "import", "system$;deadletter", export.to_str().unwrap()]);
+    said(&setup, &["queue", "import", "system$;deadletter", export.to_str().unwrap()]);
     let expected = manifest("format-1", "system$;deadletter");
-    let dead = json(&site, &["queue", "peek", "system$;deadletter", "--limit", "100"]);
+    let dead = json(&setup, &["queue", "peek", "system$;deadletter", "--limit", "100"]);
     let reasons: Vec<_> = dead.as_array().unwrap().iter().map(|row| row["reason"].as_str().unwrap()).collect();
     assert_eq!(reasons, expected.iter().map(|(_, _, reason)| reason.as_str()).collect::<Vec<_>>());
-    said(&site, &["queue", "move", "system$;deadletter", r"private$\orders"]);
+    said(&setup, &["queue", "move", "system$;deadletter", r"private$\orders"]);
     let arrived = take(&uri, &queues[0].1, expected.len());
     let expected: Vec<_> = expected.into_iter().map(|(id, hash, _)| (id, hash)).collect();
     assert_eq!(arrived.iter().map(described).collect::<Vec<_>>(), expected);
@@ -114,9 +114,9 @@ fn an_export_of_the_first_version_that_had_them_is_imported_and_forwarded() {
 #[test]
 fn a_bridge_does_not_touch_what_a_later_version_has_left() {
     let uri = SharedBroker::uri().unwrap();
-    let (site, _) = site(&uri);
-    assert!(site.start().stop().success());
-    let path = site.path().join("state/store.redb");
+    let (setup, _) = setup(&uri);
+    assert!(setup.start().stop().success());
+    let path = setup.path().join("state/store.redb");
     let version = |version: u64| {
         let database = redb::Database::open(&path).unwrap();
         let transaction = database.begin_write().unwrap();
@@ -126,7 +126,7 @@ fn a_bridge_does_not_touch_what_a_later_version_has_left() {
         before
     };
     assert_eq!(version(4), 3);
-    let output = mqbridge(&["run", "--config"]).arg(site.config()).output().unwrap();
+    let output = mqbridge(&["run", "--config"]).arg(setup.config()).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -134,5 +134,5 @@ fn a_bridge_does_not_touch_what_a_later_version_has_left() {
         "{said}"
     );
     assert_eq!(version(3), 4);
-    assert!(site.start().stop().success());
+    assert!(setup.start().stop().success());
 }

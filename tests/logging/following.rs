@@ -5,7 +5,7 @@ use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
 use test_support::machine::Machine;
 use test_support::orders_route::{message, orders, send, to, treat};
-use test_support::setup::{Site, incoming, route};
+use test_support::setup::{Setup, incoming, route};
 use tokio::sync::OnceCell;
 
 use super::{capture, until};
@@ -27,13 +27,13 @@ pub(crate) async fn both_messages() -> &'static str {
 
 /// A message comes, the exchange has no queue for it, somebody binds one, and the broker takes it.
 async fn inward() {
-    let site = Site::new("", &[orders("", "")]);
-    treat(&site, PublishResponse::Unroutable);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    treat(&setup, PublishResponse::Unroutable);
+    let running = setup.start().await;
     send(&running, [message(4711)]).await;
     capture::wait_for("it is tried", |line| line["event"] == "message_retried" && line["message_id"] == INWARD).await;
-    treat(&site, PublishResponse::Accept);
-    until("it arrives", || site.system.arrived().len() == 1).await;
+    treat(&setup, PublishResponse::Accept);
+    until("it arrives", || setup.system.arrived().len() == 1).await;
     running.bridge.stop().await.unwrap();
 }
 
@@ -41,13 +41,13 @@ async fn inward() {
 async fn outward() -> String {
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    let site =
-        Site::named("bridge02", 0, "", &[("replies", route(&machine.queue("replies"), "", "ack = [\"receive\"]"))]);
-    site.know(&[&machine]);
-    let running = site.start().await;
+    let setup =
+        Setup::named("bridge02", 0, "", &[("replies", route(&machine.queue("replies"), "", "ack = [\"receive\"]"))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
     let mut reply = incoming("it is on its way");
     reply.message_id = Some("order-4711-reply".to_owned());
-    site.system.put("out", reply);
+    setup.system.put("out", reply);
     let [arrived] = machine.wait_for(1).await.try_into().unwrap();
     let id = arrived.id().to_string();
     capture::wait_for("it is sent", |line| line["event"] == "message_sent" && line["message_id"] == *id).await;

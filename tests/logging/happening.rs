@@ -13,9 +13,9 @@ use serde_json::Value;
 use test_support::event_docs::{Event, events_of_document};
 use test_support::machine::Machine;
 use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
-use test_support::setup::{Running, Site, incoming, route};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
 
-use super::process::Site as ProcessSite;
+use super::process::Setup as ProcessSite;
 use super::trouble::{self, Detour, send_as};
 use super::{capture, following};
 
@@ -140,13 +140,13 @@ async fn everything() {
 async fn coming_in() {
     let [first, second] = ["[on_failure]\nunroutable = \"drop\"\n", "[on_failure]\nrefused = \"dead-letter\"\n"];
     let journaled = "journal = true\njournal_quota = \"1 MiB\"";
-    let site = Site::new(
+    let setup = Setup::new(
         "[store]\ndead_letter_quota = \"1 MiB\"",
         &[orders(journaled, first), test_support::orders_route::route("letters", "", second)],
     );
     let letters = connector_api::Address { exchange: "letters".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(letters, PublishResponse::Refuse);
-    let running = site.start().await;
+    setup.system.treat(letters, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, [message(1), message(1)]).await;
     send(&running, [to("nothing", 2)]).await;
     // More than the journal holds.
@@ -154,34 +154,34 @@ async fn coming_in() {
     large.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
     send(&running, [large]).await;
     capture::wait_for("no copy", |line| line["event"] == "journal_full").await;
-    treat(&site, PublishResponse::Unroutable);
+    treat(&setup, PublishResponse::Unroutable);
     send(&running, [message(8)]).await;
     capture::wait_for("it is dropped", |line| line["event"] == "unroutable_dropped").await;
-    treat(&site, PublishResponse::Refuse);
+    treat(&setup, PublishResponse::Refuse);
     send(&running, [message(4), message(5)]).await;
     running.wait_for_depth(FAILED, 2).await;
-    treat(&site, PublishResponse::Nack);
+    treat(&setup, PublishResponse::Nack);
     running.shift(FAILED, ORDERS, &[]).await.unwrap();
     capture::wait_for("the route fails", |line| line["event"] == "route_failing").await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     let rows = running.export(ORDERS);
     running.import(ORDERS, &rows).await.unwrap();
     running.purge(ORDERS).await.unwrap();
     // A dead letter, and one for which there is no room.
     let mut larger = to("letters", 7);
     larger.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
-    site.system.reconnect();
+    setup.system.reconnect();
     send(&running, [to("letters", 6), larger]).await;
     capture::wait_for("no room", |line| line["event"] == "dead_letter_failed").await;
     running.bridge.stop().await.unwrap();
     // The route of the queue with the message that has found no room is gone.
-    std::fs::remove_file(site.path().join("routes/letters.toml")).unwrap();
-    site.start().await.bridge.stop().await.unwrap();
+    std::fs::remove_file(setup.path().join("routes/letters.toml")).unwrap();
+    setup.start().await.bridge.stop().await.unwrap();
 }
 
 async fn in_sequence() {
-    let site = Site::new("", &[orders("transactional = true", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("transactional = true", "")]);
+    let running = setup.start().await;
     let older = |mut message: UserMessage| {
         let DeliveryMode::Transactional(header) = &mut message.delivery else { panic!() };
         header.sequence_id = TxSequenceId { timestamp: 1_600_000_000, ordinal: 1 };
@@ -210,7 +210,7 @@ async fn going_out() {
     // Nobody is ever there.
     let gone = Machine::new("win04");
     let destination = machine.queue("replies");
-    let site = Site::new(
+    let setup = Setup::new(
         "",
         &[
             ("replies", route(&destination, "", "time_to_reach_queue = \"1s\"\ndead_letter = true")),
@@ -223,13 +223,13 @@ async fn going_out() {
         ],
     );
     for queue in ["asked", "exact", "gone"] {
-        site.system.declare(queue);
+        setup.system.declare(queue);
     }
-    site.know(&[&machine, &gone]);
-    let running = site.start().await;
+    setup.know(&[&machine, &gone]);
+    let running = setup.start().await;
     // Tried again and again; what has a time is given up in the end, however often it was tried by then.
-    site.system.put("gone", incoming("patient"));
-    site.system.put("out", incoming("too late"));
+    setup.system.put("gone", incoming("patient"));
+    setup.system.put("out", incoming("too late"));
     for (event, queue) in [
         ("outgoing_failing", &gone.queue("replies")),
         ("outgoing_retry_failed", &gone.queue("replies")),
@@ -239,20 +239,20 @@ async fn going_out() {
     }
     machine.switch_on().await;
     // It does not say where it is to go.
-    site.system.put("asked", incoming("where to?"));
+    setup.system.put("asked", incoming("where to?"));
     capture::wait_for("no destination", |line| line["event"] == "delivery_refused").await;
-    site.system.put("exact", incoming("once"));
+    setup.system.put("exact", incoming("once"));
     machine.wait_for(1).await;
-    site.system.drop_connections("cut");
+    setup.system.drop_connections("cut");
     capture::wait_for("it comes again", |line| line["event"] == "delivery_repeated").await;
     negative_acknowledgment(&running, &machine).await;
-    order_acknowledgment(&running, &mut machine, site.guid).await;
+    order_acknowledgment(&running, &mut machine, setup.guid).await;
     twice(&running, &machine).await;
     running.bridge.stop().await.unwrap();
 }
 
 /// The machine says of a message that it has come to nothing.
-async fn negative_acknowledgment(running: &Running, machine: &Machine) {
+async fn negative_acknowledgment(running: &RunningBridge, machine: &Machine) {
     let sent = machine.wait_for(1).await.remove(0);
     let mut ack = to("acks", 21);
     let acks: FormatName = r"DIRECT=OS:bridge01\private$\acks".parse().unwrap();
@@ -264,7 +264,7 @@ async fn negative_acknowledgment(running: &Running, machine: &Machine) {
 }
 
 /// The machine says that it has taken the transactional message; then somebody says so of a message that was never sent.
-async fn order_acknowledgment(running: &Running, machine: &mut Machine, bridge: Guid) {
+async fn order_acknowledgment(running: &RunningBridge, machine: &mut Machine, bridge: Guid) {
     let sent = machine.wait_for(1).await.remove(0);
     // Without a session with it nobody is believed who calls from an address that is not known as the machine's.
     machine.switch_off().await;
@@ -299,7 +299,7 @@ async fn order_acknowledgment(running: &Running, machine: &mut Machine, bridge: 
 }
 
 /// A machine calls from two addresses.
-async fn twice(running: &Running, machine: &Machine) {
+async fn twice(running: &RunningBridge, machine: &Machine) {
     let detour = Detour::to(running).await;
     let first = machine.call(running.address).await;
     let second = machine.call(detour.address).await;
@@ -310,8 +310,8 @@ async fn twice(running: &Running, machine: &Machine) {
 /// Lines of the process that no bridge within this program writes.
 fn of_the_process() -> Vec<Value> {
     let mut lines = Vec::new();
-    let site = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
-    let mut process = site.start(&[("NOTIFY_SOCKET", "/nonexistent/notify")]);
+    let setup = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let mut process = setup.start(&[("NOTIFY_SOCKET", "/nonexistent/notify")]);
     process.wait_for_event("notify_failed");
     process.wait_for_events("listening", 2);
     process.wait_for_events("connector_retry", 2);
@@ -319,7 +319,7 @@ fn of_the_process() -> Vec<Value> {
     let http = process.wait_for_events("listening", 2).remove(1)["address"].as_str().unwrap().to_owned();
     std::io::Write::write_all(&mut std::net::TcpStream::connect(http).unwrap(), b"nonsense\r\n\r\n").unwrap();
     process.wait_for_event("health_failed");
-    drop(UnixStream::connect(site.path().join("admin.sock")).unwrap());
+    drop(UnixStream::connect(setup.path().join("admin.sock")).unwrap());
     let port = process.wait_for_event("listening")["address"].as_str().unwrap().to_owned();
     drop(std::net::TcpStream::connect(&port).unwrap());
     process.wait_for_event("connection_closed");
@@ -342,11 +342,11 @@ fn of_the_process() -> Vec<Value> {
     lines.extend(process.log());
     // Without its key and its store.
     for file in ["qm.pem", "store.redb"] {
-        std::fs::remove_file(site.path().join("state").join(file)).unwrap();
+        std::fs::remove_file(setup.path().join("state").join(file)).unwrap();
     }
     let odd = route(r"DIRECT=OS:win01\private$\replies", "", "[security]\nsignature_form = \"wire\"");
-    std::fs::write(site.path().join("routes/replies.toml"), odd.replace("\"memory\"", "\"rabbit\"")).unwrap();
-    let mut process = site.start(&[]);
+    std::fs::write(setup.path().join("routes/replies.toml"), odd.replace("\"memory\"", "\"rabbit\"")).unwrap();
+    let mut process = setup.start(&[]);
     process.wait_for_event("config_warning");
     process.wait_for_event("store_made");
     process.wait_for_events("listening", 2);
@@ -354,9 +354,9 @@ fn of_the_process() -> Vec<Value> {
     assert!(process.wait().success());
     lines.extend(process.log());
     // With a place for its identity that is none.
-    let site = ProcessSite::new("");
-    std::fs::write(site.path().join("state"), "a file").unwrap();
-    let mut process = site.start(&[]);
+    let setup = ProcessSite::new("");
+    std::fs::write(setup.path().join("state"), "a file").unwrap();
+    let mut process = setup.start(&[]);
     process.wait_for_event("failed");
     assert!(!process.wait().success());
     lines.extend(process.log());

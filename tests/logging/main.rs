@@ -11,4 +11,4 @@ mod process;
 mod snippets;
 mod trouble;
 
-use test_support::wait::{PATIENCE, eventually, until};
+use test_support::wait::{TIMEOUT, eventually, until};

@@ -6,21 +6,21 @@ use std::time::{Duration, Instant};
 
 use test_support::wait::median;
 
-use super::PATIENCE;
-use super::process::{Site, Systemd, is_renewal};
+use super::TIMEOUT;
+use super::process::{Setup, Systemd, is_renewal};
 
-fn systemd_at(site: &Site) -> (Systemd, String) {
-    let path = site.path().join("notify");
+fn systemd_at(setup: &Setup) -> (Systemd, String) {
+    let path = setup.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     (Systemd(socket), path.to_str().unwrap().to_owned())
 }
 
 #[test]
 fn systemd_is_told_of_the_whole_life_of_the_process() {
-    let site = Site::new("shutdown_timeout = \"1s\"");
-    let (systemd, path) = systemd_at(&site);
-    let mut process = site.start(&[("NOTIFY_SOCKET", &path)]);
+    let setup = Setup::new("shutdown_timeout = \"1s\"");
+    let (systemd, path) = systemd_at(&setup);
+    let mut process = setup.start(&[("NOTIFY_SOCKET", &path)]);
     let ready = systemd.word();
     assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forwarding; 0 messages waiting, 0 set aside"]);
     // When it says that it is ready, it is.
@@ -52,14 +52,14 @@ fn systemd_is_told_of_the_whole_life_of_the_process() {
 
 #[test]
 fn an_abstract_name_is_a_name_too_and_the_line_is_renewed() {
-    let site = Site::new("");
-    let name = format!("mqbridge-test-{}-{}", std::process::id(), site.path().file_name().unwrap().to_str().unwrap());
+    let setup = Setup::new("");
+    let name = format!("mqbridge-test-{}-{}", std::process::id(), setup.path().file_name().unwrap().to_str().unwrap());
     let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let systemd = Systemd(socket);
     let began = Instant::now();
     let _process =
-        site.start(&[("NOTIFY_SOCKET", &format!("@{name}")), ("WATCHDOG_USEC", "200000"), ("WATCHDOG_PID", "1")]);
+        setup.start(&[("NOTIFY_SOCKET", &format!("@{name}")), ("WATCHDOG_USEC", "200000"), ("WATCHDOG_PID", "1")]);
     let ready = systemd.word();
     assert_eq!(ready[0], "READY=1");
     let renewed = systemd.word();
@@ -69,9 +69,9 @@ fn an_abstract_name_is_a_name_too_and_the_line_is_renewed() {
 
 #[test]
 fn the_watchdog_is_pinged_twice_in_each_timeout_and_again_after_a_pause() {
-    let site = Site::new("");
-    let (systemd, path) = systemd_at(&site);
-    let process = site.start(&[("NOTIFY_SOCKET", &path), ("WATCHDOG_USEC", "8000000")]);
+    let setup = Setup::new("");
+    let (systemd, path) = systemd_at(&setup);
+    let process = setup.start(&[("NOTIFY_SOCKET", &path), ("WATCHDOG_USEC", "8000000")]);
     let time_to_next_ping = || {
         let started = Instant::now();
         systemd.words_until("WATCHDOG=1");
@@ -91,9 +91,9 @@ fn the_watchdog_is_pinged_twice_in_each_timeout_and_again_after_a_pause() {
 
 #[test]
 fn who_can_not_be_told_is_no_reason_to_stop() {
-    let site = Site::new("");
+    let setup = Setup::new("");
     for name in ["relative", "/nonexistent/socket", "vsock:1:1"] {
-        let mut process = site.start(&[("NOTIFY_SOCKET", name), ("WATCHDOG_USEC", "100000")]);
+        let mut process = setup.start(&[("NOTIFY_SOCKET", name), ("WATCHDOG_USEC", "100000")]);
         let line = process.wait_for_event("notify_failed");
         assert_eq!(line["level"], "warn");
         process.wait_for_event("listening");

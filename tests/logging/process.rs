@@ -4,32 +4,32 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::Instant;
 
-use test_support::process::{self, Bridge, NO_BROKER, mqbridge, route};
+use test_support::process::{self, BridgeProcess, NO_BROKER, mqbridge, route};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
-pub(crate) struct Site(process::Site);
+pub(crate) struct Setup(process::Setup);
 
-impl Site {
+impl Setup {
     /// With these keys below `[queue_manager]`, and one route.
     pub(crate) fn new(process: &str) -> Self {
-        let site = process::Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
-        let config = std::fs::read_to_string(site.config()).unwrap();
-        std::fs::write(site.config(), config.replace("\"info\"", "\"debug\"")).unwrap();
-        Self(site)
+        let setup = process::Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
+        let config = std::fs::read_to_string(setup.config()).unwrap();
+        std::fs::write(setup.config(), config.replace("\"info\"", "\"debug\"")).unwrap();
+        Self(setup)
     }
 
     pub(crate) fn path(&self) -> &Path {
         self.0.path()
     }
 
-    pub(crate) fn start(&self, environment: &[(&str, &str)]) -> Bridge {
+    pub(crate) fn start(&self, environment: &[(&str, &str)]) -> BridgeProcess {
         let mut command = mqbridge(&["run", "--config", self.0.config().to_str().unwrap()]);
         for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "JOURNAL_STREAM"] {
             command.env_remove(name);
         }
         command.envs(environment.iter().copied());
-        Bridge::spawn(command)
+        BridgeProcess::spawn(command)
     }
 }
 
@@ -75,7 +75,7 @@ impl Systemd {
     /// Words until there is one with this line, which is the last one given.
     pub(crate) fn words_until(&self, line: &str) -> Vec<Vec<String>> {
         let mut words = Vec::new();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             assert!(Instant::now() < deadline, "no {line}: {words:?}");
             let word = self.word();

@@ -10,12 +10,12 @@ use mqbridge::net::{Clock, dial};
 use mqbridge::security::SignatureVersion;
 use mqbridge::store::Store;
 use test_support::machine::Machine;
-use test_support::memory_store::{self, Disk};
+use test_support::memory_store::{self, MemoryDisk};
 use test_support::orders_route::{message, orders, send, treat};
-use test_support::setup::{Running, Site, incoming, route};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::vectors;
 
-use super::{PATIENCE, capture};
+use super::{TIMEOUT, capture};
 
 pub(crate) async fn all() {
     disk_that_fails().await;
@@ -27,21 +27,21 @@ pub(crate) async fn all() {
 }
 
 async fn exchange_without_a_queue() {
-    let site = Site::new("", &[orders("", "[on_failure]\nrefused = \"exchange:refused\"")]);
-    treat(&site, PublishResponse::Refuse);
+    let setup = Setup::new("", &[orders("", "[on_failure]\nrefused = \"exchange:refused\"")]);
+    treat(&setup, PublishResponse::Refuse);
     let refused = Address { exchange: "refused".to_owned(), routing_key: "orders".to_owned() };
-    site.system.treat(refused, PublishResponse::Unroutable);
-    let running = site.start().await;
+    setup.system.treat(refused, PublishResponse::Unroutable);
+    let running = setup.start().await;
     send(&running, [message(71)]).await;
     capture::wait_for("it is not taken", |line| line["event"] == "refusal_exchange_failed").await;
     running.bridge.stop().await.unwrap();
 }
 
 async fn disk_that_fails() {
-    let disk = Disk::new();
-    let site = Site::new("", &[orders("", "")]);
-    let running = site.start_on(Store::open_on(disk.clone(), memory_store::options()).unwrap()).await;
-    site.system.block("the test says so");
+    let disk = MemoryDisk::new();
+    let setup = Setup::new("", &[orders("", "")]);
+    let running = setup.start_on(Store::open_on(disk.clone(), memory_store::options()).unwrap()).await;
+    setup.system.block("the test says so");
     send(&running, [message(31)]).await;
     capture::wait_for("it is handed over", |line| {
         line["event"] == "message_published" && line["message_id"].as_str().unwrap().ends_with("\\31")
@@ -49,7 +49,7 @@ async fn disk_that_fails() {
     .await;
     disk.set_capacity(Some(0));
     disk.fail_in(0);
-    site.system.unblock();
+    setup.system.unblock();
     capture::wait_for("it can't be removed", |line| line["event"] == "removal_failed").await;
     send_and_fail(&running).await;
     disk.heal();
@@ -59,39 +59,39 @@ async fn disk_that_fails() {
     running.bridge.stop().await.unwrap();
 }
 
-async fn send_and_fail(running: &Running) {
+async fn send_and_fail(running: &RunningBridge) {
     let settings = SessionSettings::new(Guid::from_random([9; 16]));
-    let mut dialed = dial(Clock::start(), &[running.address], Guid::NULL, settings, PATIENCE).await.unwrap();
+    let mut dialed = dial(Clock::start(), &[running.address], Guid::NULL, settings, TIMEOUT).await.unwrap();
     dialed.send(SendToken(0), message(32).to_packet().unwrap(), true).unwrap();
-    let acknowledged = tokio::time::timeout(PATIENCE, dialed.acknowledged()).await;
+    let acknowledged = tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await;
     acknowledged.expect("the end of the session").unwrap_err();
 }
 
 fn caller_that_panics() {
-    let store = Store::open_on(Disk::new(), memory_store::options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), memory_store::options()).unwrap();
     let queue = store.queue("q").unwrap();
     let (told, is_told) = std::sync::mpsc::channel::<()>();
     store.submit(memory_store::message(queue, 3, b"x".to_vec()), move |_| {
         let _told = told;
         panic!("the test says so");
     });
-    assert_eq!(is_told.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected), "the call has ended");
+    assert_eq!(is_told.recv_timeout(TIMEOUT), Err(RecvTimeoutError::Disconnected), "the call has ended");
     // The thread goes on, and has said so by then.
     memory_store::put(&store, memory_store::message(queue, 3, b"y".to_vec()));
 }
 
 async fn signed() {
     let from = "private_id = 10\nignore_expiry = true\nauthenticate = \"optional\"";
-    let mut site = Site::new("[directory]\nkind = \"file\"\npath = \"directory.toml\"", &[orders(from, "")]);
-    site.guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap();
+    let mut setup = Setup::new("[directory]\nkind = \"file\"\npath = \"directory.toml\"", &[orders(from, "")]);
+    setup.guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap();
     let certificate =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys/user-a-1024-internal.der");
     let people = format!(
         "[[user]]\nsid = \"S-1-5-21-1552933431-374529340-4150820168-1104\"\nname = 'CORP\\a'\ncertificates = ['{}']\n",
         certificate.display()
     );
-    std::fs::write(site.path().join("directory.toml"), people).unwrap();
-    let running = site.start().await;
+    std::fs::write(setup.path().join("directory.toml"), people).unwrap();
+    let running = setup.start().await;
     send(&running, [vectors::signed(b"x", SignatureVersion::V2)]).await;
     capture::wait_for("it is genuine", |line| line["event"] == "signature_verified").await;
     running.bridge.stop().await.unwrap();
@@ -99,8 +99,8 @@ async fn signed() {
 
 /// Senders name queues for acknowledgments that can't be sent to.
 async fn nobody_to_tell() {
-    let site = Site::new("", &[orders("", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    let running = setup.start().await;
     let mut asking = message(41);
     let name = WideText::from_text(r"HTTP://win01/msmq/private$/acks");
     asking.user.admin = QueueField::Direct(DirectField { name, ..DirectField::default() });
@@ -114,13 +114,13 @@ async fn nobody_to_tell() {
 async fn copies() {
     let mut machine = Machine::new("win03");
     machine.switch_on().await;
-    let site = Site::new(
+    let setup = Setup::new(
         "[store]\njournal_quota = \"1 MiB\"",
         &[("replies", route(&machine.queue("replies"), "", "journal = true"))],
     );
-    site.know(&[&machine]);
-    let running = site.start().await;
-    site.system.put("out", incoming(&"x".repeat(1_200_000)));
+    setup.know(&[&machine]);
+    let running = setup.start().await;
+    setup.system.put("out", incoming(&"x".repeat(1_200_000)));
     capture::wait_for("no copy", |line| line["event"] == "keepsakes_full").await;
     running.bridge.stop().await.unwrap();
 }
@@ -132,7 +132,7 @@ pub(crate) struct Detour {
 }
 
 impl Detour {
-    pub(crate) async fn to(running: &Running) -> Self {
+    pub(crate) async fn to(running: &RunningBridge) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, bridge) = (listener.local_addr().unwrap(), running.address);
         let way = tokio::spawn(async move {
@@ -159,10 +159,10 @@ pub(crate) async fn send_as(
     messages: impl IntoIterator<Item = UserMessage>,
 ) {
     let settings = SessionSettings::new(sender);
-    let mut dialed = dial(Clock::start(), &[address], Guid::NULL, settings, PATIENCE).await.unwrap();
+    let mut dialed = dial(Clock::start(), &[address], Guid::NULL, settings, TIMEOUT).await.unwrap();
     for message in messages {
         dialed.send(SendToken(0), message.to_packet().unwrap(), true).unwrap();
-        tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.unwrap().unwrap();
     }
     dialed.close().await;
 }

@@ -10,8 +10,8 @@ use mqbridge::security::{
 };
 use rsa::pkcs8::DecodePublicKey;
 use test_support::vectors::{
-    ANY_HASH, Chance, any_cipher, certificate, certificate_der, certificate_with_exponent, file, key, keyring, message,
-    sent, sign, signed, tagged, vector,
+    ANY_HASH, SeededRng, any_cipher, certificate, certificate_der, certificate_with_exponent, file, key, keyring,
+    message, sent, sign, signed, tagged, vector,
 };
 
 fn verify(message: &UserMessage) -> Result<Authenticity, BadSignature> {
@@ -34,7 +34,7 @@ fn open(message: &UserMessage) -> Result<ClearBody, DecryptError> {
 
 fn sealed(provider: Provider, cipher: Cipher, bits: usize, body: &[u8]) -> UserMessage {
     let receiver = key(&format!("qm-local-{bits}"));
-    let sealing = BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut Chance::default()).unwrap();
+    let sealing = BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut SeededRng::default()).unwrap();
     let mut message = message(body);
     sealing.seal(&mut message).unwrap();
     message
@@ -229,7 +229,7 @@ fn a_body_that_can_not_be_opened_says_no_more_than_that() {
         message
     };
     let other_machine = {
-        let (other, mut chance) = (key("qm-other-1024"), Chance::default());
+        let (other, mut chance) = (key("qm-other-1024"), SeededRng::default());
         let other = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, other.public(), &mut chance);
         let mut message = message(b"the body");
         other.unwrap().seal(&mut message).unwrap();
@@ -310,7 +310,7 @@ fn a_key_of_another_length_is_not_tried_as_far_as_it_goes() {
     let receiver = rsa::PublicKey::from_public_key_pem(&receiver).unwrap();
     for (length, opens) in [(15, false), (16, true), (17, false), (0, false), (5, false)] {
         let mut message = sealed(Provider::Enhanced, Cipher::Rc4, 1024, b"body");
-        let transported = receiver.encrypt(&mut Chance::default(), rsa::Pkcs1v15Encrypt, &vec![7; length]).unwrap();
+        let transported = receiver.encrypt(&mut SeededRng::default(), rsa::Pkcs1v15Encrypt, &vec![7; length]).unwrap();
         let item = &mut message.security.as_mut().unwrap().encryption_key;
         let blob = [&item.data[..12], &transported.iter().rev().copied().collect::<Vec<_>>()].concat();
         item.data = blob.into();
@@ -364,7 +364,7 @@ fn a_body_that_two_keys_open_is_refused_rather_than_garbled() {
     let (former, new) = (key("qm-local-1024"), key("qm-other-1024"));
     let mut ring = Keyring::new(&former);
     assert!(ring.put(Provider::Enhanced, new));
-    let (mut refused, mut chance) = (0, Chance::default());
+    let (mut refused, mut chance) = (0, SeededRng::default());
     for _ in 0..600 {
         let sealing =
             BodyEncryptionKey::generate(Provider::Enhanced, Cipher::Rc4, former.public(), &mut chance).unwrap();

@@ -3,7 +3,7 @@
 use std::fs;
 
 use mqbridge::security::{BadAuthority, ChainPosition, Trust, Untrusted};
-use test_support::pki::{AUTHORITY, LEAF, Pki, Request};
+use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 
 /// 2026-01-01.
 const NOW: u64 = 1_767_225_600;
@@ -30,38 +30,39 @@ fn trusting(pki: &Pki, names: &[&str]) -> Trust {
 #[test]
 fn a_chain_leads_to_a_root_or_says_where_it_breaks() {
     let (pki, trust) = with_root();
-    let authority = |subject| Request { subject, key: "qm-local-4096", ..AUTHORITY };
+    let authority = |subject| CertificateRequest { subject, key: "qm-local-4096", ..AUTHORITY };
     pki.issue("between", &authority("between"), ROOT);
-    pki.issue("old-between", &Request { until: 2022, ..authority("old between") }, ROOT);
+    pki.issue("old-between", &CertificateRequest { until: 2022, ..authority("old between") }, ROOT);
     pki.issue(
         "last",
-        &Request { extensions: "basicConstraints=critical,CA:TRUE,pathlen:0", ..authority("last") },
+        &CertificateRequest { extensions: "basicConstraints=critical,CA:TRUE,pathlen:0", ..authority("last") },
         ROOT,
     );
-    pki.issue("stranger", &Request { subject: "stranger", ..AUTHORITY }, None);
-    pki.issue("impostor", &Request { key: "qm-local-4096", ..AUTHORITY }, None);
+    pki.issue("stranger", &CertificateRequest { subject: "stranger", ..AUTHORITY }, None);
+    pki.issue("impostor", &CertificateRequest { key: "qm-local-4096", ..AUTHORITY }, None);
     let trust_all = trusting(&pki, &["root", "between", "old-between", "last"]);
     let from = |issuer| Some((issuer, "qm-local-4096"));
     let intermediate = |until| Untrusted::Expired { whose: ChainPosition::Intermediate, until };
     let no_signatures = "basicConstraints=CA:FALSE\nkeyUsage=keyEncipherment";
     let unknown = "basicConstraints=CA:FALSE\n1.2.3.4=critical,DER:0500";
-    let signing = Request { subject: "a", key: "user-b-1024", extensions: "basicConstraints=CA:TRUE", ..LEAF };
+    let signing =
+        CertificateRequest { subject: "a", key: "user-b-1024", extensions: "basicConstraints=CA:TRUE", ..LEAF };
     let cases = [
         ("of the root", LEAF, ROOT, Ok(())),
-        ("with a short key", Request { key: "user-b-1024", ..LEAF }, ROOT, Ok(())),
-        ("for servers", Request { extensions: "extendedKeyUsage=serverAuth", ..LEAF }, ROOT, Ok(())),
+        ("with a short key", CertificateRequest { key: "user-b-1024", ..LEAF }, ROOT, Ok(())),
+        ("for servers", CertificateRequest { extensions: "extendedKeyUsage=serverAuth", ..LEAF }, ROOT, Ok(())),
         ("through an intermediate", LEAF, from("between"), Ok(())),
         ("through an expired one", LEAF, from("old-between"), Err(intermediate(1_640_995_200))),
         ("of a stranger", LEAF, Some(("stranger", "qm-local-2048")), Err(Untrusted::UnknownIssuer)),
         ("of an impostor", LEAF, from("impostor"), Err(Untrusted::IssuerSignature)),
         ("its own", LEAF, None, Err(Untrusted::SelfIssued)),
-        ("with SHA-1", Request { hash: "sha1", ..LEAF }, ROOT, Err(Untrusted::IssuerAlgorithm)),
-        ("version 1", Request { extensions: "", ..LEAF }, ROOT, Err(Untrusted::Version)),
-        ("not for signatures", Request { extensions: no_signatures, ..LEAF }, ROOT, Err(Untrusted::Usage)),
+        ("with SHA-1", CertificateRequest { hash: "sha1", ..LEAF }, ROOT, Err(Untrusted::IssuerAlgorithm)),
+        ("version 1", CertificateRequest { extensions: "", ..LEAF }, ROOT, Err(Untrusted::Version)),
+        ("not for signatures", CertificateRequest { extensions: no_signatures, ..LEAF }, ROOT, Err(Untrusted::Usage)),
         ("an authority", signing, ROOT, Err(Untrusted::Authority)),
         (
             "with a critical extension",
-            Request { extensions: unknown, ..LEAF },
+            CertificateRequest { extensions: unknown, ..LEAF },
             ROOT,
             Err(Untrusted::Other("UnsupportedCriticalExtension".to_owned())),
         ),
@@ -76,7 +77,7 @@ fn a_chain_leads_to_a_root_or_says_where_it_breaks() {
         }
     }
     // An authority that may issue for users but not make others authorities.
-    pki.issue("below", &Request { subject: "below", key: "qm-local-2048", ..AUTHORITY }, from("last"));
+    pki.issue("below", &CertificateRequest { subject: "below", key: "qm-local-2048", ..AUTHORITY }, from("last"));
     pki.issue("leaf", &LEAF, Some(("below", "qm-local-2048")));
     let trust = trusting(&pki, &["root", "last", "below"]);
     assert_eq!(trust.trace(&pki.certificate("leaf"), NOW), Err(Untrusted::Constraint));
@@ -101,7 +102,7 @@ fn the_dates_count_to_the_second() {
     let said = Untrusted::Expired { whose, until }.to_string();
     assert_eq!(said, "the certificate has expired: it was valid until 2099-01-01T00:00:00Z");
     // A root is trusted because it is written down, not because of what it says of itself.
-    pki.issue("root", &Request { until: 2022, ..AUTHORITY }, None);
+    pki.issue("root", &CertificateRequest { until: 2022, ..AUTHORITY }, None);
     assert_eq!(trusting(&pki, &["root"]).trace(&leaf, NOW), Ok(()));
 }
 
@@ -109,9 +110,9 @@ fn the_dates_count_to_the_second() {
 fn a_file_of_authorities_is_one_or_says_what_it_is() {
     let (pki, trust) = with_root();
     pki.issue("leaf", &LEAF, ROOT);
-    pki.issue("short", &Request { subject: "short", key: "user-b-1024", ..AUTHORITY }, None);
-    pki.issue("between", &Request { subject: "between", key: "qm-local-4096", ..AUTHORITY }, ROOT);
-    pki.issue("old", &Request { subject: "old", extensions: "", ..AUTHORITY }, None);
+    pki.issue("short", &CertificateRequest { subject: "short", key: "user-b-1024", ..AUTHORITY }, None);
+    pki.issue("between", &CertificateRequest { subject: "between", key: "qm-local-4096", ..AUTHORITY }, ROOT);
+    pki.issue("old", &CertificateRequest { subject: "old", extensions: "", ..AUTHORITY }, None);
     assert!(trust.has_root() && !Trust::default().has_root());
     let read = |bytes: &[u8]| {
         let mut trust = Trust::default();
@@ -146,7 +147,7 @@ fn a_file_of_authorities_is_one_or_says_what_it_is() {
 #[test]
 fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
     let (pki, _) = with_root();
-    let read = |request: &Request<'_>, issuer| {
+    let read = |request: &CertificateRequest<'_>, issuer| {
         pki.issue("some", request, issuer);
         let mut trust = Trust::default();
         trust.add_pem(&[&pki.pem("root")[..], &pki.pem("some")].concat()).map(|()| format!("{trust:?}"))
@@ -168,7 +169,8 @@ fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
         ("nameConstraints=critical,permitted;DNS:good.example,excluded;IP:10.0.0.0/255.0.0.0", &fine),
     ] {
         let extensions = with(line);
-        let request = Request { subject: "some", key: "qm-local-4096", extensions: &extensions, ..AUTHORITY };
+        let request =
+            CertificateRequest { subject: "some", key: "qm-local-4096", extensions: &extensions, ..AUTHORITY };
         assert_eq!(read(&request, ROOT), *expected, "{line}");
         let as_root = expected.clone().map(|_| "Trust(2 roots, 0 intermediates)".to_owned());
         assert_eq!(read(&request, None), as_root, "{line}");
@@ -179,7 +181,7 @@ fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
 #[test]
 fn a_root_is_signed_with_its_own_key() {
     let (pki, _) = with_root();
-    let renewed = Request { key: "qm-local-4096", ..AUTHORITY };
+    let renewed = CertificateRequest { key: "qm-local-4096", ..AUTHORITY };
     pki.issue("renewed", &renewed, ROOT);
     pki.issue("leaf", &LEAF, Some(("renewed", "qm-local-4096")));
     let leaf = pki.certificate("leaf");
@@ -194,10 +196,10 @@ fn a_root_is_signed_with_its_own_key() {
         ("sha512", AUTHORITY.extensions, Ok(true)),
         ("md5", AUTHORITY.extensions, Err(BadAuthority::UnknownSignature(1))),
     ] {
-        pki.issue("own", &Request { extensions, hash, ..AUTHORITY }, None);
+        pki.issue("own", &CertificateRequest { extensions, hash, ..AUTHORITY }, None);
         let mut trust = Trust::default();
         assert_eq!(trust.add_pem(&pki.pem("own")).map(|()| trust.has_root()), expected, "{hash}");
     }
-    pki.issue("renewed", &Request { hash: "sha1", ..renewed }, ROOT);
+    pki.issue("renewed", &CertificateRequest { hash: "sha1", ..renewed }, ROOT);
     assert!(!trusting(&pki, &["renewed"]).has_root());
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
 use test_support::memory_store::{
-    Disk, NOW, PATIENCE, Random, answer, block_on, id, message, options, read_all, submit_together,
+    MemoryDisk, NOW, Random, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
 };
 
 /// What a user of the store knows.
@@ -297,8 +297,8 @@ fn for_each_seed(count: u64, test: impl Fn(u64) + Sync) {
 
 /// Opens a new store on a disk that loses power at operation `dies_at`. Returns `None` if that happens before the store is
 /// complete; such a file never gets its final name, so it need not open again.
-fn create_before_power_loss(dies_at: u64) -> Option<(Arc<Disk>, Store)> {
-    let disk = Disk::dying_at(dies_at);
+fn create_before_power_loss(dies_at: u64) -> Option<(Arc<MemoryDisk>, Store)> {
+    let disk = MemoryDisk::dying_at(dies_at);
     match Store::open_on(disk.clone(), options()) {
         Ok(store) => Some((disk, store)),
         Err(error) => {
@@ -353,7 +353,7 @@ fn power_may_go_again_while_the_store_recovers() {
 fn an_operation_that_fails_leaves_nothing_half_done_and_the_store_goes_on() {
     for_each_seed(600, |seed| {
         let mut random = Random(seed);
-        let disk = Disk::new();
+        let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
         disk.fail_in(seed);
         let mut known = work(&store, &mut random, 25);
@@ -435,12 +435,12 @@ fn after_kill_9_what_was_acknowledged_is_there() {
         let listener = thread::spawn(move || out.lines().map_while(Result::ok).try_for_each(|line| said.send(line)));
         let mut killed = false;
         loop {
-            let line = match lines.recv_timeout(PATIENCE) {
+            let line = match lines.recv_timeout(TIMEOUT) {
                 Ok(line) => line,
                 Err(mpsc::RecvTimeoutError::Disconnected) => break,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
                     child.kill().unwrap();
-                    panic!("it says nothing for {PATIENCE:?}, after {} messages", stored.len());
+                    panic!("it says nothing for {TIMEOUT:?}, after {} messages", stored.len());
                 }
             };
             // Only whole lines count: the last may have been cut.
@@ -490,7 +490,7 @@ fn after_kill_9_what_was_acknowledged_is_there() {
 #[test]
 fn the_disk_loses_what_was_not_synced() {
     use mqbridge::store::Medium;
-    let disk: Arc<Disk> = Disk::new();
+    let disk: Arc<MemoryDisk> = MemoryDisk::new();
     disk.set_length(4096).unwrap();
     disk.write(0, &[1; 1024]).unwrap();
     disk.sync().unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Position, Store, StoreError};
 use test_support::memory_store::{
-    PATIENCE, Random, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
+    Random, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
 };
 
 /// Tries until it succeeds.
@@ -14,7 +14,7 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, StoreError>) -> T {
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(error) => assert!(start.elapsed() < PATIENCE, "it does not recover: {error}"),
+            Err(error) => assert!(start.elapsed() < TIMEOUT, "it does not recover: {error}"),
         }
         thread::sleep(Duration::from_millis(5));
     }
@@ -142,7 +142,7 @@ fn a_read_that_fails_passes_and_disturbs_no_one_for_long() {
         let mut read = Vec::new();
         let start = Instant::now();
         while read.len() < sent.len() {
-            assert!(start.elapsed() < PATIENCE, "{} of {} are read", read.len(), sent.len());
+            assert!(start.elapsed() < TIMEOUT, "{} of {} are read", read.len(), sent.len());
             match reader.next(3, usize::MAX) {
                 Ok(some) => read.extend(some),
                 Err(StoreError::Unreadable { .. } | StoreError::Disk(_)) => thread::sleep(Duration::from_millis(5)),
@@ -177,7 +177,7 @@ fn with_a_disk_that_fails_now_and_then_every_message_is_read_once() {
         let mut read = Vec::new();
         let mut progress = Instant::now();
         while read.len() < usize::from(SENDERS) * EACH as usize {
-            assert!(progress.elapsed() < 2 * PATIENCE, "nothing comes behind {} messages", read.len());
+            assert!(progress.elapsed() < 2 * TIMEOUT, "nothing comes behind {} messages", read.len());
             if random.below(20) == 0 {
                 disk.fail_in(random.below(40) as u64);
             }

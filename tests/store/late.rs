@@ -28,7 +28,7 @@ use mqbridge::store::{
     Enqueued, InSequence, NewMessage, Offer, OfferCallback, Position, QueueId, Refusal, RetentionQueue, ReturnAddress,
     SequenceKey, Store, StoreError, StoreOptions, StoredMessage, Stream, WritePolicy,
 };
-use test_support::memory_store::{Disk, NOW, block_on, frames, id, memory, message, options, put, read_all};
+use test_support::memory_store::{MemoryDisk, NOW, block_on, frames, id, memory, message, options, put, read_all};
 
 const WITHOUT_ROWS: [WritePolicy; 2] = [WritePolicy::Late, WritePolicy::Never];
 
@@ -123,7 +123,7 @@ fn confirm(store: &Store, queue: QueueId, numbers: &[u32]) {
     catch_up(store);
 }
 
-fn after_crash(disk: &Disk) -> Store {
+fn after_crash(disk: &MemoryDisk) -> Store {
     Store::open_on(disk.copy(), options()).unwrap()
 }
 
@@ -222,7 +222,7 @@ fn rule_3_a_message_that_has_waited_for_a_day_is_known_when_it_comes_again() {
 
 #[test]
 fn rule_9_a_head_counts_in_the_quota_of_the_store() {
-    let store = Store::open_on(Disk::new(), StoreOptions { quota: 10, ..options() }).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), StoreOptions { quota: 10, ..options() }).unwrap();
     let [first, second] = ["a", "b"].map(|name| Session::new(PLAIN, store.queue(name).unwrap(), WritePolicy::Late));
     first.send(&store, 1..=2);
     second.send(&store, [3]);

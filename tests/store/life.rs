@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Enqueued, Store, StoreError};
 use test_support::memory_store::{
-    PATIENCE, Random, answer, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
+    Random, TIMEOUT, answer, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
     submit_all, wait_until,
 };
 
@@ -25,18 +25,18 @@ fn a_reader_that_waits_is_woken_by_a_message_and_by_closing() {
     run(async {
         let mut reader = store.reader(queue);
         let soon = Duration::from_millis(50);
-        tokio::time::timeout(PATIENCE, reader.wait()).await.expect("it has not looked yet");
+        tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("it has not looked yet");
         assert!(reader.next(9, usize::MAX).unwrap().is_empty());
         assert!(tokio::time::timeout(soon, reader.wait()).await.is_err(), "nothing has come");
         // It is there when that is looked at.
         put(&store, message(other, 3, "elsewhere"));
         assert!(tokio::time::timeout(soon, reader.wait()).await.is_err(), "nothing has come here");
         store.submit(message(queue, 3, "a"), |outcome| expect_stored(&outcome));
-        tokio::time::timeout(PATIENCE, reader.wait()).await.expect("a message has come");
+        tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("a message has come");
         assert_eq!(reader.next(9, usize::MAX).unwrap().len(), 1);
         assert!(tokio::time::timeout(soon, reader.wait()).await.is_err() || reader.next(9, 1).unwrap().is_empty());
         let closing = store.close(true);
-        tokio::time::timeout(PATIENCE, async {
+        tokio::time::timeout(TIMEOUT, async {
             while reader.next(9, 9).map(drop) != Err(StoreError::Closed) {
                 reader.wait().await;
                 // While it closes that waits for nothing, and the deadline is looked at only when something does.
@@ -56,7 +56,7 @@ fn a_full_look_is_followed_by_another_without_waiting() {
     run(async {
         let mut reader = store.reader(queue);
         for _ in 0..2 {
-            tokio::time::timeout(PATIENCE, reader.wait()).await.expect("there are more");
+            tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("there are more");
             assert_eq!(reader.next(2, usize::MAX).unwrap().len(), 2);
         }
     });
@@ -102,7 +102,7 @@ fn no_wakeup_is_missed_whenever_the_reader_looks() {
                 std::hint::spin_loop();
             }
             while reader.next(7, usize::MAX).unwrap().is_empty() {
-                tokio::time::timeout(PATIENCE, reader.wait()).await.expect("a message has come");
+                tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("a message has come");
             }
         }
     });
@@ -126,7 +126,7 @@ fn a_wait_that_is_cancelled_loses_nothing() {
         while seen < COUNT {
             let wait = tokio::time::timeout(Duration::from_micros(seen as u64 % 300), reader.wait());
             if wait.await.is_err() {
-                tokio::time::timeout(PATIENCE, reader.wait()).await.expect("more come");
+                tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("more come");
             }
             seen += reader.next(7, usize::MAX).unwrap().len();
         }
@@ -184,12 +184,12 @@ fn submitting_waits_when_very_much_waits_already() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, filling).await.expect("there is an end to the room");
+        tokio::time::timeout(TIMEOUT, filling).await.expect("there is an end to the room");
         let waiting = submitted.load(Ordering::SeqCst);
         // A batch under way besides.
         assert!((8000..13_000).contains(&waiting), "{waiting}");
         drop(held);
-        tokio::time::timeout(PATIENCE, store.ready()).await.expect("there is room again");
+        tokio::time::timeout(TIMEOUT, store.ready()).await.expect("there is room again");
     });
     feed.join().unwrap();
     block_on(store.remove(queue, vec![])).unwrap();

@@ -2,11 +2,11 @@
 //! stands on.
 
 use mqbridge::store::{Depth, Position, Store};
-use test_support::memory_store::{Disk, Random, block_on, message, options, put, read_all};
+use test_support::memory_store::{MemoryDisk, Random, block_on, message, options, put, read_all};
 
 #[test]
 fn a_message_that_keeps_its_position_is_found_by_it() {
-    let disk = Disk::new();
+    let disk = MemoryDisk::new();
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let (outgoing, sent) = (store.queue("outgoing").unwrap(), store.queue("sent").unwrap());
     let frames: Vec<_> = (0..6).map(|n| Random(n).bytes(if n % 2 == 0 { 20 } else { 70_000 })).collect();
@@ -34,7 +34,7 @@ fn a_message_that_keeps_its_position_is_found_by_it() {
 
 #[test]
 fn each_life_is_later_than_the_one_before_and_is_known_while_anything_of_it_is_there() {
-    let disk = Disk::new();
+    let disk = MemoryDisk::new();
     let open = || Store::open_on(disk.clone(), options()).unwrap();
     let begin = |store: &Store, now| block_on(store.begin_life(now)).unwrap();
     let store = open();

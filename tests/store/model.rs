@@ -10,7 +10,7 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
-use test_support::memory_store::{Disk, LIFETIME, NOW, Random, block_on, id, options, submit_together};
+use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, Random, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;
@@ -80,7 +80,7 @@ struct Message {
 }
 
 struct Model {
-    disk: Arc<Disk>,
+    disk: Arc<MemoryDisk>,
     store: Option<Store>,
     queues: Vec<QueueId>,
     readers: Vec<Reader>,
@@ -104,7 +104,7 @@ fn arrival(position: Position) -> u64 {
 
 impl Model {
     fn new() -> Self {
-        let disk = Disk::new();
+        let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), model_options()).unwrap();
         let queues: Vec<QueueId> = (0..QUEUES).map(|n| store.queue(&format!("queue {n}")).unwrap()).collect();
         let readers = queues.iter().map(|queue| store.reader(*queue)).collect();

@@ -1,11 +1,11 @@
 //! What the store keeps of the world outside.
 
 use mqbridge::store::{Note, NoteCategory, Store};
-use test_support::memory_store::{Disk, block_on, options};
+use test_support::memory_store::{MemoryDisk, block_on, options};
 
 #[test]
 fn notes_survive_and_the_last_one_of_a_key_counts() {
-    let disk = Disk::new();
+    let disk = MemoryDisk::new();
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let machine = |key: &str, value: Option<&str>| {
         Note::new(NoteCategory::Machine, key.as_bytes(), value.map(|value| value.as_bytes().to_vec()))

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use mqbridge::store::{Depth, Enqueued, NewMessage, SetAside, Store, StoreError, StoreOptions};
 use test_support::memory_store::{
-    Disk, LIFETIME, NOW, Random, block_on, frames, id, memory, message, options, put, read_all, stored, submit,
+    LIFETIME, MemoryDisk, NOW, Random, block_on, frames, id, memory, message, options, put, read_all, stored, submit,
     submit_all, submit_together,
 };
 
@@ -218,7 +218,7 @@ fn a_message_that_was_not_stored_is_not_remembered() {
 
 #[test]
 fn the_history_keeps_the_newest_rows() {
-    let disk = Disk::new();
+    let disk = MemoryDisk::new();
     let options = StoreOptions { history_rows: 10, ..options() };
     let store = Store::open_on(disk.clone(), options).unwrap();
     let queue = store.queue("q").unwrap();
@@ -328,7 +328,7 @@ fn what_is_not_stored_is_not_acknowledged() {
 #[test]
 fn an_ordinal_is_never_given_twice() {
     let mut given = std::collections::BTreeSet::new();
-    let mut disk = Disk::new();
+    let mut disk = MemoryDisk::new();
     for round in 0..60 {
         let mut random = Random(round);
         let store = Store::open_on(disk.clone(), options()).unwrap();

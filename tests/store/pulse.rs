@@ -7,12 +7,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Medium, Store, WriterLiveness};
-use test_support::memory_store::{Disk, PATIENCE, answer, message, options};
+use test_support::memory_store::{MemoryDisk, TIMEOUT, answer, message, options};
 
 /// A disk whose syncs hang as long as it is told to.
 #[derive(Debug)]
 struct Hanging {
-    disk: Arc<Disk>,
+    disk: Arc<MemoryDisk>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -32,7 +32,7 @@ impl Hanging {
 
     fn wait_until_it_is_waited_for(&self) {
         let state = self.state.lock().unwrap();
-        let waited = self.changed.wait_timeout_while(state, PATIENCE, |state| !state.is_waited_for).unwrap();
+        let waited = self.changed.wait_timeout_while(state, TIMEOUT, |state| !state.is_waited_for).unwrap();
         assert!(!waited.1.timed_out(), "nobody syncs");
     }
 }
@@ -59,7 +59,7 @@ impl Medium for Hanging {
         state.is_waited_for = true;
         self.changed.notify_all();
         // Not for ever: when the test fails the store is dropped, and waits for this.
-        state = self.changed.wait_timeout_while(state, PATIENCE, |state| state.hangs).unwrap().0;
+        state = self.changed.wait_timeout_while(state, TIMEOUT, |state| state.hangs).unwrap().0;
         state.is_waited_for = false;
         drop(state);
         self.disk.sync()
@@ -73,7 +73,7 @@ fn until(store: &Store, what: &str, is_so: impl Fn(WriterLiveness) -> bool) -> W
         if is_so(pulse) {
             return pulse;
         }
-        assert!(began.elapsed() < PATIENCE, "not {what}: {pulse:?}");
+        assert!(began.elapsed() < TIMEOUT, "not {what}: {pulse:?}");
         thread::sleep(Duration::from_millis(2));
     }
 }
@@ -87,7 +87,7 @@ fn twice(store: &Store) -> [WriterLiveness; 2] {
 
 #[test]
 fn a_thread_that_turns_one_that_waits_for_the_disk_and_one_that_is_stuck_look_different() {
-    let disk = Arc::new(Hanging { disk: Disk::new(), state: Mutex::default(), changed: Condvar::new() });
+    let disk = Arc::new(Hanging { disk: MemoryDisk::new(), state: Mutex::default(), changed: Condvar::new() });
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let queue = store.queue("q").unwrap();
     // With nothing to do it turns all the same, when it is looked at.
@@ -110,7 +110,7 @@ fn a_thread_that_turns_one_that_waits_for_the_disk_and_one_that_is_stuck_look_di
     let (told, is_told) = mpsc::channel();
     store.submit(message(queue, 3, b"y".to_vec()), move |_| {
         told.send(()).unwrap();
-        let _ = held.recv_timeout(PATIENCE);
+        let _ = held.recv_timeout(TIMEOUT);
     });
     answer(&is_told);
     let [before, after] = twice(&store);

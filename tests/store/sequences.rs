@@ -11,7 +11,7 @@ use mqbridge::store::{
     Enqueued, InSequence, NewMessage, OverflowAction, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError,
     Stream,
 };
-use test_support::memory_store::{Disk, NOW, Random, answer, block_on, message, options, read_all, submit};
+use test_support::memory_store::{MemoryDisk, NOW, Random, answer, block_on, message, options, read_all, submit};
 
 const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 77, ordinal: 3 };
 
@@ -32,7 +32,7 @@ struct Sender {
 }
 
 struct Bench {
-    disk: Arc<Disk>,
+    disk: Arc<MemoryDisk>,
     store: Store,
     queue: QueueId,
     answers: QueueId,
@@ -41,7 +41,7 @@ struct Bench {
 
 impl Bench {
     fn new(seed: u64) -> Self {
-        let disk = Disk::new();
+        let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
         let (queue, answers) = (store.queue("queue").unwrap(), store.queue("answers").unwrap());
         Self { disk, store, queue, answers, random: Random(seed) }

@@ -3,7 +3,7 @@
 use mqbridge::store::{
     Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
 };
-use test_support::memory_store::{Disk, NOW, Random, block_on, frames, message, options, put, read_all};
+use test_support::memory_store::{MemoryDisk, NOW, Random, block_on, frames, message, options, put, read_all};
 
 fn why(reason: &str) -> SetAside {
     SetAside { origin: "a".to_owned(), class: 0xC004, reason: reason.to_owned(), at: NOW }
@@ -23,7 +23,7 @@ fn some(store: &Store, queue: QueueId) -> Vec<Position> {
 
 #[test]
 fn order_frames_marks_and_times_stay_and_reasons_are_kept() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, b, c] = ["a", "b", "c"].map(|name| store.queue(name).unwrap());
     some(&store, a);
     let mut marked = message(a, 3, &b"marked"[..]);
@@ -56,7 +56,7 @@ fn order_frames_marks_and_times_stay_and_reasons_are_kept() {
 
 #[test]
 fn what_is_gone_is_left_out_and_what_has_no_room_stops_it() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, b] = ["a", "b"].map(|name| store.queue(name).unwrap());
     let positions: Vec<_> = (0..4_u8).map(|number| put(&store, message(a, 3, vec![number; 1000]))).collect();
     block_on(store.remove(a, vec![positions[1]])).unwrap();
@@ -83,7 +83,7 @@ fn what_is_gone_is_left_out_and_what_has_no_room_stops_it() {
 
 #[test]
 fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, journal] = ["a", "a;journal"].map(|name| store.queue(name).unwrap());
     let positions: Vec<_> = (0..5_u8).map(|number| put(&store, message(a, 3, vec![number; 10_000]))).collect();
     let keep = Some(RetentionQueue { queue: journal, quota: 35_000 });
@@ -99,7 +99,7 @@ fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
 
 #[test]
 fn a_snapshot_gives_what_was_there_whatever_comes_and_goes() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let a = store.queue("a").unwrap();
     let old = |number: u8, priority| put(&store, message(a, priority, vec![number]));
     let first = old(1, 3);
@@ -127,7 +127,7 @@ fn a_snapshot_gives_what_was_there_whatever_comes_and_goes() {
 
 #[test]
 fn what_is_restored_has_its_reason_and_nothing_follows_what_has_no_room() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let a = store.queue("a").unwrap();
     let stream = mqbridge::store::Stream::new();
     let restored: Vec<_> = [(1_u8, 1000), (2, 5000), (3, 10)]
@@ -149,7 +149,7 @@ fn what_is_restored_has_its_reason_and_nothing_follows_what_has_no_room() {
 
 #[test]
 fn what_is_set_aside_keeps_to_the_limit_of_its_queue() {
-    let store = Store::open_on(Disk::new(), options()).unwrap();
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, dead] = ["a", "dead"].map(|name| store.queue(name).unwrap());
     store.limit(dead, 1500);
     let positions: Vec<_> = (0..2_u8).map(|number| put(&store, message(a, 3, vec![number; 1000]))).collect();
@@ -164,7 +164,7 @@ fn what_is_set_aside_keeps_to_the_limit_of_its_queue() {
 fn the_power_may_go_at_any_moment_of_a_transfer() {
     let mut random = Random(7);
     for dies_in in 0..40 {
-        let disk = Disk::new();
+        let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
         let [a, b] = ["a", "b"].map(|name| store.queue(name).unwrap());
         some(&store, a);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
-use test_support::memory_store::{Disk, Random, block_on, message, options, read_all, submit};
+use test_support::memory_store::{MemoryDisk, Random, block_on, message, options, read_all, submit};
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
 /// The store in a copy of the state of that name.
@@ -94,7 +94,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
 fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
     for name in ["format-1", "format-2"] {
         let (_directory, path) = unpacked(name);
-        let (original, expected) = (Disk::with(fs::read(path).unwrap()), manifest(name));
+        let (original, expected) = (MemoryDisk::with(fs::read(path).unwrap()), manifest(name));
         let is_converted = |operations: u64| {
             let disk = original.copy();
             disk.die_in(operations);

@@ -154,8 +154,6 @@ impl<T: AsRef<str>> ReturnMatcher<T> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic, clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     fn positive(returned: Option<&str>) -> Confirm {

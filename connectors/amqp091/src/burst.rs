@@ -128,8 +128,6 @@ impl Drop for Settler {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::task::Wake;
 

@@ -113,8 +113,6 @@ fn lock(count: &Mutex<ChannelCounts>) -> MutexGuard<'_, ChannelCounts> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     const SAID: &str =

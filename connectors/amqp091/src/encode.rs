@@ -146,8 +146,6 @@ fn too_large(size: usize, frame_max: usize, headers: &Headers) -> DeliveryError 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "a failed expectation is a failed test")]
-
     use connector_api::{Address, Body};
     use lapin::types::generation::gen_field_table;
 

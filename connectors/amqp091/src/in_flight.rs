@@ -253,8 +253,6 @@ impl Wake for ConfirmWaker {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use std::future::poll_fn;
 
     use super::*;

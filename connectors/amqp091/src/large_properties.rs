@@ -67,8 +67,6 @@ pub(crate) fn unpack(properties: BasicProperties, mut body: Bytes) -> (BasicProp
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     #[test]

@@ -45,8 +45,6 @@ pub(crate) fn told(uri: &BrokerUri, heartbeat: Duration) -> AMQPUri {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     #[test]

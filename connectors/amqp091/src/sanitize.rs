@@ -296,8 +296,6 @@ fn split_long(bytes: &mut [u8]) -> Option<(&mut [u8], &mut [u8])> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use futures_util::FutureExt;
     use futures_util::io::{AllowStdIo, AsyncReadExt};
 

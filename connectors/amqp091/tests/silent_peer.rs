@@ -11,7 +11,7 @@ use connector_amqp091::Amqp091Connector;
 use connector_api::{BrokerConfig, Connector, Status};
 use tokio::time::{sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The name that lapin gives the thread in which it serves a connection, as far as Linux keeps it.
 const LAPIN_THREAD: &str = "lapin-io-loop";
@@ -27,7 +27,7 @@ async fn attempts_at_a_silent_peer_leave_no_threads_behind() {
         let Status::Connecting { attempt: 5.., reason: Some(reason) } = status else { return false };
         reason.contains("no answer to the AMQP handshake within 0.1 s")
     };
-    let seen = timeout(PATIENCE, status.wait_for(many)).await.is_ok();
+    let seen = timeout(TIMEOUT, status.wait_for(many)).await.is_ok();
     assert!(seen, "{:?}", *connector.status().borrow());
     wait_for_threads(2, "after five attempts").await;
 
@@ -42,7 +42,7 @@ async fn wait_for_threads(most: usize, when: &str) {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    assert!(timeout(PATIENCE, wait).await.is_ok(), "{} threads are left {when}", lapin_threads());
+    assert!(timeout(TIMEOUT, wait).await.is_ok(), "{} threads are left {when}", lapin_threads());
 }
 
 fn lapin_threads() -> usize {

@@ -370,8 +370,6 @@ fn encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed expectation is a failed test")]
-
     use super::*;
 
     fn parse(text: &str) -> BrokerUri {

@@ -140,8 +140,6 @@ fn socket(address: SocketAddr, families: AddressFamilies, kind: Type, protocol: 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     type Bound = (SocketAddr, AddressFamilies);

@@ -97,8 +97,6 @@ fn number<N: FromStr>(text: &str) -> Option<N> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]

@@ -1,7 +1,5 @@
 //! Tests for behavior that neither the published vectors nor the generated packets cover.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use bytes::{Bytes, BytesMut};
 
 use super::*;

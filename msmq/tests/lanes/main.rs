@@ -49,7 +49,7 @@ impl Caller {
 
     /// One that asks by ping before it calls.
     fn asking(ping_port: Option<u16>) -> Self {
-        Self::with(ping_port, Arc::new(Desk))
+        Self::with(ping_port, Arc::new(TestHandler))
     }
 
     fn with(ping_port: Option<u16>, reception: Arc<dyn SessionHandler>) -> Self {
@@ -91,9 +91,9 @@ impl Caller {
 }
 
 /// Takes whatever comes.
-struct Desk;
+struct TestHandler;
 
-impl SessionHandler for Desk {
+impl SessionHandler for TestHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(Self)
     }
@@ -103,7 +103,7 @@ impl SessionHandler for Desk {
     }
 }
 
-impl MessageHandler for Desk {
+impl MessageHandler for TestHandler {
     fn receive(&mut self, _: ReceivedMessage, verdict: SettlementHandle) {
         verdict.stored();
     }

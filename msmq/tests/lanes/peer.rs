@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::THEIRS;
 
 /// After this, in virtual time, nothing will come.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Nobody listens there, and the system gives that port to nobody else meanwhile.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
@@ -41,7 +41,7 @@ impl Place {
 
     /// Somebody calls.
     pub(crate) async fn connection(&self) -> Peer {
-        let (stream, _) = timeout(PATIENCE, self.0.accept()).await.expect("nobody calls").unwrap();
+        let (stream, _) = timeout(TIMEOUT, self.0.accept()).await.expect("nobody calls").unwrap();
         // The system's own patience with small segments is real time.
         stream.set_nodelay(true).unwrap();
         Peer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
@@ -74,7 +74,7 @@ impl Peer {
             if let Some(frame) = self.cutter.cut(&mut self.input).unwrap() {
                 return Some(Packet::decode(&frame).expect("we send what we can read"));
             }
-            let read = timeout(PATIENCE, self.stream.read_buf(&mut self.input)).await.expect("nothing comes");
+            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await.expect("nothing comes");
             if read.unwrap_or(0) == 0 {
                 return None;
             }

@@ -1,7 +1,7 @@
 //! Replays the corpus of the fuzz target `session` on every ordinary test run, and inputs made by chance.
 
 use test_support::oracles::session;
-use test_support::packets::Chance;
+use test_support::packets::SeededRng;
 
 #[test]
 fn the_corpus_holds() {
@@ -17,7 +17,7 @@ fn the_corpus_holds() {
 #[test]
 fn operations_made_by_chance_hold() {
     for seed in 0..800 {
-        let mut chance = Chance::new(seed);
+        let mut chance = SeededRng::new(seed);
         let length = chance.between(4, 300);
         let input: Vec<u8> = (0..length).map(|_| chance.next() as u8).collect();
         println!("seed {seed}");

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use msmq::Moment;
 use msmq::session::Receipt;
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, Padding, QueueField, UserMessage, WideText};
-use test_support::packets::{Chance, encode, message};
+use test_support::packets::{SeededRng, encode, message};
 
 /// Queues at either machine that the other one sends to.
 pub(crate) const DESTINATIONS: usize = 4;
@@ -142,7 +142,7 @@ impl Writers {
         Self { pace, queues: Default::default() }
     }
 
-    pub(crate) fn submit(&mut self, now: Moment, mut write: Write, chance: &mut Chance) {
+    pub(crate) fn submit(&mut self, now: Moment, mut write: Write, chance: &mut SeededRng) {
         let limit = if chance.percent(self.pace.slow_percent) { self.pace.worst } else { self.pace.usual };
         let mut wait = Duration::from_millis(chance.below(limit.as_millis() as u64 + 1));
         if let Write::Arrival { has_row, .. } = &mut write {
@@ -172,7 +172,7 @@ impl Writers {
     }
 
     /// The machine stops: some of what waits is durable nevertheless, though nobody was told.
-    pub(crate) fn take_some(&mut self, chance: &mut Chance) -> Vec<Write> {
+    pub(crate) fn take_some(&mut self, chance: &mut SeededRng) -> Vec<Write> {
         let mut durable = Vec::new();
         for WriteQueue { waiting, .. } in &mut self.queues {
             let count = chance.below(waiting.len() as u64 + 1) as usize;
@@ -183,7 +183,7 @@ impl Writers {
 
     /// A message can't be stored. Nothing of its connection that is behind it in its queue is, either: order holds.
     /// Gives the connection.
-    pub(crate) fn fail_one(&mut self, chance: &mut Chance) -> Option<u64> {
+    pub(crate) fn fail_one(&mut self, chance: &mut SeededRng) -> Option<u64> {
         let busy = self.queues.iter_mut().filter(|queue| !queue.waiting.is_empty()).collect::<Vec<_>>();
         let chosen = chance.below(busy.len() as u64) as usize;
         let WriteQueue { waiting, .. } = busy.into_iter().nth(chosen)?;

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use msmq::Moment;
 use msmq::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
 use msmq::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet, SessionHeader};
-use test_support::packets::{Chance, frame};
+use test_support::packets::{SeededRng, frame};
 
 use crate::disk::{DESTINATIONS, Disk, Letter, Pace, Slip, Write, Writers, Written};
 use crate::ledger::Ledger;
@@ -198,7 +198,7 @@ impl Machine {
     }
 
     /// Closes a session for a reason of its own.
-    pub(crate) fn close_one(&mut self, now: Moment, chance: &mut Chance) -> bool {
+    pub(crate) fn close_one(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         let at = chance.below(memory.ends.len() as u64) as usize;
         let Some(end) = memory.ends.values_mut().nth(at) else { return false };
@@ -207,7 +207,7 @@ impl Machine {
     }
 
     /// A message can't be stored: the session that brought it is closed.
-    pub(crate) fn fail_write(&mut self, now: Moment, chance: &mut Chance) -> bool {
+    pub(crate) fn fail_write(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         let Some(connection) = memory.writers.fail_one(chance) else { return false };
         if let Some(end) = memory.ends.get_mut(&connection) {
@@ -217,7 +217,7 @@ impl Machine {
     }
 
     /// The receipt of a message that is being stored gets lost. That closes its session, and at times another.
-    pub(crate) fn lose_receipt(&mut self, now: Moment, chance: &mut Chance) -> bool {
+    pub(crate) fn lose_receipt(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         memory.loses_receipt = memory.writers.next_due().is_some();
         let is_lost = memory.loses_receipt;
@@ -228,7 +228,7 @@ impl Machine {
     }
 
     /// The machine stops until then. Gives the connections that it had.
-    pub(crate) fn crash(&mut self, until: Moment, ledgers: &mut Ledgers<'_>, chance: &mut Chance) -> Vec<u64> {
+    pub(crate) fn crash(&mut self, until: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<u64> {
         let Some(mut memory) = self.memory.take() else { return Vec::new() };
         self.up_at = Some(until);
         self.life += 1;
@@ -244,7 +244,7 @@ impl Machine {
     }
 
     /// Sends what there is room for, and does what the sessions say, until they have nothing more to say.
-    pub(crate) fn speaks(&mut self, now: Moment, ledgers: &mut Ledgers<'_>, chance: &mut Chance) -> Vec<Said> {
+    pub(crate) fn speaks(&mut self, now: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<Said> {
         let mut said = Vec::new();
         let Some(memory) = &mut self.memory else { return said };
         loop {
@@ -328,7 +328,7 @@ impl Memory {
         connection: u64,
         event: Event,
         ledgers: &mut Ledgers<'_>,
-        chance: &mut Chance,
+        chance: &mut SeededRng,
     ) -> Option<CloseCause> {
         match event {
             Event::Opened { .. } => {
@@ -358,7 +358,7 @@ impl Memory {
     }
 
     /// All queues share the window, in no particular order.
-    fn pump(&mut self, now: Moment, settings: SessionSettings, chance: &mut Chance) {
+    fn pump(&mut self, now: Moment, settings: SessionSettings, chance: &mut SeededRng) {
         let Some(end) = self.lane.and_then(|lane| self.ends.get_mut(&lane)) else { return };
         let mut turn = chance.below(DESTINATIONS as u64) as usize;
         let mut passed = 0;

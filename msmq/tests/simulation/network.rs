@@ -7,7 +7,7 @@ use std::time::Duration;
 use msmq::Moment;
 use msmq::session::{CloseCause, Session, SessionSettings};
 use msmq::wire::Guid;
-use test_support::packets::{Chance, guid, start};
+use test_support::packets::{SeededRng, guid, start};
 
 use crate::disk::{Acknowledge, DESTINATIONS, Pace};
 use crate::ledger::Ledger;
@@ -15,12 +15,12 @@ use crate::machine::{Ledgers, Machine, Said};
 use crate::wire::{Arrival, Wire};
 
 /// Once the faults are over, the next acknowledgment must come within this.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// More steps than any run needs.
 const MOST_STEPS: usize = 200_000;
 
 pub(crate) struct Network {
-    chance: Chance,
+    chance: SeededRng,
     now: Moment,
     machines: [Machine; 2],
     /// Whether each of them calls the other. The first one does.
@@ -61,7 +61,7 @@ crate::report::report! {
 
 impl Network {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed);
+        let mut chance = SeededRng::new(seed);
         let fault_pace = [100, 1000, 10_000][chance.below(3) as usize];
         let faults_end = start() + Duration::from_millis(chance.below(fault_pace * 12));
         let machines = [1, 2].map(|last| {
@@ -118,7 +118,7 @@ impl Network {
             }
             self.now = self.next_moment().expect("something is going to happen").max(self.now);
             let calm_since = self.last_progress.max(self.faults_end).max(self.plans_end);
-            assert!(self.now <= calm_since + PATIENCE, "stuck at {:?}", self.now - start());
+            assert!(self.now <= calm_since + TIMEOUT, "stuck at {:?}", self.now - start());
             self.step();
             let acknowledged = self.ledgers.iter().map(|ledger| ledger.acknowledgments).sum();
             if acknowledged > self.report.acknowledged {
@@ -183,7 +183,7 @@ impl Network {
     fn with_ledgers<T>(
         &mut self,
         at: usize,
-        act: impl FnOnce(&mut Machine, Moment, &mut Ledgers<'_>, &mut Chance) -> T,
+        act: impl FnOnce(&mut Machine, Moment, &mut Ledgers<'_>, &mut SeededRng) -> T,
     ) -> T {
         let [first, second] = &mut self.ledgers;
         let (sending, receiving) = if at == 0 { (first, second) } else { (second, first) };
@@ -280,7 +280,7 @@ impl Report {
 }
 
 /// What one machine's applications will send, and when.
-fn plan(chance: &mut Chance) -> VecDeque<(Moment, usize, bool)> {
+fn plan(chance: &mut SeededRng) -> VecDeque<(Moment, usize, bool)> {
     let count = match chance.below(10) {
         0 => 0,
         1 => chance.below(400),

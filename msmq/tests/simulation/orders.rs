@@ -13,11 +13,11 @@ use msmq::sequence::{
     Epochs, IncomingSequence, OrderAckSchedule, OrderCheck, OutgoingSequence, SendAction, SequenceNumbering,
     SequencePosition,
 };
-use test_support::packets::{Chance, start};
+use test_support::packets::{SeededRng, start};
 
 const MOST_STEPS: usize = 200_000;
 /// Once the faults are over, the next acknowledgment must come within this: a resend may be 6 h away.
-const PATIENCE: Duration = Duration::from_hours(8);
+const TIMEOUT: Duration = Duration::from_hours(8);
 
 crate::report::report! {
     steps: "a step",
@@ -115,7 +115,7 @@ struct Connection {
 }
 
 pub(crate) struct Orders {
-    chance: Chance,
+    chance: SeededRng,
     now: Moment,
     outbox: Outbox,
     sequence: OutgoingSequence,
@@ -149,7 +149,7 @@ fn numbering() -> SequenceNumbering {
 
 impl Orders {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed);
+        let mut chance = SeededRng::new(seed);
         let fault_pace = [300, 3000, 60_000][chance.below(3) as usize];
         let faults_end = start() + Duration::from_millis(chance.below(fault_pace * 15));
         let count = chance.between(1, 60);
@@ -199,7 +199,7 @@ impl Orders {
             }
             self.now = self.next_moment().expect("something is going to happen").max(self.now);
             let calm_since = self.last_progress.max(self.faults_end);
-            assert!(self.now <= calm_since + PATIENCE, "stuck at {:?}", self.now - start());
+            assert!(self.now <= calm_since + TIMEOUT, "stuck at {:?}", self.now - start());
             self.step();
             self.audit();
         }

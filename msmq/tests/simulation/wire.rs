@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use msmq::Moment;
-use test_support::packets::Chance;
+use test_support::packets::SeededRng;
 
 #[derive(Default)]
 pub(crate) struct Wire {
@@ -33,7 +33,7 @@ pub(crate) enum Arrival {
 }
 
 impl Wire {
-    pub(crate) fn put(&mut self, now: Moment, mut bytes: Bytes, latency: Duration, chance: &mut Chance) {
+    pub(crate) fn put(&mut self, now: Moment, mut bytes: Bytes, latency: Duration, chance: &mut SeededRng) {
         if self.end != End::Open {
             return;
         }
@@ -54,7 +54,7 @@ impl Wire {
     }
 
     /// The connection breaks: some of what flies arrives, up to any byte.
-    pub(crate) fn cut(&mut self, chance: &mut Chance) {
+    pub(crate) fn cut(&mut self, chance: &mut SeededRng) {
         let survivors = chance.below(self.flying.len() as u64 + 1) as usize;
         self.flying.truncate(survivors);
         if let Some((_, last)) = self.flying.back_mut() {

@@ -41,8 +41,6 @@ async fn ready(State(HealthState { view, turn }): State<HealthState>) -> (Status
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::collections::BTreeMap;
     use std::time::Duration;
 

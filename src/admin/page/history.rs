@@ -213,8 +213,6 @@ fn readings(report: &StatusReport) -> impl Iterator<Item = SeriesCounters<'_>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use serde_json::{Value, json};
 
     use super::*;

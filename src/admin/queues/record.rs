@@ -60,8 +60,6 @@ pub(crate) fn read(line: &[u8]) -> Result<Record, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]

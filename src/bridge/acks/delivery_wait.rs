@@ -92,8 +92,6 @@ impl Snapshot {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::bridge::acks::companion;
     use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};

@@ -43,8 +43,6 @@ fn body(message: &UserMessage) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::mqqb::wire::{DebugHeader, Frame};
 

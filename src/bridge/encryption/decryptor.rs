@@ -305,8 +305,6 @@ impl BodyDecryptor {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::net::Ipv4Addr;
     use std::num::NonZeroUsize;
     use std::time::Duration;

@@ -216,8 +216,6 @@ impl RecipientKey {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::directory::PublicKeys;
 

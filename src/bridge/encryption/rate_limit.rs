@@ -90,8 +90,6 @@ impl RsaRateLimiter {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn at(milliseconds: u64) -> Moment {

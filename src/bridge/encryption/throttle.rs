@@ -132,8 +132,6 @@ impl TokenGrant {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn address(last: u8) -> IpAddr {

@@ -433,8 +433,6 @@ impl From<Option<Arc<Machine>>> for Sender {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use futures_util::FutureExt;
 
     use super::*;

@@ -223,8 +223,6 @@ fn has_plausible_sequence(message: &UserMessage, now: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::net::Ipv4Addr;
 
     use bytes::Bytes;

@@ -199,8 +199,6 @@ fn decode(key: &[u8], value: &[u8]) -> Option<(Guid, IpAddr)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::net::SocketAddr;
     use std::time::Duration;
 

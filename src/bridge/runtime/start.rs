@@ -379,8 +379,6 @@ fn acks_queue(name: &str) -> FormatName {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use futures_util::FutureExt;
 
     use super::*;

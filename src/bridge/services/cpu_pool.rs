@@ -52,8 +52,6 @@ fn with<T>(permit: Option<OwnedSemaphorePermit>, work: impl FnOnce() -> T) -> T 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use std::sync::mpsc;
     use std::time::Duration;
 

@@ -103,7 +103,6 @@ fn number(body: &[u8]) -> u32 {
     std::str::from_utf8(body).unwrap().parse().unwrap()
 }
 
-#[expect(clippy::print_stdout, reason = "a failure shows its seed")]
 fn simulate(scenario: Scenario) {
     let routes = bridge::routes(scenario);
     for seed in super::seeds(SEEDS) {

@@ -177,8 +177,6 @@ pub fn ping_to_json(ping: &Ping) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     const PING: &str = "01 7d 48 55 f3 02 67 32  98 0b 11 a9 8a 37 cb 46 b7 b6 af 62 2c c5 e7 1a";

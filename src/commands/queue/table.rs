@@ -77,8 +77,6 @@ fn row(row: &PeekRow) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::bridge::BodyPreview;
 

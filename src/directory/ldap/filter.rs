@@ -61,8 +61,6 @@ fn escape(filter: &mut String, byte: u8) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::mqqb::wire::{Guid, Sid};
 

@@ -238,8 +238,6 @@ impl From<InvalidResponse> for io::Error {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
-
     use ldap3::asn1::parse_tag;
     use proptest::prelude::*;
 

@@ -164,8 +164,6 @@ fn front_of(text: &str, units: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     const DN: &str = "CN=orders,CN=msmq,CN=WIN01,CN=Computers,DC=corp,DC=example";

@@ -65,8 +65,6 @@ fn entry(kind: u8, mask: u32, object_type: Option<Guid>, sid: &[u8]) -> Vec<u8> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
     use crate::directory::published::access_list;
     use crate::mqqb::wire::SenderId;

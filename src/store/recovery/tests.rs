@@ -1,6 +1,5 @@
 //! Damages a store in many ways and checks the salvage. The test oracle finds messages by markers in the file, without
 //! parsing pages.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,11 +1,8 @@
-//! What must hold for any body.
+//! Invariants of body conversion.
 
 use msmq_bodies::{BodyDecodeError, OutputFormat, TargetFormat, read, write};
 
-/// The first byte is the body type, the rest the body.
-///
-/// # Panics
-/// When something does not hold.
+/// Checks one input: the first byte is the body type, and the rest is the body.
 pub fn bodies(input: &[u8]) {
     let Some((body_type, body)) = input.split_first() else { return };
     for wanted in [OutputFormat::Text, OutputFormat::Json] {

@@ -1,4 +1,4 @@
-//! What must hold for files that are decoded: captures, dumps and bytes.
+//! Invariants of `mqbridge decode` for captures, hex dumps and raw bytes.
 
 use std::io::{self, Read};
 
@@ -7,7 +7,8 @@ use mqbridge::admin::describe::capture::{
 };
 use mqbridge::admin::describe::{Content, Looking as DecodeOptions, decode_file, in_words};
 
-/// Anything can be looked at, what is found is in the file, and a file that comes in portions is the same file.
+/// Checks that any file can be decoded, that all packets found are in the file, and that reading it in chunks gives the
+/// same result.
 pub fn capture(input: &[u8]) {
     let looking = DecodeOptions { bodies: true, keys: None };
     if let Ok(pieces) = decode_file(input) {
@@ -27,7 +28,7 @@ pub fn capture(input: &[u8]) {
         }
     }
     assert!(found <= input.len(), "{found} bytes were found in {}", input.len());
-    let (again, ended_again) = read(Portions(input));
+    let (again, ended_again) = read(ChunkedReader(input));
     let texts = |sightings: &[CapturedPacket]| sightings.iter().map(|one| one.piece.to_text()).collect::<Vec<_>>();
     assert_eq!(texts(&sightings), texts(&again));
     assert_eq!(ended, ended_again);
@@ -39,10 +40,10 @@ fn read(input: impl Read + Send) -> (Vec<CapturedPacket>, Result<CaptureCounts, 
     (sightings, ended)
 }
 
-/// As a pipe gives it.
-struct Portions<'a>(&'a [u8]);
+/// A reader that returns short chunks, as a pipe does.
+struct ChunkedReader<'a>(&'a [u8]);
 
-impl Read for Portions<'_> {
+impl Read for ChunkedReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let portion = buffer.len().min(7);
         self.0.read(&mut buffer[..portion])

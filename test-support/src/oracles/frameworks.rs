@@ -1,9 +1,9 @@
-//! What must hold for whatever stands in an extension.
+//! Invariants of the parsers for framework headers in a message's extension.
 
 use mqbridge::bridge::translate::frameworks::{MAX_HEADERS, read, recognise, write};
 use mqbridge::config::{Framework, Unpack};
 
-/// The first byte says whose headers are looked for.
+/// Checks one input: the first byte selects the framework, and the rest is the extension.
 pub fn frameworks(input: &[u8]) {
     let Some((kind, extension)) = input.split_first() else { return };
     let framework = if kind % 2 == 0 { Framework::NServiceBus } else { Framework::Rebus };

@@ -1,4 +1,4 @@
-//! What must hold for whatever a directory has for a key, for certificates or for an access list.
+//! Invariants of the parsers for the keys, certificates and access lists that Active Directory stores.
 
 use bytes::Bytes;
 use mqbridge::directory::published::{
@@ -8,14 +8,14 @@ use mqbridge::directory::published::{
 use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::security::{AccessList, Groups};
 
-/// A certificate as far as its frame goes.
+/// The outer DER structure of a certificate.
 const CERTIFICATE: &[u8] = &[0x30, 0x02, 0x05, 0x00];
-/// Senders whose SIDs the corpus has, and one that it does not have.
+/// Senders whose SIDs are in the corpus, and one whose SID is not.
 const SENDERS: [&str; 4] = ["S-1-5-21-1-2-3-1104", "S-1-5-32-545", "S-1-5-7", "S-1-5-21-9-8-7-4242"];
-/// The SIDs that are more than themselves: everyone, authenticated users, owner rights.
+/// Well-known SIDs that match other users: Everyone, Authenticated Users and Owner Rights.
 const MANY: [&str; 3] = ["S-1-1-0", "S-1-5-11", "S-1-3-4"];
 
-/// The first byte says what the rest is.
+/// Checks one input: the first byte selects the parser for the rest.
 pub fn published(input: &[u8]) {
     let Some((kind, value)) = input.split_first() else { return };
     match kind % 3 {
@@ -25,7 +25,7 @@ pub fn published(input: &[u8]) {
     }
 }
 
-/// What is read can be written and read again, and added to without a loss; nothing comes of nothing.
+/// Checks that a parsed certificate list survives a round trip, and can be extended without loss.
 fn sign_certificates(value: &[u8]) {
     let Ok(read) = read_sign_certificates(value) else { return };
     let sizes: usize = read.certificates.iter().map(|certificate| certificate.len() + 36).sum();
@@ -39,7 +39,7 @@ fn sign_certificates(value: &[u8]) {
     }
 }
 
-/// What is read can be written and read again.
+/// Checks that parsed keys survive a round trip.
 fn public_keys(value: &[u8]) {
     let Ok(read) = read_public_keys(value) else { return };
     assert!(read.unknown + read.damaged <= value.len() / 12 + 1, "no more than there is");
@@ -47,7 +47,7 @@ fn public_keys(value: &[u8]) {
     assert_eq!(again.map(|again| (again.keys, again.unknown, again.damaged)), Ok((read.keys, 0, 0)));
 }
 
-/// Nobody is let in whom a list does not name.
+/// Checks that an access list admits only the senders that it names.
 fn descriptor(value: &[u8]) {
     let Ok(list) = access_list(value) else { return };
     assert!(list.entries().len() <= value.len() / 16 + 1, "no more than there is");

@@ -1,4 +1,4 @@
-//! What must hold for whatever claims to be signed, encrypted or a key.
+//! Invariants of signature checks, decryption, and the parsers for keys and certificates.
 
 use std::convert::Infallible;
 use std::sync::LazyLock;
@@ -19,7 +19,8 @@ static KEYRING: LazyLock<Keyring> = LazyLock::new(|| match PrivateKey::from_pem(
     Err(error) => panic!("the key of the vectors: {error}"),
 });
 
-/// An authority, all that it has issued and that can sign messages, and a time at which that was valid: 2026-01-01.
+/// A certificate authority, all signing certificates that it has issued, and a time at which they were valid
+/// (2026-01-01).
 const AUTHORITY: &[u8] = include_bytes!("../../../tests/fixtures/vectors/keys/ca-2048.der");
 const ISSUED: [&[u8]; 2] = [
     include_bytes!("../../../tests/fixtures/vectors/keys/user-a-2048-external.der"),
@@ -35,7 +36,7 @@ static TRUST: LazyLock<Trust> = LazyLock::new(|| {
     trust
 });
 
-/// The first byte says what the rest is: a packet, or one of the things that packets, files and directories hold.
+/// Checks one input: the first byte says whether the rest is a packet, a certificate, a key or a list of them.
 pub fn security(input: &[u8]) {
     let Some((kind, input)) = input.split_first() else { return };
     let bytes = Bytes::copy_from_slice(input);
@@ -53,7 +54,7 @@ fn packet(input: &[u8]) {
     let Ok(Some(frame)) = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) else { return };
     let Ok(Packet::User(message)) = Packet::decode(&frame) else { return };
     let policy = CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 512 };
-    let Ok(mut body) = ClearBody::open(&message, &KEYRING, &policy, &mut Zeros) else { return };
+    let Ok(mut body) = ClearBody::open(&message, &KEYRING, &policy, &mut ZeroRng) else { return };
     assert_eq!(body.sealed_with().is_some(), message.is_encrypted(), "nothing is opened that was not closed");
     assert!(body.plaintext().len() <= message.properties.body.len(), "no cipher makes a body shorter");
     let policy = SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
@@ -65,7 +66,7 @@ fn packet(input: &[u8]) {
     }
 }
 
-/// A message that differs is found out, whatever the reading.
+/// Checks that a signature no longer verifies once the message is altered.
 fn stays_genuine_only_untouched(message: &UserMessage, body: &ClearBody) {
     let mut altered = message.clone();
     let security = altered.security.get_or_insert_default();
@@ -90,7 +91,7 @@ fn certificate(bytes: &Bytes) {
     authorities(&pem(bytes));
 }
 
-/// Whoever is trusted, and however little is read of it: what others have issued does not come from there.
+/// Checks that no parsed list of authorities vouches for a certificate that another authority issued.
 fn authorities(file: &[u8]) {
     let mut trust = Trust::default();
     let read = trust.add_pem(file);
@@ -124,10 +125,10 @@ fn user_certificates(bytes: &Bytes) {
     }
 }
 
-/// No chance at all: only blinding asks for it here, and what comes out does not depend on it.
-struct Zeros;
+/// A generator of zeros. Only RSA blinding uses it here, which does not affect the result.
+struct ZeroRng;
 
-impl TryRng for Zeros {
+impl TryRng for ZeroRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -144,4 +145,4 @@ impl TryRng for Zeros {
     }
 }
 
-impl TryCryptoRng for Zeros {}
+impl TryCryptoRng for ZeroRng {}

@@ -1,8 +1,8 @@
-//! Drives a session with operations read from the input, and compares it with what it must not do.
+//! Invariants of a session, driven by operations that are read from the input.
 //!
-//! The input is a role, a window, and then operations: frames of the other side, honest or not, receipts, messages,
-//! time. Whatever they are, the session does not panic, acknowledges nothing that is not settled, takes nothing for
-//! acknowledged that was not, holds a bounded number of messages, and is over once.
+//! The input has a role, a window size, and then operations: valid or invalid frames from the peer, receipts, messages
+//! to send, and the passing of time. The session must not panic, acknowledge an unsettled message, report an
+//! acknowledgment that it did not get, hold an unbounded number of messages, or close twice.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use msmq::wire::{
 
 use crate::packets::{Packets, guid, start};
 
-/// Beyond this the numbers on the wire wrap, and the comparisons below would have to.
+/// The message limit for one run. Beyond it the sequence numbers wrap, which the checks below do not model.
 const MOST_MESSAGES: usize = 60_000;
 /// The most that either side may leave unacknowledged.
 const MOST_UNACKNOWLEDGED: usize = 0x7FFF;
@@ -36,7 +36,7 @@ pub fn session(input: &[u8]) {
     driver.check();
 }
 
-/// The bytes that are left; numbers read beyond their end are zero.
+/// The remaining input. Reads past its end return zero.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -61,34 +61,34 @@ impl<'a> Input<'a> {
     }
 }
 
-/// The session, and what is known about it from outside.
+/// The session under test, and a model of its expected state.
 struct Driver {
     session: Session,
     now: Moment,
     window: u16,
     packets: Packets,
     receipts: Vec<(usize, Receipt)>,
-    /// The messages that came: whether recoverable, whether settled.
+    /// For each received message, whether it is recoverable and whether it is settled.
     received: Vec<(bool, bool)>,
     recoverable_received: usize,
-    /// How many of them, and of the recoverable ones among them, are settled without a gap.
+    /// The length of the settled prefix of the received messages, and the number of recoverable ones in it.
     row: usize,
     recoverable_row: usize,
     /// The messages handed to the session for sending.
     sent: Vec<Sent>,
     recoverable_sent: usize,
-    /// How many of them, and of the recoverable ones, have left.
+    /// The number of messages transmitted, and the number of recoverable ones among them.
     left: usize,
     recoverable_left: usize,
     acknowledged: usize,
-    /// What the other side has claimed to have received.
+    /// What the peer claims to have received.
     claimed: u16,
     claimed_recoverable: Vec<bool>,
     closed: bool,
 }
 
 struct Sent {
-    /// Its number among the recoverable ones, when it is one.
+    /// The message's number among the recoverable messages, if it is recoverable.
     recoverable: Option<usize>,
     acknowledged: bool,
 }
@@ -131,7 +131,7 @@ impl Driver {
         driver
     }
 
-    /// Most inputs should not spend their bytes on finding the handshake.
+    /// Completes the handshake, so that the fuzzer need not discover it.
     fn shake_hands(&mut self, role: u8, input: &mut Input<'_>) {
         let request = EstablishConnection::request(guid(1), guid(2), 0, false);
         let establish = match role % 2 {
@@ -195,7 +195,8 @@ impl Driver {
         }
     }
 
-    /// A header of the other side: honest, about the last few messages, unless the input wants otherwise.
+    /// Builds a session header from the peer. It correctly acknowledges the last few messages, unless the input asks
+    /// for a wrong one.
     fn header(&mut self, input: &mut Input<'_>) -> SessionHeader {
         let lies = input.small();
         let received = self.received.len();
@@ -235,7 +236,8 @@ impl Driver {
         self.hear_frame(Frame::new(bytes).expect("we make whole packets"), false);
     }
 
-    /// Notes what a frame claims, then lets the session have it, and keeps what can't be read if that is wanted.
+    /// Records what a frame acknowledges, then passes it to the session. Unreadable messages are kept if the input asks
+    /// for that.
     fn hear_frame(&mut self, frame: Frame, keeps: bool) {
         let header = match Packet::decode(&frame) {
             Ok(Packet::SessionAck(ack)) => Some(ack.header),
@@ -359,7 +361,8 @@ impl Driver {
         assert_eq!(self.closed, self.session.is_closed());
     }
 
-    /// An acknowledgment of ours is true for every way to read it, and its counts are those of what went before.
+    /// Checks that an acknowledgment from the session is correct under every reading of the specification, and that its
+    /// counts match the traffic.
     fn leaves(&mut self, header: &SessionHeader) {
         while let Some((recoverable, true)) = self.received.get(self.row) {
             self.row += 1;
@@ -396,7 +399,7 @@ impl Driver {
     }
 }
 
-/// Whether that number, modulo 2^16, is one of the latest half of all that were sent.
+/// Returns whether the number, modulo 2^16, is in the more recent half of the sent numbers.
 fn could_be(sent: usize, number: u16) -> bool {
     let back = usize::from((sent as u16).wrapping_sub(number));
     back <= sent.min(0x7FFF)

@@ -1,4 +1,4 @@
-//! Any file as a store: it can be verified, and what is salvaged from it is intact.
+//! Invariants of store recovery: any file can be verified, and a salvaged store is intact.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,11 +1,9 @@
-//! What must hold for any input.
+//! Invariants of framing, packet decoding and format names.
 
 use bytes::{Bytes, BytesMut};
 use msmq::wire::{FormatName, Frame, FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet};
 
-/// However a stream arrives, the same frames come out of it, in order, and nothing else.
-///
-/// The first byte of the input says in which portions the rest arrives.
+/// Checks that a stream yields the same frames however it is split. The first byte of the input sets the chunk size.
 pub fn frame(input: &[u8]) {
     let Some((portion, stream)) = input.split_first() else {
         return;
@@ -23,7 +21,7 @@ pub fn frame(input: &[u8]) {
     }
 }
 
-/// All frames of a stream that arrives in portions of that size, and how it ends: bytes that wait, or an error.
+/// Feeds the stream in chunks of this size. Returns its frames, and the leftover bytes or the error.
 fn cut(stream: &[u8], portion: usize) -> (Vec<Frame>, Result<usize, Malformed>) {
     let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
     let mut buffer = BytesMut::new();
@@ -41,7 +39,7 @@ fn cut(stream: &[u8], portion: usize) -> (Vec<Frame>, Result<usize, Malformed>) 
     (frames, Ok(buffer.len()))
 }
 
-/// What decodes encodes to the same bytes, and those decode to the same packet.
+/// Checks that a decoded packet encodes to the same bytes, and that those decode to the same packet.
 pub fn packet(input: &[u8]) {
     let mut buffer = BytesMut::from(input);
     let Ok(Some(frame)) = FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) else {
@@ -61,7 +59,7 @@ pub fn packet(input: &[u8]) {
     }
 }
 
-/// What is read as a name is printed as a text that is read as the same name.
+/// Checks that a parsed format name prints as text that parses to the same name.
 pub fn format_name(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else {
         return;
@@ -76,7 +74,7 @@ pub fn format_name(input: &[u8]) {
     }
 }
 
-/// The input as the fuzzer hands it over, for the tests.
+/// Runs all checks of this module on one input.
 pub fn all(input: &Bytes) {
     frame(input);
     packet(input);

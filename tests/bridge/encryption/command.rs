@@ -7,12 +7,12 @@ use connector_api::{Body, Value};
 use test_support::vectors::key;
 
 use super::resealing::route;
-use super::site::{ALL_KEYS, Site};
+use super::setup::{ALL_KEYS, Setup};
 
-fn send(site: &Site, more: &[&str]) -> Output {
+fn send(setup: &Setup, more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
     command.args(["send", "--to", r"DIRECT=TCP:127.0.0.1\private$\orders", "--body", "from the command line"]);
-    command.args(["--port", &site.address.port().to_string()]).args(more).output().unwrap()
+    command.args(["--port", &setup.address.port().to_string()]).args(more).output().unwrap()
 }
 
 /// A file of the vectors.
@@ -26,7 +26,7 @@ fn pair(first: &Path, second: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
-    let site = Site::start(&route(""), ALL_KEYS).await;
+    let setup = Setup::start(&route(""), ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
     let receiver = files.path().join("bridge01.pem");
     std::fs::write(&receiver, key("qm-local-2048").public().to_pem().unwrap()).unwrap();
@@ -34,9 +34,9 @@ async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
     let encrypt = format!("aes192,{}", receiver.display());
     let (sign, encrypt) = (["--sign", &sign], ["--encrypt", &encrypt]);
     for (number, more) in [vec![], sign.to_vec(), encrypt.to_vec(), [sign, encrypt].concat()].iter().enumerate() {
-        let output = send(&site, &[more.as_slice(), &["--count", "2"]].concat());
+        let output = send(&setup, &[more.as_slice(), &["--count", "2"]].concat());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        for message in &site.arrived(2 * number + 2).await[2 * number..] {
+        for message in &setup.arrived(2 * number + 2).await[2 * number..] {
             assert_eq!(message.body, Body::Clear("from the command line".into()), "{more:?}");
             let verified = message.headers.get("msmq-certificate-verified") == Some(&Value::Bool(true));
             assert_eq!(verified, more.contains(&"--sign"), "{more:?}");
@@ -48,22 +48,22 @@ async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_encrypted_by_hand_is_encrypted_on_its_way() {
     let strict = route("").replace("ignore_expiry", "ciphers = [\"rc4\"]\nprivacy = \"required\"\nignore_expiry");
-    let site = Site::start(&strict, ALL_KEYS).await;
+    let setup = Setup::start(&strict, ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
     let receiver = files.path().join("bridge01.blob");
     std::fs::write(&receiver, key("qm-local-1024").public().to_blob()).unwrap();
     let encrypt = |cipher| format!("{cipher},{}", receiver.display());
-    assert!(send(&site, &[]).status.success());
-    assert!(send(&site, &["--encrypt", &encrypt("aes128")]).status.success());
-    assert!(send(&site, &["--label", "rc4", "--encrypt", &encrypt("rc4")]).status.success());
-    let arrived = site.arrived(1).await;
+    assert!(send(&setup, &[]).status.success());
+    assert!(send(&setup, &["--encrypt", &encrypt("aes128")]).status.success());
+    assert!(send(&setup, &["--label", "rc4", "--encrypt", &encrypt("rc4")]).status.success());
+    let arrived = setup.arrived(1).await;
     assert_eq!(arrived[0].headers.get("msmq-label"), Some(&Value::Text("rc4".to_owned())));
-    assert_eq!(site.bridge.view().report().routes[0].rejected_messages, 2);
+    assert_eq!(setup.bridge.view().report().routes[0].rejected_messages, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_are_none_are_named() {
-    let site = Site::start(&route(""), ALL_KEYS).await;
+    let setup = Setup::start(&route(""), ALL_KEYS).await;
     let private = vector("user-a-1024.pem");
     let other = pair(&private, &vector("user-b-1024-internal.der"));
     let certificate_for_key = format!("aes256,{}", vector("user-a-1024-internal.der").display());
@@ -72,9 +72,9 @@ async fn keys_that_are_none_are_named() {
         (["--sign", "absent.pem,absent.der"], "absent.pem can't be read: "),
         (["--encrypt", &certificate_for_key], "user-a-1024-internal.der is not an RSA public key"),
     ] {
-        let output = send(&site, &more);
+        let output = send(&setup, &more);
         let err = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && err.contains(expected), "{err}");
     }
-    assert!(site.system.arrived().is_empty());
+    assert!(setup.system.arrived().is_empty());
 }

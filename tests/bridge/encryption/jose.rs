@@ -8,7 +8,7 @@ use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicK
 use proptest::prelude::*;
 use test_support::vectors::{any_cipher, key, keyring};
 
-use super::site::{ALL_KEYS, Site, route_out};
+use super::setup::{ALL_KEYS, Setup, route_out};
 use super::until;
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
@@ -128,16 +128,16 @@ fn vector(name: &str) -> IncomingMessage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
-    let mut site = Site::start(&route_out(HERE, ""), ALL_KEYS).await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
+    setup.machine.switch_on().await;
     let ours = key("qm-local-2048");
-    site.system.put("out", sealed(SECRET, ours.public()));
-    site.system.put("out", vector("kid is a name of the sender"));
+    setup.system.put("out", sealed(SECRET, ours.public()));
+    setup.system.put("out", vector("kid is a name of the sender"));
     // Whoever else it is for: it goes on as it came.
     let foreign = sealed(SECRET, key("qm-other-1024").public());
-    site.system.put("out", foreign.clone());
-    site.system.put("out", IncomingMessage { content_type: None, ..sealed(SECRET, ours.public()) });
-    let messages = site.machine.wait_for(4).await;
+    setup.system.put("out", foreign.clone());
+    setup.system.put("out", IncomingMessage { content_type: None, ..sealed(SECRET, ours.public()) });
+    let messages = setup.machine.wait_for(4).await;
     assert_eq!(messages[0].properties.body, SECRET);
     assert_eq!(messages[1].properties.body, "{\"order\":4711}");
     assert_eq!(messages[2].properties.body, foreign.body);
@@ -148,17 +148,17 @@ async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_inner_content_type_is_the_body_s() {
     let route = route_out(HERE, "").replace("[security]", "carry_headers = true\n[security]");
-    let mut site = Site::start(&route, ALL_KEYS).await;
-    site.machine.switch_on().await;
-    site.system.put("out", vector("RSA-OAEP A128CBC-HS256"));
+    let mut setup = Setup::start(&route, ALL_KEYS).await;
+    setup.machine.switch_on().await;
+    setup.system.put("out", vector("RSA-OAEP A128CBC-HS256"));
     let plain = Jwe::seal(b"x", key("qm-local-2048").public(), &mut rand::rng()).unwrap();
-    site.put_with("x", |message| message.content_type = Some("text/plain".to_owned()));
-    site.put_with("", |message| {
+    setup.put_with("x", |message| message.content_type = Some("text/plain".to_owned()));
+    setup.put_with("", |message| {
         message.body = plain.as_str().to_owned().into();
         message.content_type = Some("application/jose".to_owned());
         message.headers.set("msmq-body-type", Value::Int(LPSTR.into()));
     });
-    let messages = site.machine.wait_for(3).await;
+    let messages = setup.machine.wait_for(3).await;
     assert_eq!(messages[0].properties.extension, r#"{"content_type":"application/json"}"#);
     assert_eq!(messages[1].properties.body_type, LPSTR);
     assert_eq!((&messages[2].properties.body[..], messages[2].properties.body_type), (&b"x"[..], LPSTR));
@@ -168,12 +168,12 @@ async fn the_inner_content_type_is_the_body_s() {
 /// From Linux to Windows nobody else reads it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_message_is_encrypted_again_for_its_machine() {
-    let mut site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
-    site.system.put("out", sealed(SECRET, key("qm-local-2048").public()));
-    site.wait_for_stored(1).await;
-    assert!(!site.disk().windows(12).any(|window| window == &SECRET.as_bytes()[..12]));
-    site.machine.switch_on().await;
-    let message = site.machine.wait_for(1).await.pop().unwrap();
+    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    setup.system.put("out", sealed(SECRET, key("qm-local-2048").public()));
+    setup.wait_for_stored(1).await;
+    assert!(!setup.disk().windows(12).any(|window| window == &SECRET.as_bytes()[..12]));
+    setup.machine.switch_on().await;
+    let message = setup.machine.wait_for(1).await.pop().unwrap();
     let theirs = Keyring::new(&key("qm-other-1024"));
     let body = mqbridge::security::ClearBody::open(&message, &theirs, &any_cipher(), &mut rand::rng()).unwrap();
     assert_eq!(body.plaintext(), SECRET);
@@ -181,24 +181,24 @@ async fn a_private_message_is_encrypted_again_for_its_machine() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_that_can_t_be_opened_is_refused_and_stops_nothing() {
-    let mut site = Site::start(&route_out(HERE, ""), ALL_KEYS).await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
+    setup.machine.switch_on().await;
     let damaged = IncomingMessage {
         body: with_header(r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#).into(),
         ..vector("a short key")
     };
-    site.system.put("out", damaged);
-    site.system.put("out", vector("a short key"));
-    site.put("next");
-    assert_eq!(site.machine.wait_for(1).await[0].properties.body, "next");
-    until("both are dead letters", || site.system.refused("out").len() == 2).await;
+    setup.system.put("out", damaged);
+    setup.system.put("out", vector("a short key"));
+    setup.put("next");
+    assert_eq!(setup.machine.wait_for(1).await[0].properties.body, "next");
+    until("both are dead letters", || setup.system.refused("out").len() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_opens_nothing() {
-    let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
+    setup.machine.switch_on().await;
     let message = sealed(SECRET, key("qm-local-2048").public());
-    site.system.put("out", message.clone());
-    assert_eq!(site.machine.wait_for(1).await[0].properties.body, message.body);
+    setup.system.put("out", message.clone());
+    assert_eq!(setup.machine.wait_for(1).await[0].properties.body, message.body);
 }

@@ -6,6 +6,6 @@ mod jose;
 mod outgoing;
 mod passing;
 mod resealing;
-mod site;
+mod setup;
 
 use test_support::wait::{eventually, pass, until};

@@ -12,7 +12,7 @@ use test_support::machine::Machine;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
-use super::site::{ALL_KEYS, QUEUE, Site, route_out};
+use super::setup::{ALL_KEYS, QUEUE, Setup, route_out};
 use super::{eventually, pass, until};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
@@ -29,14 +29,14 @@ fn contains(haystack: &[u8], needle: &str) -> bool {
 }
 
 /// The machine finds a genuine signature of the bridge.
-fn assert_signed_by_the_bridge(site: &Site, message: &UserMessage) {
+fn assert_signed_by_the_bridge(setup: &Setup, message: &UserMessage) {
     let mut body = opened(message);
     let authenticity = Authenticity::of(message, &mut body, &ANY_HASH).unwrap();
     let proof = authenticity.proof().expect("signed");
     assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha256));
-    let registered = [site.credentials.certificate.der().clone()];
+    let registered = [setup.credentials.certificate.der().clone()];
     let owner = SenderIdentity::of(message, &authenticity, |sender| {
-        assert_eq!(*sender, SenderId::QueueManager(Site::own()));
+        assert_eq!(*sender, SenderId::QueueManager(Setup::own()));
         DirectoryAnswer::Certificates(&registered)
     });
     assert!(owner.unwrap().is_proven());
@@ -52,21 +52,21 @@ async fn the_receiver_alone_reads_what_is_encrypted_for_it_and_knows_who_sent_it
         (Cipher::Rc4, Provider::Enhanced, "wire"),
     ] {
         let security = format!("sign = true\nencrypt = \"{cipher}\"\nsignature_form = \"{form}\"");
-        let mut site = Site::start(&route_out(HERE, &security), ALL_KEYS).await;
-        site.put(SECRET);
-        site.put(SECRET);
-        site.wait_for_stored(2).await;
+        let mut setup = Setup::start(&route_out(HERE, &security), ALL_KEYS).await;
+        setup.put(SECRET);
+        setup.put(SECRET);
+        setup.wait_for_stored(2).await;
         // What is stored is what is sent.
-        assert!(!contains(&site.disk(), &SECRET[..12]), "{cipher}");
-        site.machine.switch_on().await;
-        let messages = site.machine.wait_for(2).await;
+        assert!(!contains(&setup.disk(), &SECRET[..12]), "{cipher}");
+        setup.machine.switch_on().await;
+        let messages = setup.machine.wait_for(2).await;
         for message in &messages {
             assert!(message.is_encrypted() && !contains(&message.properties.body, &SECRET[..12]));
             let body = opened(message);
             assert_eq!(body.plaintext(), &Bytes::from_static(SECRET.as_bytes()));
             let sealed_with = body.sealed_with().unwrap();
             assert_eq!((sealed_with.cipher, sealed_with.provider), (cipher, provider));
-            assert_signed_by_the_bridge(&site, message);
+            assert_signed_by_the_bridge(&setup, message);
         }
         // One RSA operation serves both, and chance is no part of the test: the encrypted key is the same.
         let keys = messages.iter().map(|message| &message.security.as_ref().unwrap().encryption_key.data);
@@ -77,17 +77,17 @@ async fn the_receiver_alone_reads_what_is_encrypted_for_it_and_knows_who_sent_it
 #[tokio::test(flavor = "multi_thread")]
 async fn signing_and_encrypting_are_independent() {
     for security in ["", "sign = true", "encrypt = \"aes256\""] {
-        let mut site = Site::start(&route_out(HERE, security), ALL_KEYS).await;
-        site.put(SECRET);
-        site.wait_for_stored(1).await;
-        assert_eq!(contains(&site.disk(), &SECRET[..12]), !security.contains("encrypt"), "{security}");
-        site.machine.switch_on().await;
-        let message = site.machine.wait_for(1).await.pop().unwrap();
+        let mut setup = Setup::start(&route_out(HERE, security), ALL_KEYS).await;
+        setup.put(SECRET);
+        setup.wait_for_stored(1).await;
+        assert_eq!(contains(&setup.disk(), &SECRET[..12]), !security.contains("encrypt"), "{security}");
+        setup.machine.switch_on().await;
+        let message = setup.machine.wait_for(1).await.pop().unwrap();
         assert_eq!(message.is_signed(), security.contains("sign"), "{security}");
         assert_eq!(message.is_encrypted(), security.contains("encrypt"), "{security}");
         assert_eq!(opened(&message).plaintext(), &Bytes::from_static(SECRET.as_bytes()));
         if message.is_signed() {
-            assert_signed_by_the_bridge(&site, &message);
+            assert_signed_by_the_bridge(&setup, &message);
         }
     }
 }
@@ -96,9 +96,9 @@ async fn signing_and_encrypting_are_independent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
     for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
-        let mut site = Site::start(&route_out(HERE, security), ALL_KEYS).await;
-        site.put(SECRET);
-        site.wait_for_stored(1).await;
+        let mut setup = Setup::start(&route_out(HERE, security), ALL_KEYS).await;
+        setup.put(SECRET);
+        setup.wait_for_stored(1).await;
         let order = MoveRequest {
             from: format!("outgoing:{HERE}"),
             to: r"outgoing:DIRECT=OS:other.invalid\private$\q".to_owned(),
@@ -107,35 +107,35 @@ async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
             rate: None,
             dry_run: false,
         };
-        let mut moving = site.bridge.view().internal().begin_move(order).unwrap();
+        let mut moving = setup.bridge.view().internal().begin_move(order).unwrap();
         while moving.step().await.unwrap() {}
         let tally = moving.tally().clone();
         drop(moving);
         assert_eq!((tally.messages, tally.unfit), (0, 1), "{security}");
         assert!(tally.unfit_reason.as_ref().unwrap().contains(why), "{tally:?}");
-        site.machine.switch_on().await;
-        assert_eq!(opened(&site.machine.wait_for(1).await[0]).plaintext(), SECRET);
+        setup.machine.switch_on().await;
+        assert_eq!(opened(&setup.machine.wait_for(1).await[0]).plaintext(), SECRET);
     }
 }
 
 /// What was signed and stored before stays as it was.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_key_signs_from_the_moment_that_it_is_put_in() {
-    let mut site = Site::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
-    site.put(SECRET);
-    site.wait_for_stored(1).await;
-    let first = site.credentials.clone();
+    let mut setup = Setup::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
+    setup.put(SECRET);
+    setup.wait_for_stored(1).await;
+    let first = setup.credentials.clone();
     let next = key("qm-local-1024");
     let certificate = Certificate::internal(&next, "bridge01", "bridge01", 0, 365, &mut rand::rng()).unwrap();
     let second = Credentials { key: next, certificate };
-    site.bridge.keys().replace(keyring(), Some(second.clone()));
-    site.put("after");
-    site.wait_for_stored(2).await;
-    site.machine.switch_on().await;
-    let messages = site.machine.wait_for(2).await;
+    setup.bridge.keys().replace(keyring(), Some(second.clone()));
+    setup.put("after");
+    setup.wait_for_stored(2).await;
+    setup.machine.switch_on().await;
+    let messages = setup.machine.wait_for(2).await;
     for (message, credentials) in messages.iter().zip([first, second]) {
-        site.credentials = credentials;
-        assert_signed_by_the_bridge(&site, message);
+        setup.credentials = credentials;
+        assert_signed_by_the_bridge(&setup, message);
     }
 }
 
@@ -144,12 +144,12 @@ async fn the_key_is_found_by_every_name_of_a_queue() {
     let guid = Machine::new("win-a").guid;
     for name in [HERE.to_owned(), format!("PRIVATE={guid}\\0000000a"), format!("PUBLIC={QUEUE}")] {
         let security = "sign = true\nencrypt = \"aes256\"";
-        let mut site = Site::start(&route_out(&name, security), ALL_KEYS).await;
-        site.machine.switch_on().await;
-        site.put(SECRET);
-        let message = site.machine.wait_for(1).await.pop().unwrap();
+        let mut setup = Setup::start(&route_out(&name, security), ALL_KEYS).await;
+        setup.machine.switch_on().await;
+        setup.put(SECRET);
+        let message = setup.machine.wait_for(1).await.pop().unwrap();
         assert_eq!(opened(&message).plaintext(), &Bytes::from_static(SECRET.as_bytes()), "{name}");
-        assert_signed_by_the_bridge(&site, &message);
+        assert_signed_by_the_bridge(&setup, &message);
     }
 }
 
@@ -161,10 +161,10 @@ async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
         ("key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }", "rc4", Provider::Enhanced),
         ("key_files = { aes = \"win-a.pem\" }", "aes128", Provider::Aes),
     ] {
-        let mut site = Site::start(&route_out(HERE, &format!("encrypt = \"{cipher}\"")), keys).await;
-        site.machine.switch_on().await;
-        site.put(SECRET);
-        let message = site.machine.wait_for(1).await.pop().unwrap();
+        let mut setup = Setup::start(&route_out(HERE, &format!("encrypt = \"{cipher}\"")), keys).await;
+        setup.machine.switch_on().await;
+        setup.put(SECRET);
+        let message = setup.machine.wait_for(1).await.pop().unwrap();
         assert_eq!(opened(&message).sealed_with().unwrap().provider, provider, "{keys}");
     }
 }
@@ -182,12 +182,12 @@ async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
         (r"DIRECT=TCP:192.0.2.1\private$\q", ALL_KEYS, NO_MACHINE),
         ("PUBLIC=b0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", ALL_KEYS, NO_MACHINE),
     ] {
-        let site = Site::start(&route_out(destination, "encrypt = \"aes256\""), keys).await;
-        site.put(SECRET);
-        site.wait_for_failure(missing).await;
-        assert!(!contains(&site.disk(), &SECRET[..12]), "{destination} {keys}");
-        assert!(site.bridge.view().report().outgoing.is_empty(), "{destination} {keys}");
-        let Site { bridge, system, .. } = site;
+        let setup = Setup::start(&route_out(destination, "encrypt = \"aes256\""), keys).await;
+        setup.put(SECRET);
+        setup.wait_for_failure(missing).await;
+        assert!(!contains(&setup.disk(), &SECRET[..12]), "{destination} {keys}");
+        assert!(setup.bridge.view().report().outgoing.is_empty(), "{destination} {keys}");
+        let Setup { bridge, system, .. } = setup;
         bridge.stop().await.unwrap();
         assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0), "{destination} {keys}");
     }
@@ -195,57 +195,57 @@ async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
 
 #[tokio::test]
 async fn a_route_goes_on_by_itself_once_the_key_is_there() {
-    let mut site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
+    setup.machine.switch_on().await;
     for body in ["1", "2", "3"] {
-        site.put(body);
+        setup.put(body);
     }
-    site.wait_for_failure("machine win-a has no key").await;
+    setup.wait_for_failure("machine win-a has no key").await;
     // It is tried again and again, and said once.
-    until("tries", || site.bridge.view().figures().return_routes[0].reading.held >= 3).await;
+    until("tries", || setup.bridge.view().figures().return_routes[0].reading.held >= 3).await;
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
-    site.give_keys(ALL_KEYS);
-    let messages = site.machine.wait_for(3).await;
+    setup.give_keys(ALL_KEYS);
+    let messages = setup.machine.wait_for(3).await;
     let bodies: Vec<_> = messages.iter().map(|message| opened(message).plaintext().clone()).collect();
     assert_eq!(bodies, ["1", "2", "3"]);
-    site.wait_for_recovery().await;
-    assert!(site.system.refused("out").is_empty());
+    setup.wait_for_recovery().await;
+    assert!(setup.system.refused("out").is_empty());
 }
 
 /// RabbitMQ closes the channel when a delivery stays open for half an hour.
 #[tokio::test]
 async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
     let route = route_out(HERE, "encrypt = \"aes256\"").replace("[to]", "settle_after = \"1s\"\n[to]");
-    let mut site = Site::start(&route, "").await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route, "").await;
+    setup.machine.switch_on().await;
     for body in ["1", "2", "3"] {
-        site.put(body);
+        setup.put(body);
     }
     until("nothing is open", || {
-        site.state().0 == "failing" && site.system.unsettled("out") == 0 && site.system.waiting("out") == 3
+        setup.state().0 == "failing" && setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 3
     })
     .await;
     // And stays there.
     pass(std::time::Duration::from_secs(5)).await;
-    assert_eq!((site.system.waiting("out"), site.system.unsettled("out")), (3, 0));
+    assert_eq!((setup.system.waiting("out"), setup.system.unsettled("out")), (3, 0));
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
-    site.give_keys(ALL_KEYS);
-    let messages = site.machine.wait_for(3).await;
+    setup.give_keys(ALL_KEYS);
+    let messages = setup.machine.wait_for(3).await;
     let bodies: Vec<_> = messages.iter().map(|message| opened(message).plaintext().clone()).collect();
     assert_eq!(bodies, ["1", "2", "3"]);
-    site.wait_for_recovery().await;
+    setup.wait_for_recovery().await;
 }
 
 /// Its time was running while it waited: the foreign system counts none that is not in its queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
-    let mut site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
-    site.machine.switch_on().await;
-    site.put_with("1", |message| message.expiration = Some(100_000));
-    site.wait_for_failure("machine win-a has no key").await;
+    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
+    setup.machine.switch_on().await;
+    setup.put_with("1", |message| message.expiration = Some(100_000));
+    setup.wait_for_failure("machine win-a has no key").await;
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
-    site.give_keys(ALL_KEYS);
-    let message = site.machine.wait_for(1).await.pop().unwrap();
+    setup.give_keys(ALL_KEYS);
+    let message = setup.machine.wait_for(1).await.pop().unwrap();
     let left = message.user.time_to_be_received;
     assert!(left < 100, "{left} s");
 }
@@ -253,70 +253,70 @@ async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
 /// Where each message names its own destination, those for others don't wait for one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_to_a_machine_without_a_key_is_refused_alone() {
-    let mut site = Site::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
-    site.machine.switch_on().await;
-    site.put_with(SECRET, |message| message.reply_to = Some(r"DIRECT=OS:nobody\private$\q".to_owned()));
-    site.put_with("next", |message| message.reply_to = Some(HERE.to_owned()));
-    assert_eq!(opened(&site.machine.wait_for(1).await[0]).plaintext(), "next");
-    let refused = eventually("a dead letter", || site.system.refused("out").pop()).await;
+    let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
+    setup.machine.switch_on().await;
+    setup.put_with(SECRET, |message| message.reply_to = Some(r"DIRECT=OS:nobody\private$\q".to_owned()));
+    setup.put_with("next", |message| message.reply_to = Some(HERE.to_owned()));
+    assert_eq!(opened(&setup.machine.wait_for(1).await[0]).plaintext(), "next");
+    let refused = eventually("a dead letter", || setup.system.refused("out").pop()).await;
     assert_eq!(refused.body, SECRET);
-    assert!(!contains(&site.disk(), &SECRET[..12]));
+    assert!(!contains(&setup.disk(), &SECRET[..12]));
 }
 
 /// The bridge's own certificate is no message's affair either.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_there_is_nothing_to_sign_with() {
     for destination in [HERE, "{reply_to}"] {
-        let mut site = Site::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
-        site.machine.switch_on().await;
-        site.bridge.keys().replace(keyring(), None);
-        site.put_with("1", |message| message.reply_to = Some(HERE.to_owned()));
-        site.wait_for_failure("the bridge has no signing certificate").await;
-        site.bridge.keys().replace(keyring(), Some(site.credentials.clone()));
-        let message = site.machine.wait_for(1).await.pop().unwrap();
-        assert_signed_by_the_bridge(&site, &message);
-        assert!(site.system.refused("out").is_empty());
+        let mut setup = Setup::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
+        setup.machine.switch_on().await;
+        setup.bridge.keys().replace(keyring(), None);
+        setup.put_with("1", |message| message.reply_to = Some(HERE.to_owned()));
+        setup.wait_for_failure("the bridge has no signing certificate").await;
+        setup.bridge.keys().replace(keyring(), Some(setup.credentials.clone()));
+        let message = setup.machine.wait_for(1).await.pop().unwrap();
+        assert_signed_by_the_bridge(&setup, &message);
+        assert!(setup.system.refused("out").is_empty());
     }
 }
 
 /// A queue of this machine under a name that only the running bridge knows for one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_that_leads_nowhere_waits_to_be_corrected() {
-    let site = Site::start(&route_out(&format!("PRIVATE={}\\0000000a", Site::own()), ""), "").await;
-    site.put("1");
-    site.wait_for_failure("is a queue of this machine").await;
-    assert!(site.system.refused("out").is_empty());
+    let setup = Setup::start(&route_out(&format!("PRIVATE={}\\0000000a", Setup::own()), ""), "").await;
+    setup.put("1");
+    setup.wait_for_failure("is a queue of this machine").await;
+    assert!(setup.system.refused("out").is_empty());
 }
 
 /// What can't be asked now is asked again, and nothing overtakes.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_the_directory_can_t_be_asked() {
-    let mut site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
-    site.machine.switch_on().await;
-    site.put("1");
-    site.machine.wait_for(1).await;
-    site.directory.set(Outage::Down);
+    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    setup.machine.switch_on().await;
+    setup.put("1");
+    setup.machine.wait_for(1).await;
+    setup.directory.set(Outage::Down);
     for body in ["2", "3", "4"] {
-        site.put(body);
+        setup.put(body);
     }
-    site.wait_for_failure("the directory is unavailable").await;
-    assert_eq!(site.machine.inbox.messages().len(), 1);
-    assert!(site.system.refused("out").is_empty());
-    site.directory.set(Outage::None);
-    let messages = site.machine.wait_for(4).await;
+    setup.wait_for_failure("the directory is unavailable").await;
+    assert_eq!(setup.machine.inbox.messages().len(), 1);
+    assert!(setup.system.refused("out").is_empty());
+    setup.directory.set(Outage::None);
+    let messages = setup.machine.wait_for(4).await;
     let bodies: Vec<_> = messages.iter().map(|message| opened(message).plaintext().clone()).collect();
     assert_eq!(bodies, ["1", "2", "3", "4"]);
-    site.wait_for_recovery().await;
+    setup.wait_for_recovery().await;
 }
 
 /// A stop in the meantime gives the message back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bridge_that_stops_meanwhile_leaves_its_messages_where_they_were() {
-    let site = Site::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
-    site.directory.set(Outage::Down);
-    site.put(SECRET);
-    site.wait_for_failure("the directory is unavailable").await;
-    let Site { bridge, system, .. } = site;
+    let setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    setup.directory.set(Outage::Down);
+    setup.put(SECRET);
+    setup.wait_for_failure("the directory is unavailable").await;
+    let Setup { bridge, system, .. } = setup;
     bridge.stop().await.unwrap();
     assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0));
 }
@@ -324,11 +324,11 @@ async fn a_bridge_that_stops_meanwhile_leaves_its_messages_where_they_were() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_converted_body_is_what_is_signed_and_encrypted() {
     let route = route_out(HERE, "sign = true\nencrypt = 'aes256'").replace("[to]", "[to]\nbody = 'activex-string'");
-    let mut site = Site::start(&route, ALL_KEYS).await;
-    site.machine.switch_on().await;
-    site.put_with("hi", |incoming| incoming.headers.set("msmq-body-type", connector_api::Value::Int(768)));
-    let message = site.machine.wait_for(1).await.remove(0);
+    let mut setup = Setup::start(&route, ALL_KEYS).await;
+    setup.machine.switch_on().await;
+    setup.put_with("hi", |incoming| incoming.headers.set("msmq-body-type", connector_api::Value::Int(768)));
+    let message = setup.machine.wait_for(1).await.remove(0);
     assert_eq!(opened(&message).plaintext(), "h\0i\0");
     assert_eq!(message.properties.body_type, 8);
-    assert_signed_by_the_bridge(&site, &message);
+    assert_signed_by_the_bridge(&setup, &message);
 }

@@ -7,7 +7,7 @@ use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Key
 use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 use super::eventually;
-use super::site::{ALL_KEYS, Site, route_out};
+use super::setup::{ALL_KEYS, Setup, route_out};
 
 /// The user of the messages of the vectors.
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
@@ -60,17 +60,17 @@ fn for_the_machine() -> UserMessage {
     message
 }
 
-fn put(site: &Site, message: &UserMessage, headers: Headers) {
+fn put(setup: &Setup, message: &UserMessage, headers: Headers) {
     let (body, id) = (message.properties.body.clone(), message.id().to_string());
-    site.put_with("", |incoming| {
+    setup.put_with("", |incoming| {
         *incoming = IncomingMessage { body, message_id: Some(id), durable: true, headers, ..incoming.clone() };
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signature_certificate_and_key_arrive_as_they_came() {
-    let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), "").await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
     let receiver = key("qm-other-1024");
     let sealing_key =
         BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
@@ -83,9 +83,9 @@ async fn signature_certificate_and_key_arrive_as_they_came() {
         if sealed {
             sealing_key.seal(&mut sent).unwrap();
         }
-        let before = site.machine.inbox.messages().len();
-        put(&site, &sent, in_headers(&sent));
-        let received = site.machine.wait_for(before + 1).await.pop().unwrap();
+        let before = setup.machine.inbox.messages().len();
+        put(&setup, &sent, in_headers(&sent));
+        let received = setup.machine.wait_for(before + 1).await.pop().unwrap();
         let (security, expected) = (received.security.as_ref().unwrap(), sent.security.as_ref().unwrap());
         assert_eq!(security.flags, expected.flags, "{signed} {sealed}");
         for (found, expected) in [
@@ -108,23 +108,23 @@ async fn signature_certificate_and_key_arrive_as_they_came() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_without_evidence_is_just_a_message() {
-    let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), "").await;
-    site.machine.switch_on().await;
-    site.put("plain");
-    let received = site.machine.wait_for(1).await.pop().unwrap();
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
+    setup.put("plain");
+    let received = setup.machine.wait_for(1).await.pop().unwrap();
     assert_eq!((received.security, received.properties.body.as_ref()), (None, &b"plain"[..]));
 }
 
 /// As older versions of the bridge publish it, and programs that sign for themselves.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_administration_queue_comes_back_without_the_signed_headers() {
-    let mut site = Site::start(&route_out(HERE, "mode = \"transparent\""), "").await;
-    site.machine.switch_on().await;
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
     let mut sent = for_the_machine();
     sent.user.admin = message(b"").user.admin;
     sign(&mut sent, SignatureVersion::V1);
-    put(&site, &sent, in_headers(&sent));
-    let received = site.machine.wait_for(1).await.pop().unwrap();
+    put(&setup, &sent, in_headers(&sent));
+    let received = setup.machine.wait_for(1).await.pop().unwrap();
     let mut body = ClearBody::of(&received).unwrap();
     assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
 }
@@ -132,7 +132,7 @@ async fn the_administration_queue_comes_back_without_the_signed_headers() {
 /// Half of what it takes is refused: its receiver could not open it, or would take ciphertext for text.
 #[tokio::test(flavor = "multi_thread")]
 async fn evidence_that_makes_no_sense_is_refused() {
-    let site = Site::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
+    let setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
     let mut sent = for_the_machine();
     sign(&mut sent, SignatureVersion::V2);
     let receiver = key("qm-other-1024");
@@ -153,8 +153,8 @@ async fn evidence_that_makes_no_sense_is_refused() {
     for (name, value) in changes {
         let mut headers = whole.clone();
         headers.set(name, value);
-        put(&site, &sent, headers);
-        eventually(name, || site.system.refused("out").pop()).await;
+        put(&setup, &sent, headers);
+        eventually(name, || setup.system.refused("out").pop()).await;
     }
-    assert_eq!(site.bridge.view().report().outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>(), 0);
+    assert_eq!(setup.bridge.view().report().outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>(), 0);
 }

@@ -11,7 +11,7 @@ use test_support::flaky_directory::Outage;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
-use super::site::{ALL_KEYS, Site};
+use super::setup::{ALL_KEYS, Setup};
 use super::{eventually, until};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
@@ -27,7 +27,7 @@ pub(crate) fn route(security: &str) -> String {
 /// For the route's queue, from nobody in particular.
 fn to_the_bridge(body: &[u8], ordinal: u32) -> UserMessage {
     let mut message = message(body);
-    message.user.queue_manager_address = Site::own();
+    message.user.queue_manager_address = Setup::own();
     message.user.message_id = ordinal;
     message.security = None;
     message
@@ -64,10 +64,10 @@ fn is_readable(message: &Message) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_receiver_opens_msmq_s_own_form_with_what_the_headers_say() {
-    let site = Site::start(&route("reseal_for = \"WIN-A\""), ALL_KEYS).await;
+    let setup = Setup::start(&route("reseal_for = \"WIN-A\""), ALL_KEYS).await;
     let sent = [signed_and_sealed(1), to_the_bridge(SECRET, 2)];
-    site.send(&sent).await;
-    let arrived = site.arrived(2).await;
+    setup.send(&sent).await;
+    let arrived = setup.arrived(2).await;
     for (arrived, sent) in arrived.iter().zip(sent) {
         assert!(!is_readable(arrived), "clear or not when it came, it goes out encrypted");
         assert_eq!(arrived.headers.get("msmq-encrypted"), Some(&Value::Bool(true)));
@@ -100,9 +100,9 @@ async fn the_receiver_opens_msmq_s_own_form_with_what_the_headers_say() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_library_opens_a_jwe() {
-    let site = Site::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
-    site.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2), to_the_bridge(b"", 3)]).await;
-    for (arrived, expected) in site.arrived(3).await.iter().zip([SECRET, SECRET, b""]) {
+    let setup = Setup::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
+    setup.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2), to_the_bridge(b"", 3)]).await;
+    for (arrived, expected) in setup.arrived(3).await.iter().zip([SECRET, SECRET, b""]) {
         assert_eq!(arrived.content_type, "application/jose");
         assert!(!is_readable(arrived));
         assert_eq!(number(arrived, "msmq-body-type"), 8, "of what is inside");
@@ -115,10 +115,10 @@ async fn any_library_opens_a_jwe() {
 /// RFC 7518 forbids it, and its receiver has no other key: what worked goes on, and the log says it once.
 #[tokio::test]
 async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
-    let site = Site::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
+    let setup = Setup::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
     for ordinal in 1..4 {
-        site.send(&[to_the_bridge(SECRET, ordinal)]).await;
-        site.arrived(ordinal as usize).await;
+        setup.send(&[to_the_bridge(SECRET, ordinal)]).await;
+        setup.arrived(ordinal as usize).await;
     }
     let said = thread_log::take_lines(r#"event="jwe_key_short""#);
     assert!(said.len() == 1 && said[0].contains("machine=win-a bits=1024 least=2048"), "{said:?}");
@@ -127,15 +127,15 @@ async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
 /// It opened when it came. Its private key has been retired since, and the route goes on without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_key_is_back() {
-    let site = Site::start(&route(""), ALL_KEYS).await;
-    site.system.disconnect("the test says so");
-    site.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2)]).await;
-    until("both wait", || site.bridge.view().report().routes[0].queue_messages == 2).await;
-    site.bridge.keys().replace(Keyring::new(&key("qm-other-1024")), None);
-    site.system.reconnect();
-    let arrived = site.arrived(1).await;
+    let setup = Setup::start(&route(""), ALL_KEYS).await;
+    setup.system.disconnect("the test says so");
+    setup.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2)]).await;
+    until("both wait", || setup.bridge.view().report().routes[0].queue_messages == 2).await;
+    setup.bridge.keys().replace(Keyring::new(&key("qm-other-1024")), None);
+    setup.system.reconnect();
+    let arrived = setup.arrived(1).await;
     assert!(arrived[0].message_id.ends_with("\\2"), "the next one proceeds");
-    let view = site.bridge.view();
+    let view = setup.bridge.view();
     let queues = view.internal();
     let peek = |queue: &str| queues.peek(queue).unwrap().next(10).unwrap();
     let row = eventually("it is set aside", || peek(r"private$\orders;failed").pop()).await;
@@ -143,7 +143,7 @@ async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_k
     assert_eq!(row.class.as_deref(), Some("NACK_BAD_ENCRYPTION"));
     assert!(peek(r"system$;deadletter").is_empty());
 
-    site.bridge.keys().replace(keyring(), None);
+    setup.bridge.keys().replace(keyring(), None);
     let order = MoveRequest {
         from: r"private$\orders;failed".to_owned(),
         to: r"private$\orders".to_owned(),
@@ -154,7 +154,7 @@ async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_k
     };
     let mut back = queues.begin_move(order).unwrap();
     while back.step().await.unwrap() {}
-    let arrived = site.arrived(2).await;
+    let arrived = setup.arrived(2).await;
     assert_eq!(arrived[1].body, Body::Clear(SECRET.into()));
 }
 
@@ -163,19 +163,19 @@ async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_k
 async fn a_route_waits_for_the_receiver_s_key() {
     for form in ["msmq", "jwe"] {
         let security = format!("reseal_for = \"win-a\"\nreseal_as = \"{form}\"");
-        let site = Site::start(&route(&security), ALL_KEYS).await;
-        site.send(&[to_the_bridge(SECRET, 1)]).await;
-        site.arrived(1).await;
-        site.directory.set(Outage::Down);
-        site.send(&(2..20).map(|ordinal| to_the_bridge(SECRET, ordinal)).collect::<Vec<_>>()).await;
-        site.wait_for_failure("the directory is unavailable").await;
-        assert_eq!(site.system.arrived().len(), 1);
-        site.directory.set(Outage::None);
-        let arrived = site.arrived(19).await;
+        let setup = Setup::start(&route(&security), ALL_KEYS).await;
+        setup.send(&[to_the_bridge(SECRET, 1)]).await;
+        setup.arrived(1).await;
+        setup.directory.set(Outage::Down);
+        setup.send(&(2..20).map(|ordinal| to_the_bridge(SECRET, ordinal)).collect::<Vec<_>>()).await;
+        setup.wait_for_failure("the directory is unavailable").await;
+        assert_eq!(setup.system.arrived().len(), 1);
+        setup.directory.set(Outage::None);
+        let arrived = setup.arrived(19).await;
         let ordinals = arrived.iter().map(|message| message.message_id.rsplit_once('\\').unwrap().1.parse().unwrap());
         assert_eq!(ordinals.collect::<Vec<u32>>(), (1..20).collect::<Vec<_>>());
         assert!(!arrived.iter().any(is_readable));
-        site.wait_for_recovery().await;
+        setup.wait_for_recovery().await;
     }
 }
 
@@ -191,12 +191,12 @@ async fn a_receiver_without_a_key_is_named_as_the_reason() {
         ),
         (ALL_KEYS, "reseal_for = \"warehouse\"", "the directory has no machine warehouse"),
     ] {
-        let site = Site::start(&route(security), keys).await;
-        site.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2)]).await;
-        site.wait_for_failure(reason).await;
+        let setup = Setup::start(&route(security), keys).await;
+        setup.send(&[signed_and_sealed(1), to_the_bridge(SECRET, 2)]).await;
+        setup.wait_for_failure(reason).await;
         let orders = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
-        assert_eq!(site.system.take(&orders), []);
-        assert_eq!(site.bridge.view().report().routes[0].queue_messages, 2, "{reason}");
+        assert_eq!(setup.system.take(&orders), []);
+        assert_eq!(setup.bridge.view().report().routes[0].queue_messages, 2, "{reason}");
     }
 }
 
@@ -212,9 +212,9 @@ async fn a_body_is_converted_after_its_signature_is_verified_and_before_it_is_re
     for form in ["msmq", "jwe"] {
         let route =
             route(&format!("reseal_for = 'win-a'\nreseal_as = '{form}'")).replace("[to]", "[to]\nbody = 'json'");
-        let site = Site::start(&route, ALL_KEYS).await;
-        site.send(std::slice::from_ref(&sent)).await;
-        let arrived = site.arrived(1).await.remove(0);
+        let setup = Setup::start(&route, ALL_KEYS).await;
+        setup.send(std::slice::from_ref(&sent)).await;
+        let arrived = setup.arrived(1).await.remove(0);
         assert_eq!(arrived.headers.get("msmq-certificate-verified"), Some(&Value::Bool(true)));
         assert_eq!((arrived.headers.get("msmq-signature"), arrived.headers.get("msmq-body-type")), (None, None));
         if form == "jwe" {

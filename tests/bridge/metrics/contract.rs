@@ -7,7 +7,7 @@ use std::path::Path;
 use mqbridge::bridge::RefusalCode;
 use serde_json::Value;
 use test_support::machine::Machine;
-use test_support::setup::{Site, inward, route};
+use test_support::setup::{Setup, inward, route};
 
 use super::endpoint::{Metrics, Served};
 
@@ -15,9 +15,9 @@ use super::endpoint::{Metrics, Served};
 async fn fresh() -> Metrics {
     let machine = Machine::new("win01");
     let back = route(&machine.queue("replies"), "", "");
-    let site = Site::new("", &[("in", inward("orders", "x", "")), ("back", back)]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("back", back)]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     Served::of(&bridge).await.scrape().await
 }
 

@@ -8,12 +8,12 @@ use std::time::Instant;
 use mqbridge::admin::http::Endpoint;
 use mqbridge::admin::page::Page;
 use mqbridge::net::StopSwitch;
-use test_support::setup::Running;
+use test_support::setup::RunningBridge;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 pub(crate) struct Served {
     pub(crate) address: SocketAddr,
@@ -28,11 +28,11 @@ pub(crate) struct Metrics {
 }
 
 impl Served {
-    pub(crate) async fn of(bridge: &Running) -> Self {
+    pub(crate) async fn of(bridge: &RunningBridge) -> Self {
         Self::with_page(bridge, None).await
     }
 
-    pub(crate) async fn with_page(bridge: &Running, page: Option<Arc<Page>>) -> Self {
+    pub(crate) async fn with_page(bridge: &RunningBridge, page: Option<Arc<Page>>) -> Self {
         let endpoint = Endpoint::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = endpoint.address();
         let (switch, stop) = StopSwitch::new();
@@ -45,7 +45,7 @@ impl Served {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).await.unwrap();
         let mut answer = String::new();
-        timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("an answer to its end").unwrap();
+        timeout(TIMEOUT, stream.read_to_string(&mut answer)).await.expect("an answer to its end").unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         (head.to_owned(), body.to_owned())
     }
@@ -59,7 +59,7 @@ impl Served {
 
     /// Scrapes until these series have these values.
     pub(crate) async fn wait_for(&self, wanted: &[(&str, f64)]) -> Metrics {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let metrics = self.scrape().await;
             let wrong: Vec<_> = wanted.iter().filter(|(series, value)| metrics.of(series) != *value).collect();

@@ -10,4 +10,4 @@ mod prometheus;
 mod stalls;
 mod traffic;
 
-use test_support::wait::{PATIENCE, eventually};
+use test_support::wait::{TIMEOUT, eventually};

@@ -8,7 +8,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityItem};
 use mqbridge::net::Clock;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::transactional_sender::Sender;
 use tokio::io::AsyncWriteExt;
 
@@ -18,7 +18,7 @@ use super::traffic::{SOURCE, express, message, now, open_from, send};
 const ORDERS: &str = r"OS:bridge01\private$\payments";
 
 /// Two routes from MSMQ, one of which unpacks headers, and one to it, whose destination is away.
-async fn world(process: &str) -> (Site, Running, Served, Machine) {
+async fn world(process: &str) -> (Setup, RunningBridge, Served, Machine) {
     let machine = Machine::new("win01");
     let back = route(&machine.queue("replies"), "", "");
     let routes = [
@@ -26,11 +26,11 @@ async fn world(process: &str) -> (Site, Running, Served, Machine) {
         ("payments", inward("payments", "x", "transactional = true")),
         ("back", back),
     ];
-    let site = Site::new(process, &routes);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new(process, &routes);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
-    (site, bridge, served, machine)
+    (setup, bridge, served, machine)
 }
 
 fn to(exchange: &str) -> Address {
@@ -39,7 +39,7 @@ fn to(exchange: &str) -> Address {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_comes_and_goes_on_is_counted_by_route_and_kind() {
-    let (site, bridge, served, _machine) = world("").await;
+    let (setup, bridge, served, _machine) = world("").await;
     let before = served.scrape().await;
     let zero = [
         r#"mqbridge_received_messages_total{route="in",kind="express"}"#,
@@ -54,10 +54,10 @@ async fn what_comes_and_goes_on_is_counted_by_route_and_kind() {
     }
     assert!(before.of("mqbridge_start_time_seconds") + 60.0 > f64::from(now()));
     // Until it is put down when each was stored.
-    site.system.block("until all are stored");
+    setup.system.block("until all are stored");
     send(bridge.address, &[express("orders", 1), express("orders", 2), message("orders", 3)]).await;
     served.wait_for(&[(r#"mqbridge_inflight_messages{route="in"}"#, 3.0)]).await;
-    site.system.unblock();
+    setup.system.unblock();
     let after = served
         .wait_for(&[
             (r#"mqbridge_received_messages_total{route="in",kind="express"}"#, 2.0),
@@ -117,8 +117,8 @@ async fn headers_that_can_not_be_read_are_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
-    let (site, bridge, served, _machine) = world("").await;
-    site.system.treat(to("x"), PublishResponse::Refuse);
+    let (setup, bridge, served, _machine) = world("").await;
+    setup.system.treat(to("x"), PublishResponse::Refuse);
     send(bridge.address, &[message("orders", 1)]).await;
     served
         .wait_for(&[
@@ -126,7 +126,7 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
             (r#"mqbridge_set_aside_messages{route="in"}"#, 1.0),
         ])
         .await;
-    site.system.treat(to("x"), PublishResponse::Unroutable);
+    setup.system.treat(to("x"), PublishResponse::Unroutable);
     send(bridge.address, &[message("orders", 2)]).await;
     let series = r#"mqbridge_returned_messages_total{route="in"}"#;
     super::eventually("it comes back", || {
@@ -140,7 +140,7 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
     assert_eq!(metrics.of(r#"mqbridge_queue_messages{queue="private$\\orders"}"#), 1.0);
     assert!(metrics.of(r#"mqbridge_queue_bytes{queue="private$\\orders"}"#) > 100.0);
     assert!(metrics.of("mqbridge_store_bytes") > 200.0, "that which is set aside, too");
-    site.system.treat(to("x"), PublishResponse::Accept);
+    setup.system.treat(to("x"), PublishResponse::Accept);
     served
         .wait_for(&[
             (r#"mqbridge_route_ready{route="in"}"#, 1.0),
@@ -154,12 +154,12 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
     let refused = format!("{}\n[on_failure]\nrefused = \"dead-letter\"\n", inward("orders", "x", ""));
-    let mut site = Site::new("", &[("in", refused)]);
+    let mut setup = Setup::new("", &[("in", refused)]);
     let wall: &AtomicI64 = Box::leak(Box::default());
-    site.clock = Some(Clock::start().off_by(wall));
-    let bridge = site.start().await;
+    setup.clock = Some(Clock::start().off_by(wall));
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
-    site.system.treat(to("x"), PublishResponse::Refuse);
+    setup.system.treat(to("x"), PublishResponse::Refuse);
     send(bridge.address, &[message("orders", 1)]).await;
     served
         .wait_for(&[
@@ -168,12 +168,12 @@ async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
             ("mqbridge_expired_total", 0.0),
         ])
         .await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     let mut short = message("orders", 2);
     short.user.time_to_be_received = 60;
     send(bridge.address, &[short]).await;
     wall.store(120, Ordering::Relaxed);
-    site.system.reconnect();
+    setup.system.reconnect();
     served
         .wait_for(&[
             ("mqbridge_expired_total", 1.0),
@@ -187,7 +187,7 @@ async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
 /// there again before that is not counted.
 #[tokio::test]
 async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
-    let (site, bridge, served, _machine) = world("").await;
+    let (setup, bridge, served, _machine) = world("").await;
     served
         .wait_for(&[
             (r#"mqbridge_connector_up{connector="memory"}"#, 1.0),
@@ -197,7 +197,7 @@ async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
             (r#"mqbridge_reconnects_total{connector="memory"}"#, 0.0),
         ])
         .await;
-    site.system.block("alarm");
+    setup.system.block("alarm");
     send(bridge.address, &[message("orders", 1), message("orders", 2)]).await;
     served
         .wait_for(&[
@@ -214,7 +214,7 @@ async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
     })
     .await;
     assert!(served.scrape().await.of(r#"mqbridge_queue_oldest_seconds{queue="private$\\orders"}"#) >= 1.0);
-    site.system.unblock();
+    setup.system.unblock();
     served
         .wait_for(&[
             (r#"mqbridge_inflight_messages{route="in"}"#, 0.0),
@@ -222,10 +222,10 @@ async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
             (r#"mqbridge_queue_oldest_seconds{queue="private$\\orders"}"#, 0.0),
         ])
         .await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     served.wait_for(&[(r#"mqbridge_connector_up{connector="memory"}"#, 0.0), ("mqbridge_ready", 0.0)]).await;
     // In memory both directions are one connection.
-    site.system.reconnect();
+    setup.system.reconnect();
     served
         .wait_for(&[
             (r#"mqbridge_connector_up{connector="memory"}"#, 1.0),
@@ -236,7 +236,7 @@ async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactional_messages_out_of_turn_and_acknowledgments_owed_are_counted() {
-    let (site, bridge, served, _machine) = world("").await;
+    let (setup, bridge, served, _machine) = world("").await;
     let mut sender = Sender::new("win09", ORDERS);
     sender.connect(bridge.address).await;
     sender.send(&[sender.message(0, 1), sender.message(2, 3)]).await;
@@ -252,11 +252,11 @@ async fn transactional_messages_out_of_turn_and_acknowledgments_owed_are_counted
         .await;
     assert!(metrics.of("mqbridge_order_acks_sent_total") >= 1.0);
     // What was acknowledged has reached the machine; it goes away before there is anything to say of the next ones.
-    site.system.block("until it is gone");
+    setup.system.block("until it is gone");
     sender.send_numbers(2..=3).await;
     sender.disconnect();
     served.wait_for(&[(r#"mqbridge_sessions{role="acceptor"}"#, 0.0)]).await;
-    site.system.unblock();
+    setup.system.unblock();
     let owed = super::eventually("the machine is owed what became of them", || {
         let figures = bridge.bridge.view().figures();
         (figures.final_acks_owed > 0).then_some(figures.final_acks_owed)
@@ -267,10 +267,10 @@ async fn transactional_messages_out_of_turn_and_acknowledgments_owed_are_counted
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_goes_to_other_machines_is_counted_and_what_can_t_is_refused() {
-    let (site, _bridge, served, mut machine) = world("").await;
+    let (setup, _bridge, served, mut machine) = world("").await;
     let queue = r#"queue="outgoing:DIRECT=OS:win01\\private$\\replies""#;
-    site.system.put("out", incoming("one"));
-    site.system.put("out", incoming("two"));
+    setup.system.put("out", incoming("one"));
+    setup.system.put("out", incoming("two"));
     served
         .wait_for(&[
             (r#"mqbridge_received_messages_total{route="back",kind="recoverable"}"#, 2.0),
@@ -292,7 +292,7 @@ async fn what_goes_to_other_machines_is_counted_and_what_can_t_is_refused() {
         .await;
     let mut long = incoming("three");
     long.headers.set("msmq-label", connector_api::Value::Text("x".repeat(300)));
-    site.system.put("out", long);
+    setup.system.put("out", long);
     served
         .wait_for(&[(
             r#"mqbridge_rejected_messages_total{route="back",reason="unsendable",class="NACK_RECEIVE_REJECTED"}"#,
@@ -305,12 +305,12 @@ async fn what_goes_to_other_machines_is_counted_and_what_can_t_is_refused() {
 async fn transactional_messages_to_machines_are_followed_until_their_final_acknowledgment() {
     let mut machine = Machine::new("win02");
     let routes = [("back", route(&machine.queue("replies"), "", "delivery = \"transactional\"\njournal = true"))];
-    let site = Site::new("", &routes);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &routes);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
     machine.switch_on().await;
-    site.system.put("out", incoming("one"));
+    setup.system.put("out", incoming("one"));
     machine.wait_for(1).await;
     served.wait_for(&[("mqbridge_unacknowledged_messages", 1.0), ("mqbridge_sent_messages_total", 0.0)]).await;
 }
@@ -319,11 +319,11 @@ async fn transactional_messages_to_machines_are_followed_until_their_final_ackno
 async fn what_expires_before_it_could_be_sent_is_counted() {
     let machine = Machine::new("win03");
     let routes = [("back", route(&machine.queue("replies"), "", "time_to_reach_queue = \"1s\""))];
-    let site = Site::new("", &routes);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &routes);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
-    site.system.put("out", incoming("one"));
+    setup.system.put("out", incoming("one"));
     served.wait_for(&[("mqbridge_expired_total", 1.0), ("mqbridge_sent_messages_total", 0.0)]).await;
 }
 
@@ -362,14 +362,14 @@ async fn broken_packets_twins_and_clocks_that_are_wrong_are_seen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_whose_file_is_gone_is_seen_and_what_it_can_t_take_is_counted() {
-    let (site, bridge, served, _machine) = world("").await;
+    let (setup, bridge, served, _machine) = world("").await;
     let before = served.scrape().await;
     assert_eq!(before.of("mqbridge_store_writable"), 1.0);
     assert_eq!(before.of("mqbridge_store_quota_bytes"), f64::from(1 << 30));
     assert!(before.of("mqbridge_store_file_bytes") > 0.0);
     let volume = |name| before.of(&format!("mqbridge_state_volume_{name}_bytes"));
     assert!(volume("size") > volume("free") && volume("free") > 0.0 && volume("reserve") > 0.0);
-    std::fs::remove_file(site.path().join("store.redb")).unwrap();
+    std::fs::remove_file(setup.path().join("store.redb")).unwrap();
     assert!(!send(bridge.address, &[message("orders", 1)]).await, "its session is closed");
     served
         .wait_for(&[
@@ -388,7 +388,7 @@ async fn a_store_whose_file_is_gone_is_seen_and_what_it_can_t_take_is_counted() 
 /// As Windows has it where there is no 1.0 signature, four zero octets stand for one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_that_nobody_can_read_is_counted_as_that() {
-    let (site, bridge, served, _machine) = world("").await;
+    let (setup, bridge, served, _machine) = world("").await;
     let key = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/vectors/keys/user-a-1024.pem");
     let key = PrivateKey::from_pem(&std::fs::read_to_string(key).unwrap()).unwrap();
     let certificate = Certificate::internal(&key, "a", "b", 1_700_000_000, 365, &mut rand::rng()).unwrap();
@@ -408,22 +408,22 @@ async fn a_signature_that_nobody_can_read_is_counted_as_that() {
             (r#"mqbridge_confirmed_messages_total{route="in"}"#, 2.0),
         ])
         .await;
-    assert_eq!(site.system.arrived().len(), 2);
+    assert_eq!(setup.system.arrived().len(), 2);
 }
 
 /// Reloads and what is looked up are somebody else's to bring about; here they are read.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_is_down_makes_the_bridge_not_ready_and_never_dead() {
     let optional = format!("required = false\n{}", inward("notes", "y", ""));
-    let site = Site::new("", &[("in", inward("orders", "x", "")), ("notes", optional)]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("notes", optional)]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
     served.wait_for(&[("mqbridge_ready", 1.0)]).await;
-    site.system.treat(to("y"), PublishResponse::Nack);
+    setup.system.treat(to("y"), PublishResponse::Nack);
     send(bridge.address, &[message("notes", 1)]).await;
     served.wait_for(&[(r#"mqbridge_route_ready{route="notes"}"#, 0.0), ("mqbridge_ready", 1.0)]).await;
     assert!(served.ask("/readyz").await.0.starts_with("HTTP/1.1 200 "), "the route is not required");
-    site.system.disconnect("the broker is down");
+    setup.system.disconnect("the broker is down");
     served.wait_for(&[("mqbridge_ready", 0.0)]).await;
     let (head, body) = served.ask("/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503 ") && body.contains("route in: connector memory"), "{head} {body}");
@@ -439,23 +439,23 @@ async fn a_broker_that_is_down_makes_the_bridge_not_ready_and_never_dead() {
 async fn bodies_that_can_not_be_converted_are_counted_both_ways() {
     let machine = Machine::new("win01");
     let back = route(&machine.queue("replies"), "", "body = 'xml'");
-    let site = Site::new("", &[("in", inward("orders", "x", "") + "body = 'json'\n"), ("back", back)]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", "") + "body = 'json'\n"), ("back", back)]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let mut broken = message("orders", 1);
     broken.properties.set_body("<Order>".into(), 0);
     send(bridge.address, &[broken]).await;
-    site.system.put("out", incoming("no JSON"));
+    setup.system.put("out", incoming("no JSON"));
     let counted = [r#"mqbridge_unread_bodies_total{route="in"}"#, r#"mqbridge_unread_bodies_total{route="back"}"#];
     Served::of(&bridge).await.wait_for(&counted.map(|series| (series, 1.0))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_messages_are_counted() {
-    let site = Site::new("", &[("in", inward("orders", "x", "") + "[on_failure]\nunroutable = \"drop\"")]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", "") + "[on_failure]\nunroutable = \"drop\"")]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
-    site.system.treat(to("x"), PublishResponse::Unroutable);
+    setup.system.treat(to("x"), PublishResponse::Unroutable);
     send(bridge.address, &[message("orders", 1), message("orders", 2)]).await;
     let metrics = served.wait_for(&[(r#"mqbridge_dropped_messages_total{route="in"}"#, 2.0)]).await;
     assert_eq!(metrics.of(r#"mqbridge_confirmed_messages_total{route="in"}"#), 0.0);

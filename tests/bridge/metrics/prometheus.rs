@@ -8,7 +8,7 @@ use connector_api::Address;
 use connector_api::memory::Treatment;
 use serde_json::Value;
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::transactional_sender::Sender;
 use testkit::{PrivatePrometheus, require};
 
@@ -30,16 +30,16 @@ fn promtool(directory: &Path, arguments: &[&str], input: Option<&Path>) -> Strin
 }
 
 /// A bridge with routes both ways on which all sorts of things have happened.
-async fn busy() -> (Site, Running, Served, Sender) {
+async fn busy() -> (Setup, RunningBridge, Served, Sender) {
     let mut machine = Machine::new("win01");
     let routes = [
         ("in", inward("orders", "x", "")),
         ("payments", inward("payments", "x", "transactional = true")),
         ("back", route(&machine.queue("replies"), "", "")),
     ];
-    let site = Site::new("", &routes);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &routes);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let served = Served::of(&bridge).await;
     machine.switch_on().await;
     send(bridge.address, &[express("orders", 1), message("orders", 2), message("nowhere", 3), message("payments", 4)])
@@ -47,9 +47,9 @@ async fn busy() -> (Site, Running, Served, Sender) {
     let mut sender = Sender::new("win09", r"OS:bridge01\private$\payments");
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
-    site.system.put("out", incoming("one"));
+    setup.system.put("out", incoming("one"));
     machine.wait_for(1).await;
-    site.system.treat(Address { exchange: "x".to_owned(), routing_key: "x".to_owned() }, Treatment::Refuse);
+    setup.system.treat(Address { exchange: "x".to_owned(), routing_key: "x".to_owned() }, Treatment::Refuse);
     send(bridge.address, &[message("orders", 5)]).await;
     served
         .wait_for(&[
@@ -57,7 +57,7 @@ async fn busy() -> (Site, Running, Served, Sender) {
             (r#"mqbridge_confirmed_messages_total{route="payments"}"#, 2.0),
         ])
         .await;
-    (site, bridge, served, sender)
+    (setup, bridge, served, sender)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +107,7 @@ async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goe
     if !is_there() {
         return;
     }
-    let (site, _bridge, served, _sender) = busy().await;
+    let (setup, _bridge, served, _sender) = busy().await;
     let alerts = fs::read_to_string(config().join("alerts.yml")).unwrap();
     let impatient: Vec<_> =
         alerts.lines().map(|line| if line.trim().starts_with("for: ") { "        for: 0s" } else { line }).collect();
@@ -120,7 +120,7 @@ async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goe
     .await
     .unwrap();
     let until = |what: &'static str, holds: fn(&[String]) -> bool| {
-        let deadline = Instant::now() + super::PATIENCE;
+        let deadline = Instant::now() + super::TIMEOUT;
         loop {
             let names = firing(&prometheus);
             if holds(&names) {
@@ -137,11 +137,11 @@ async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goe
             has("MqbridgeMessagesSetAside") && !has("MqbridgeConnectorDown") && !has("MqbridgeDown")
         })
     });
-    site.system.disconnect("the broker is away");
+    setup.system.disconnect("the broker is away");
     tokio::task::block_in_place(|| {
         until("the connector is down", |names| names.iter().any(|name| name == "MqbridgeConnectorDown"))
     });
-    site.system.reconnect();
+    setup.system.reconnect();
     tokio::task::block_in_place(|| {
         until("it is over", |names| !names.iter().any(|name| name == "MqbridgeConnectorDown"))
     });

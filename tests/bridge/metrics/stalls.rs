@@ -23,8 +23,8 @@ use serde_json::{Value, json};
 use test_support::bridge::{send_as, settings};
 use test_support::machine::Machine;
 use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
-use test_support::setup::{Running, Site, incoming, inward, route};
-use test_support::wait::{PATIENCE, pass, until};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
+use test_support::wait::{TIMEOUT, pass, until};
 
 use super::endpoint::Served;
 use super::traffic::{message, send};
@@ -35,8 +35,8 @@ const SAMPLE: Duration = Duration::from_secs(2);
 
 /// A bridge with its control socket and its status page.
 struct Observed {
-    site: Site,
-    bridge: Running,
+    setup: Setup,
+    bridge: RunningBridge,
     served: Served,
     _socket: StopSwitch,
 }
@@ -52,9 +52,9 @@ impl Sink for NoLog {
 }
 
 impl Observed {
-    async fn start(site: Site) -> Self {
-        let bridge = site.start().await;
-        let (view, config) = (bridge.bridge.view(), settings(site.path()).0);
+    async fn start(setup: Setup) -> Self {
+        let bridge = setup.start().await;
+        let (view, config) = (bridge.bridge.view(), settings(setup.path()).0);
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
         let (_, log) = log::layer(&config.log, &[], NoLog, Timestamp::now);
         let desk = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
@@ -63,11 +63,11 @@ impl Observed {
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts: Hosts::new(config.queue_manager, vec![]) };
         let served = Served::with_page(&bridge, Some(Arc::new(Page::new(view, Clock::start(), options)))).await;
         until("it is ready", || bridge.report().ready).await;
-        Self { site, bridge, served, _socket: switch }
+        Self { setup, bridge, served, _socket: switch }
     }
 
     async fn command(&self, json: bool) -> String {
-        let config = ConfigArgs { config: self.site.path().join("mqbridge.toml") };
+        let config = ConfigArgs { config: self.setup.path().join("mqbridge.toml") };
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut surroundings =
             CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: Timestamp::now() };
@@ -82,7 +82,7 @@ impl Observed {
 
     /// Waits until the first problem has this text in it, and the page and both forms of the command agree on it.
     async fn wait_for_problem(&self, wanted: &str) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut problems = self.problems().await;
             let page: Value = serde_json::from_str(&self.served.ask("/status.json").await.1).unwrap();
@@ -110,12 +110,12 @@ impl Observed {
 #[tokio::test]
 async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     let mut receiver = Receiver::start(OrderAcks::Withheld);
-    let site = Site::new("", &[("back", route(DESTINATION, "", TRANSACTIONAL))]);
-    std::fs::write(site.path().join("directory.toml"), receiver.directory()).unwrap();
-    let observed = Observed::start(site).await;
+    let setup = Setup::new("", &[("back", route(DESTINATION, "", TRANSACTIONAL))]);
+    std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
+    let observed = Observed::start(setup).await;
     for number in 1..=3_u32 {
         let body = Bytes::copy_from_slice(&number.to_be_bytes());
-        observed.site.system.put("out", IncomingMessage::new(incoming("").address, body));
+        observed.setup.system.put("out", IncomingMessage::new(incoming("").address, body));
     }
     observed.wait_for_queue("all are sent", |queue| queue.unacknowledged_messages == 3).await;
     observed.wait_for_queue("the session acknowledges", |queue| queue.state == "connected").await;
@@ -133,7 +133,7 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     assert!(problem["remedy"].as_str().unwrap().contains("can reach this bridge"), "{problem}");
     assert!(observed.stalled_seconds(DESTINATION).await >= 360.0);
     // An older command reads the answer as the released type.
-    let report = ask_status(&settings(observed.site.path()).0.admin.socket).await.unwrap();
+    let report = ask_status(&settings(observed.setup.path()).0.admin.socket).await.unwrap();
     assert!(report.ready && report.outgoing[0].queue_messages == 3);
 
     // A new session has everything sent again at once.
@@ -152,17 +152,17 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
 async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
     let machine = Machine::new("win01");
     let destination = machine.queue("q");
-    let site = Site::new("", &[("back", route(&destination, "", ""))]);
-    site.know(&[&machine]);
-    let observed = Observed::start(site).await;
-    observed.site.system.put("out", IncomingMessage { expiration: Some(3_600_000), ..incoming("expires") });
-    observed.site.system.put("out", incoming("stays"));
+    let setup = Setup::new("", &[("back", route(&destination, "", ""))]);
+    setup.know(&[&machine]);
+    let observed = Observed::start(setup).await;
+    observed.setup.system.put("out", IncomingMessage { expiration: Some(3_600_000), ..incoming("expires") });
+    observed.setup.system.put("out", incoming("stays"));
     observed.wait_for_queue("both wait", |queue| queue.queue_messages == 2).await;
     let problem = observed.wait_for_problem("is failing, 2 messages waiting: cannot connect").await;
     assert_eq!(problem["kind"], "destination-failing");
 
     pass(Duration::from_mins(4)).await;
-    observed.site.set_forward(7200);
+    observed.setup.set_forward(7200);
     observed.wait_for_queue("the first has expired", |queue| queue.expired_messages == 1).await;
     pass(SAMPLE).await;
     pass(Duration::from_mins(1)).await;
@@ -175,9 +175,9 @@ async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
 #[tokio::test]
 async fn destinations_that_senders_name_share_one_series() {
     let machine = Machine::new("win01");
-    let site = Site::new("", &[("in", inward("orders", "x", ""))]);
-    site.know(&[&machine]);
-    let observed = Observed::start(site).await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
+    setup.know(&[&machine]);
+    let observed = Observed::start(setup).await;
     let messages = [1, 2].map(|ordinal| {
         let mut message = message("orders", ordinal);
         let admin: FormatName = machine.queue(&format!("admin{ordinal}")).parse().unwrap();
@@ -204,11 +204,11 @@ async fn a_queue_that_moves_is_no_stall_nor_is_waiting_for_final_acknowledgments
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
     let destination = machine.queue("q");
-    let site = Site::new("", &[("back", route(&destination, "", TRANSACTIONAL))]);
-    site.know(&[&machine]);
-    let observed = Observed::start(site).await;
+    let setup = Setup::new("", &[("back", route(&destination, "", TRANSACTIONAL))]);
+    setup.know(&[&machine]);
+    let observed = Observed::start(setup).await;
     for number in 0..8 {
-        observed.site.system.put("out", incoming(&number.to_string()));
+        observed.setup.system.put("out", incoming(&number.to_string()));
     }
     // The last message waits for seven minutes.
     for message in &machine.wait_for(8).await[..8] {
@@ -216,7 +216,7 @@ async fn a_queue_that_moves_is_no_stall_nor_is_waiting_for_final_acknowledgments
         pass(Duration::from_mins(1)).await;
         assert!((60.0..300.0).contains(&observed.stalled_seconds(&destination).await));
         assert!(!observed.problems().await.to_string().contains("destination-stalled"));
-        let acknowledgment = order_ack(machine.guid, observed.site.guid, message);
+        let acknowledgment = order_ack(machine.guid, observed.setup.guid, message);
         send_as(machine.guid, observed.bridge.address, [acknowledgment]).await;
     }
     observed.wait_for_queue("all await their final acknowledgment", |queue| queue.final_acks_awaited == 8).await;

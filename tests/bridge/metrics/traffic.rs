@@ -10,7 +10,7 @@ use mqbridge::net::{Clock, dial};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 pub(crate) const SOURCE: Guid = Guid::from_wire([9; 16]);
 
@@ -31,13 +31,13 @@ pub(crate) fn express(queue: &str, ordinal: u32) -> UserMessage {
 /// Sends on a session of its own and waits for the acknowledgment. Whether it came.
 pub(crate) async fn send(bridge: SocketAddr, messages: &[UserMessage]) -> bool {
     let settings = SessionSettings::new(SOURCE);
-    let mut dialed = dial(Clock::start(), &[bridge], Guid::NULL, settings, PATIENCE).await.unwrap();
+    let mut dialed = dial(Clock::start(), &[bridge], Guid::NULL, settings, TIMEOUT).await.unwrap();
     for (token, message) in (0..).zip(messages) {
         dialed.send(SendToken(token), message.to_packet().unwrap(), message.is_recoverable()).unwrap();
     }
     let mut left = messages.len();
     while left > 0 {
-        match tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.unwrap() {
+        match tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.unwrap() {
             Ok(acknowledged) => left -= acknowledged.len(),
             Err(_) => return false,
         }
@@ -63,7 +63,7 @@ pub(crate) async fn open_from(local: [u8; 4], bridge: SocketAddr, queue_manager:
             Some(other) => panic!("{other:?}"),
             None => {}
         }
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut input)).await.expect("a session");
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut input)).await.expect("a session");
         assert!(read.unwrap() > 0, "the bridge has closed the connection");
         while let Some(frame) = cutter.cut(&mut input).unwrap() {
             session.handle_frame(clock.now(), frame);

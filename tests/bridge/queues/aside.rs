@@ -12,7 +12,7 @@ use test_support::machine::Machine;
 use test_support::orders_route::{
     FAILED, ORDERS, arrived, asking, between, classes, message, orders, ordinal, route, send, to, transactional, treat,
 };
-use test_support::setup::{Running, Site};
+use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::Sender;
 
 use super::{eventually, pass, until};
@@ -23,16 +23,16 @@ const DEAD_LETTERS: &str = r"system$;deadletter";
 async fn a_refused_message_waits_in_its_sub_queue_and_is_answered_when_it_is_replayed() {
     let mut machine = Machine::new("admin");
     machine.switch_on().await;
-    let site = Site::new("", &[orders("", "")]);
-    site.know(&[&machine]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.know(&[&machine]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, (1..=3).map(|ordinal| asking(&machine, ordinal))).await;
     running.wait_for_depth(FAILED, 3).await;
     assert_eq!(running.report().routes[0].set_aside_messages, 3);
-    treat(&site, PublishResponse::Accept);
+    treat(&setup, PublishResponse::Accept);
     send(&running, [message(4)]).await;
-    until("the next one proceeds", || arrived(&site) == [4]).await;
+    until("the next one proceeds", || arrived(&setup) == [4]).await;
     let rows = running.peek(FAILED);
     assert_eq!(rows.len(), 3);
     let row = &rows[0];
@@ -45,7 +45,7 @@ async fn a_refused_message_waits_in_its_sub_queue_and_is_answered_when_it_is_rep
 
     let tally = running.shift(FAILED, ORDERS, &[]).await.unwrap();
     assert_eq!((tally.messages, tally.unfit), (3, 0));
-    until("all have arrived", || arrived(&site) == [4, 1, 2, 3]).await;
+    until("all have arrived", || arrived(&setup) == [4, 1, 2, 3]).await;
     machine.wait_for(6).await;
     assert_eq!(classes(&machine)[3..], [MessageClass::ACK_RECEIVE; 3]);
     assert_eq!(running.report().routes[0].set_aside_messages, 0);
@@ -56,14 +56,14 @@ async fn a_refused_message_waits_in_its_sub_queue_and_is_answered_when_it_is_rep
 async fn a_message_without_a_form_and_one_without_a_place_go_where_the_route_says() {
     let rest = "[on_failure]\nunroutable = \";nowhere\"\nrefused = \";odd\"";
     let (name, text) = orders("", rest);
-    let site = Site::new("", &[(name, text.replace("\"x\"", "\"{label}{label}\""))]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[(name, text.replace("\"x\"", "\"{label}{label}\""))]);
+    let running = setup.start().await;
     let mut long = message(1);
     long.properties.label = Some(WideText::from_text(&"x".repeat(200)));
     let address = connector_api::Address { exchange: "orders".to_owned(), routing_key: "eveneven".to_owned() };
-    site.system.treat(address, PublishResponse::Unroutable);
+    setup.system.treat(address, PublishResponse::Unroutable);
     send(&running, [long, message(2), message(3)]).await;
-    until("the third", || arrived(&site) == [3]).await;
+    until("the third", || arrived(&setup) == [3]).await;
     running.wait_for_depth(r"private$\orders;odd", 1).await;
     running.wait_for_depth(r"private$\orders;nowhere", 1).await;
     let [odd] = running.peek(r"private$\orders;odd").try_into().unwrap();
@@ -76,13 +76,13 @@ async fn a_message_without_a_form_and_one_without_a_place_go_where_the_route_say
 async fn purging_what_waits_tells_its_senders_and_purging_dead_letters_tells_nobody() {
     let mut machine = Machine::new("admin");
     machine.switch_on().await;
-    let site = Site::new("", &[orders("", "")]);
-    site.know(&[&machine]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.know(&[&machine]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, (1..=2).map(|ordinal| asking(&machine, ordinal))).await;
     running.wait_for_depth(FAILED, 2).await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     send(&running, [asking(&machine, 3)]).await;
     machine.wait_for(3).await;
     assert_eq!(running.purge(ORDERS).await.unwrap().messages, 1);
@@ -108,9 +108,9 @@ async fn purging_what_waits_tells_its_senders_and_purging_dead_letters_tells_nob
 
 #[tokio::test]
 async fn transactional_dead_letters_have_a_queue_of_their_own() {
-    let site = Site::new("", &[orders("transactional = \"both\"", "[on_failure]\nrefused = \"dead-letter\"")]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("transactional = \"both\"", "[on_failure]\nrefused = \"dead-letter\"")]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, [transactional(1), message(2)]).await;
     running.wait_for_depth(r"system$;deadxact", 1).await;
     running.wait_for_depth(r"system$;deadletter", 1).await;
@@ -126,11 +126,11 @@ async fn transactional_dead_letters_have_a_queue_of_their_own() {
 /// Its sender gave it two minutes; as a dead letter it has for ever.
 #[tokio::test]
 async fn a_dead_letter_never_expires() {
-    let mut site = Site::new("", &[orders("", "[on_failure]\nrefused = \"dead-letter\"")]);
+    let mut setup = Setup::new("", &[orders("", "[on_failure]\nrefused = \"dead-letter\"")]);
     let wall: &AtomicI64 = Box::leak(Box::default());
-    site.clock = Some(Clock::start().off_by(wall));
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    setup.clock = Some(Clock::start().off_by(wall));
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     let mut short_lived = message(1);
     short_lived.user.time_to_be_received = 120;
     short_lived.base.time_to_reach_queue = 120;
@@ -141,7 +141,7 @@ async fn a_dead_letter_never_expires() {
     pass(Duration::from_mins(1)).await;
     assert_eq!(running.ordinals(r"system$;deadletter"), [1]);
     running.bridge.stop().await.unwrap();
-    let running = site.start().await;
+    let running = setup.start().await;
     assert_eq!(running.ordinals(r"system$;deadletter"), [1]);
     running.bridge.stop().await.unwrap();
 }
@@ -149,9 +149,9 @@ async fn a_dead_letter_never_expires() {
 #[tokio::test]
 async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
-    let site = Site::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", rest)]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", rest)]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.set_body(vec![b'x'; 700_000].into(), 8);
@@ -167,10 +167,10 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
     // One that is moved between the two looks is seen twice, or not at all.
     until("nothing is lost", || running.depth(r"system$;deadletter") + running.depth(ORDERS) == 3).await;
     assert!(running.ordinals(ORDERS).contains(&2));
-    treat(&site, PublishResponse::Accept);
-    until("it goes through in the end", || arrived(&site).contains(&2)).await;
+    treat(&setup, PublishResponse::Accept);
+    until("it goes through in the end", || arrived(&setup).contains(&2)).await;
     until("the route works again", || running.failing().is_none()).await;
-    treat(&site, PublishResponse::Refuse);
+    treat(&setup, PublishResponse::Refuse);
     send(&running, [large(4)]).await;
     eventually("the route fails again", || running.failing()).await;
     running.purge(r"system$;deadletter").await.unwrap();
@@ -182,9 +182,9 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
 /// Sub-queues are parts of their queue.
 #[tokio::test]
 async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room_itself() {
-    let site = Site::new("", &[orders("quota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("quota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.set_body(vec![b'x'; 600_000].into(), 8);
@@ -194,27 +194,27 @@ async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room
     running.wait_for_depth(FAILED, 1).await;
     send(&running, [large(2)]).await;
     assert_eq!(running.report().routes[0].rejected_messages, 1, "the queue is full with what is set aside");
-    treat(&site, PublishResponse::Accept);
+    treat(&setup, PublishResponse::Accept);
     assert_eq!(running.shift(FAILED, ORDERS, &[]).await.unwrap().messages, 1);
     running.wait_for_depth(ORDERS, 0).await;
     send(&running, [large(3)]).await;
-    until("there is room again", || arrived(&site) == [1, 3]).await;
+    until("there is room again", || arrived(&setup) == [1, 3]).await;
     running.bridge.stop().await.unwrap();
 }
 
 /// Its sender keeps it until something final is said; nothing is while it is still in its queue.
 #[tokio::test]
 async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replayed_or_purged() {
-    let site = Site::new("", &[orders("transactional = true", "")]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("transactional = true", "")]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
     sender.connect(running.address).await;
     sender.send_numbers(1..=3).await;
     sender.wait_for_order(3).await;
     running.wait_for_depth(FAILED, 3).await;
     assert_eq!(sender.finals(), []);
-    treat(&site, PublishResponse::Accept);
+    treat(&setup, PublishResponse::Accept);
     running.order(MoveRequest { limit: Some(1), ..between(FAILED, ORDERS) }).await.unwrap();
     sender.wait_for_finals(&[(1, MessageClass::ACK_RECEIVE)]).await;
     running.order(MoveRequest { limit: Some(1), ..between(FAILED, r"system$;deadxact") }).await.unwrap();
@@ -229,9 +229,10 @@ async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replaye
 #[tokio::test]
 async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that() {
     let process = "[store]\ndead_letter_quota = \"1 MiB\"";
-    let site = Site::new(process, &[orders("transactional = \"both\"\nquota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
-    let running = site.start().await;
-    site.system.disconnect("away");
+    let setup =
+        Setup::new(process, &[orders("transactional = \"both\"\nquota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
+    let running = setup.start().await;
+    setup.system.disconnect("away");
     let large = |mut message: UserMessage, flags| {
         message.user.flags |= flags;
         message.properties.set_body(Bytes::from(vec![b'x'; 400 << 10]), 8);
@@ -251,12 +252,12 @@ async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that()
     assert_eq!(running.depth(r"system$;deadxact"), 0);
     assert_eq!(running.report().routes[0].dead_lettered_messages, 1);
 
-    site.system.reconnect();
-    until("the first two", || arrived(&site) == [1, 2]).await;
+    setup.system.reconnect();
+    until("the first two", || arrived(&setup) == [1, 2]).await;
     // They take room until their removal is on disk.
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(running.shift(DEAD_LETTERS, ORDERS, &[]).await.unwrap().messages, 1);
-    until("the one that was kept", || arrived(&site) == [1, 2, 4]).await;
+    until("the one that was kept", || arrived(&setup) == [1, 2, 4]).await;
     running.bridge.stop().await.unwrap();
 }
 
@@ -264,8 +265,8 @@ async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that()
 #[tokio::test]
 async fn what_is_refused_is_a_dead_letter_when_its_sender_wants_that() {
     let guarded = route("guarded", "senders = [\"S-1-5-21-1-2-3-4\"]", "");
-    let site = Site::new("", &[orders("privacy = \"required\"", ""), guarded]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("privacy = \"required\"", ""), guarded]);
+    let running = setup.start().await;
     let wanted = |direct: &str, ordinal| {
         let mut message = message(ordinal);
         let name = WideText::from_text(direct);
@@ -308,20 +309,20 @@ async fn what_is_refused_is_a_dead_letter_when_its_sender_wants_that() {
 /// A queue whose route is gone is shown for as long as there is something in it.
 #[tokio::test]
 async fn an_empty_queue_without_a_route_is_gone_with_the_next_start() {
-    let site = Site::new("", &[orders("journal = true", ""), route("other", "", "")]);
-    let names = |running: &Running| -> Vec<String> {
+    let setup = Setup::new("", &[orders("journal = true", ""), route("other", "", "")]);
+    let names = |running: &RunningBridge| -> Vec<String> {
         let queues = running.bridge.view().queues().into_iter().map(|queue| queue.name);
         queues.filter(|name| !name.starts_with("system$")).collect()
     };
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, [message(1)]).await;
     running.wait_for_depth(FAILED, 1).await;
     running.bridge.stop().await.unwrap();
-    std::fs::remove_file(site.path().join("routes/orders.toml")).unwrap();
+    std::fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
     let all = [ORDERS, FAILED, r"private$\orders;journal", r"private$\other"];
 
-    let running = site.start().await;
+    let running = setup.start().await;
     let mut shown = names(&running);
     shown.sort_unstable();
     let mut expected = all.to_vec();
@@ -331,7 +332,7 @@ async fn an_empty_queue_without_a_route_is_gone_with_the_next_start() {
     assert_eq!(names(&running).len(), all.len(), "not while the bridge runs");
     running.bridge.stop().await.unwrap();
 
-    let running = site.start().await;
+    let running = setup.start().await;
     assert_eq!(names(&running), [r"private$\other"]);
     running.bridge.stop().await.unwrap();
 }
@@ -341,17 +342,17 @@ async fn a_dropped_message_is_kept_nowhere_and_its_sender_is_told() {
     for from in ["journal = true", "acknowledge = \"confirmed\""] {
         let mut machine = Machine::new("admin");
         machine.switch_on().await;
-        let site = Site::new(
+        let setup = Setup::new(
             "insecure_nacks = true",
             &[orders(from, "[on_failure]\nrefused = \"exchange:refused\"\nunroutable = \"drop\"")],
         );
-        site.know(&[&machine]);
-        treat(&site, PublishResponse::Unroutable);
-        let running = site.start().await;
+        setup.know(&[&machine]);
+        treat(&setup, PublishResponse::Unroutable);
+        let running = setup.start().await;
         send(&running, [asking(&machine, 1)]).await;
         until("the sender is told", || classes(&machine).contains(&MessageClass::NACK_BAD_DST_Q)).await;
         until("nothing is kept", || running.report().queues.iter().all(|queue| queue.messages == 0)).await;
-        assert_eq!((arrived(&site), running.failing()), (vec![], None));
+        assert_eq!((arrived(&setup), running.failing()), (vec![], None));
         running.bridge.stop().await.unwrap();
     }
 }

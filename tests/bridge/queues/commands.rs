@@ -3,23 +3,23 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use test_support::process::{self, NO_BROKER, Site, mqbridge, route, until};
+use test_support::process::{self, NO_BROKER, Setup, mqbridge, route, until};
 
 struct Bridge {
-    process: process::Bridge,
-    site: Site,
+    process: process::BridgeProcess,
+    setup: Setup,
 }
 
 impl Bridge {
     fn start() -> Self {
-        let site = Site::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-        let bridge = Self { process: site.start(), site };
+        let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+        let bridge = Self { process: setup.start(), setup };
         until("the bridge answers", || bridge.run(&["queue", "list"]).0 == 0);
         bridge
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.site.path().join(name)
+        self.setup.path().join(name)
     }
 
     /// Exit code, standard output, standard error.

@@ -6,7 +6,7 @@ use mqbridge::bridge::{MoveRequest, Record};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use test_support::orders_route::{FAILED, ORDERS, between, message, orders, send};
-use test_support::setup::{Running, Site};
+use test_support::setup::{RunningBridge, Setup};
 
 const QUEUES: [&str; 4] = [ORDERS, FAILED, r"private$\orders;later", r"system$;deadletter"];
 
@@ -53,7 +53,7 @@ impl Model {
         self.queues.entry(queue).or_default()
     }
 
-    async fn step(&mut self, running: Running, site: &Site, step: Step) -> Running {
+    async fn step(&mut self, running: RunningBridge, setup: &Setup, step: Step) -> RunningBridge {
         match step {
             Step::Send(count) => {
                 let ordinals: Vec<_> = (self.next..self.next + count).map(|ordinal| ordinal + 1).collect();
@@ -106,7 +106,7 @@ impl Model {
             }
             Step::Restart => {
                 running.bridge.stop().await.unwrap();
-                return site.start().await;
+                return setup.start().await;
             }
         }
         running
@@ -121,13 +121,13 @@ fn any_sequence_of_an_operators_acts_conserves_messages() {
     TestRunner::new(config)
         .run(&steps(), |steps| {
             runtime.block_on(async {
-                let site = Site::new("", &[orders("", "")]);
-                site.system.disconnect("away");
-                let mut running = site.start().await;
+                let setup = Setup::new("", &[orders("", "")]);
+                setup.system.disconnect("away");
+                let mut running = setup.start().await;
                 let mut model = Model::default();
                 model.queues.extend([(0, Vec::new()), (3, Vec::new())]);
                 for step in steps {
-                    running = model.step(running, &site, step).await;
+                    running = model.step(running, &setup, step).await;
                     for (queue, ordinals) in &model.queues {
                         assert_eq!(running.ordinals(QUEUES[*queue]), *ordinals, "{}", QUEUES[*queue]);
                     }

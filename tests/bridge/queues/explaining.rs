@@ -17,21 +17,21 @@ use mqbridge::store::queues_in;
 use test_support::machine::Machine;
 use test_support::orders_route;
 use test_support::orders_route::send;
-use test_support::setup::Site;
+use test_support::setup::Setup;
 
 use super::{eventually, until};
 
 const PROCESS: &str = "accept_as = [\"bridge01.corp.example\", \"10.1.2.3\"]\ninsecure_nacks = true\n";
 const INVOICES: &str = "e88196fa-168b-4561-b643-cdb98d806033";
 
-fn site() -> Site {
+fn setup() -> Setup {
     let route = |queue: &str, from: &str, key: &str| {
         format!(
             "[from]\nqueue = '{queue}'\n{from}\n[to]\nconnector = \"memory\"\nexchange = \"orders\"\nrouting_key = \"{key}\"\n"
         )
     };
     let there = "[from]\nconnector = \"memory\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\replies'\n";
-    Site::new(
+    Setup::new(
         PROCESS,
         &[
             ("orders", route(r"private$\orders", "", "{label}.{queue}.{app_specific}.{class}.{sender_machine}")),
@@ -46,18 +46,18 @@ fn site() -> Site {
     )
 }
 
-async fn explainer(site: &Site, numbers: &BTreeMap<String, u32>) -> Explainer {
-    let config = mqbridge::config::load(&site.path().join("mqbridge.toml"), |_| None).unwrap();
-    let directory = FileDirectory::open(&site.path().join("directory.toml"), &|_| None).unwrap().0;
-    Explainer::new(config, site.guid, numbers, Some(Arc::new(directory)), Clock::start()).await.unwrap()
+async fn explainer(setup: &Setup, numbers: &BTreeMap<String, u32>) -> Explainer {
+    let config = mqbridge::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
+    let directory = FileDirectory::open(&setup.path().join("directory.toml"), &|_| None).unwrap().0;
+    Explainer::new(config, setup.guid, numbers, Some(Arc::new(directory)), Clock::start()).await.unwrap()
 }
 
 /// The message that the example describes, from a machine that wants to know what becomes of it.
-fn real(site: &Site, name: &FormatName, example: &Example, machine: &Machine, ordinal: u32) -> UserMessage {
+fn real(setup: &Setup, name: &FormatName, example: &Example, machine: &Machine, ordinal: u32) -> UserMessage {
     let now = orders_route::message(1).user.sent_time;
     let (machine_of_queue, destination) = match name {
         FormatName::Private { machine, id, .. } => (*machine, QueueField::PrivateOnDestination(*id)),
-        name => (site.guid, QueueField::naming(name, site.guid).unwrap()),
+        name => (setup.guid, QueueField::naming(name, setup.guid).unwrap()),
     };
     let id = MessageId { source: example.machine.unwrap(), ordinal };
     let mut message = UserMessage::new(id, now, machine_of_queue, destination);
@@ -79,7 +79,7 @@ fn real(site: &Site, name: &FormatName, example: &Example, machine: &Machine, or
         message.security.get_or_insert_default().set_user(sid);
     }
     if let Some(queue) = &example.response_queue {
-        message.user.response = QueueField::naming(queue, site.guid).unwrap();
+        message.user.response = QueueField::naming(queue, setup.guid).unwrap();
     }
     let admin: FormatName = machine.queue("acks").parse().unwrap();
     message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
@@ -175,11 +175,11 @@ fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_explained_is_what_becomes_of_a_message() {
-    let site = site();
+    let setup = setup();
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    site.know(&[&machine]);
-    let running = site.start().await;
+    setup.know(&[&machine]);
+    let running = setup.start().await;
     let report = running.report();
     let numbers: BTreeMap<String, u32> = report
         .routes
@@ -190,14 +190,14 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
         })
         .collect();
     let orders = numbers[r"private$\orders"];
-    let own = site.guid;
-    let explainer = explainer(&site, &numbers).await;
+    let own = setup.guid;
+    let explainer = explainer(&setup, &numbers).await;
 
     let table = table(own, orders);
     let mut messages = Vec::new();
     for (index, (text, example)) in table.iter().enumerate() {
         let name: FormatName = text.parse().unwrap();
-        messages.push(real(&site, &name, example, &machine, 1 + u32::try_from(index).unwrap()));
+        messages.push(real(&setup, &name, example, &machine, 1 + u32::try_from(index).unwrap()));
     }
     let ids: Vec<MessageId> = messages.iter().map(UserMessage::id).collect();
     send(&running, messages).await;
@@ -214,7 +214,7 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
         match element.example.as_ref().unwrap() {
             ExampleOutcome::Published { .. } => {
                 assert_eq!((class, element.verdict), (MessageClass::ACK_REACH_QUEUE, Verdict::Taken), "{what}");
-                let find = || site.system.arrived().into_iter().find(|message| message.message_id == id.to_string());
+                let find = || setup.system.arrived().into_iter().find(|message| message.message_id == id.to_string());
                 let arrived = eventually("it is published", find).await;
                 compare(&element, &arrived, &what);
             }
@@ -231,7 +231,7 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
     assert!(outcomes.len() >= 5, "{outcomes:?}");
 
     // The files say the same of the numbers, when nobody has them open.
-    let file = site.path().join("store.redb");
+    let file = setup.path().join("store.redb");
     assert!(queues_in(&file).is_err());
     running.bridge.stop().await.unwrap();
     let of_file: BTreeMap<_, _> = queues_in(&file).unwrap().into_iter().collect();
@@ -262,12 +262,12 @@ fn compare(element: &NameExplanation, arrived: &connector_api::Message, what: &s
 
 #[tokio::test]
 async fn queues_of_other_machines_are_led_to_and_found() {
-    let site = site();
+    let setup = setup();
     let mut machine = Machine::new("win01");
     // Nobody goes there: a loopback address would be this machine.
     machine.address = "10.1.2.9:1801".parse().unwrap();
-    site.know(&[&machine]);
-    let explainer = explainer(&site, &BTreeMap::new()).await;
+    setup.know(&[&machine]);
+    let explainer = explainer(&setup, &BTreeMap::new()).await;
     let explain = async |name: &str| explainer.explain(&name.parse().unwrap(), &Example::default()).await.unwrap();
     for name in [r"DIRECT=OS:WIN01\PRIVATE$\Replies", &format!(r"DIRECT=TCP:{}\private$\replies", machine.address.ip())]
     {
@@ -298,10 +298,10 @@ async fn queues_of_other_machines_are_led_to_and_found() {
 /// Which message is set aside, which becomes a dead letter, and for which the route waits.
 #[tokio::test]
 async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
-    let site =
-        Site::new("", &[orders_route::orders("", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"")]);
-    site.know(&[]);
-    let explainer = explainer(&site, &BTreeMap::new()).await;
+    let setup =
+        Setup::new("", &[orders_route::orders("", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"")]);
+    setup.know(&[]);
+    let explainer = explainer(&setup, &BTreeMap::new()).await;
     let name = r"DIRECT=OS:bridge01\private$\orders".parse().unwrap();
     let element = explainer.explain(&name, &Example::default()).await.unwrap();
     let said = |of: &str| &element.failures.iter().find(|line| line.what.contains(of)).unwrap().is;
@@ -310,7 +310,7 @@ async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
     assert!(said("a permission is missing").contains("the route retries"), "{:?}", element.failures);
     assert!(said("to.extension_limit").contains("it is dead-lettered"), "{:?}", element.failures);
 
-    let running = site.start().await;
+    let running = setup.start().await;
     let mut long = orders_route::message(1);
     long.properties.extension = vec![7; 2000].into();
     send(&running, [long]).await;

@@ -2,7 +2,7 @@
 
 use connector_api::memory::PublishResponse;
 use test_support::orders_route::{ORDERS, arrived, between, marked, message, orders, send, treat};
-use test_support::setup::Site;
+use test_support::setup::Setup;
 
 use super::{eventually, until};
 
@@ -10,23 +10,23 @@ const JOURNAL: &str = r"private$\orders;journal";
 
 #[tokio::test]
 async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
-    let site = Site::new("", &[orders("journal = true", "")]);
-    treat(&site, PublishResponse::Nack);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("journal = true", "")]);
+    treat(&setup, PublishResponse::Nack);
+    let running = setup.start().await;
     send(&running, (1..=100).map(message)).await;
     eventually("the route fails", || running.failing()).await;
     assert_eq!(running.depth(JOURNAL), 0, "nothing is confirmed");
-    treat(&site, PublishResponse::Accept);
+    treat(&setup, PublishResponse::Accept);
     running.wait_for_depth(JOURNAL, 100).await;
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(running.ordinals(JOURNAL), (1..=100).collect::<Vec<_>>());
     assert_eq!(running.peek(JOURNAL)[0].reason, None);
-    let before = arrived(&site).len();
+    let before = arrived(&setup).len();
     let tally =
         running.order(mqbridge::bridge::MoveRequest { limit: Some(3), ..between(JOURNAL, ORDERS) }).await.unwrap();
     assert_eq!(tally.messages, 3);
-    until("they arrive again", || arrived(&site)[before..] == [1, 2, 3]).await;
-    assert_eq!(marked(&site)[before..], [true; 3], "their consumers have had them");
+    until("they arrive again", || arrived(&setup)[before..] == [1, 2, 3]).await;
+    assert_eq!(marked(&setup)[before..], [true; 3], "their consumers have had them");
     running.wait_for_depth(JOURNAL, 100).await;
     let refused = running.shift(ORDERS, JOURNAL, &[]).await.unwrap_err().to_string();
     assert!(refused.contains("holds only copies of forwarded messages"), "{refused}");
@@ -35,15 +35,15 @@ async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
 
 #[tokio::test]
 async fn a_full_journal_keeps_no_more_and_holds_nothing_up() {
-    let site = Site::new("", &[orders("journal = true\njournal_quota = \"1 MiB\"", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("journal = true\njournal_quota = \"1 MiB\"", "")]);
+    let running = setup.start().await;
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.set_body(vec![b'x'; 400_000].into(), 8);
         message
     };
     send(&running, (1..=5).map(large)).await;
-    until("all arrive", || arrived(&site) == [1, 2, 3, 4, 5]).await;
+    until("all arrive", || arrived(&setup) == [1, 2, 3, 4, 5]).await;
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(running.ordinals(JOURNAL), [1, 2]);
     running.purge(JOURNAL).await.unwrap();

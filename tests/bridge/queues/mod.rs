@@ -11,4 +11,4 @@ mod moving;
 mod refusal_exchange;
 mod unreadable;
 
-use test_support::wait::{PATIENCE, eventually, pass, until};
+use test_support::wait::{TIMEOUT, eventually, pass, until};

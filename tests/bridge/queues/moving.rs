@@ -9,7 +9,7 @@ use mqbridge::bridge::{MoveRequest, QueueError};
 use mqbridge::mqqb::wire::{Frame, UserMessage};
 use test_support::machine::Machine;
 use test_support::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
-use test_support::setup::{Site, incoming};
+use test_support::setup::{Setup, incoming};
 
 use super::until;
 
@@ -18,9 +18,9 @@ const LATER: &str = r"private$\orders;later";
 /// The forwarder has hundreds of messages on their way all the time, and an operator takes some out again and again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
-    let site = Site::new("", &[orders("", "max_in_flight = 100")]);
-    site.system.confirm_after(Duration::from_millis(5));
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "max_in_flight = 100")]);
+    setup.system.confirm_after(Duration::from_millis(5));
+    let running = setup.start().await;
     let is_moved = AtomicBool::new(false);
     // Neither waits for the other, and whoever is quicker must not be left with nothing to do.
     let sending = async {
@@ -43,10 +43,10 @@ async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
         moved
     };
     let both = async { tokio::join!(sending, moving) };
-    let (count, moved) = tokio::time::timeout(super::PATIENCE, both).await.expect("some were moved");
+    let (count, moved) = tokio::time::timeout(super::TIMEOUT, both).await.expect("some were moved");
     running.wait_for_depth(ORDERS, 0).await;
     let set_aside = running.ordinals(LATER);
-    let mut forwarded = arrived(&site);
+    let mut forwarded = arrived(&setup);
     assert_eq!(set_aside.len() as u64, moved, "those that were moved are there");
     let sorted = |mut ordinals: Vec<u32>| {
         ordinals.sort_unstable();
@@ -57,38 +57,38 @@ async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
     let tally = running.shift(LATER, ORDERS, &[]).await.unwrap();
     assert_eq!(tally.messages, moved);
     forwarded.extend(&set_aside);
-    until("all have arrived", || arrived(&site) == forwarded).await;
-    assert!(marked(&site).iter().all(|marked| !marked), "nothing was published twice");
+    until("all have arrived", || arrived(&setup) == forwarded).await;
+    assert!(marked(&setup).iter().all(|marked| !marked), "nothing was published twice");
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn what_was_published_without_a_confirm_is_marked_after_it_was_moved_away_and_back() {
-    let site = Site::new("", &[orders("", "max_in_flight = 2")]);
-    site.system.confirm_after(Duration::from_secs(60));
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "max_in_flight = 2")]);
+    setup.system.confirm_after(Duration::from_secs(60));
+    let running = setup.start().await;
     send(&running, (1..=3).map(message)).await;
-    until("two are published", || arrived(&site) == [1, 2]).await;
-    site.system.disconnect("away");
+    until("two are published", || arrived(&setup) == [1, 2]).await;
+    setup.system.disconnect("away");
     assert_eq!(running.shift(ORDERS, LATER, &[]).await.unwrap().messages, 3);
-    site.system.confirm_after(Duration::ZERO);
-    site.system.reconnect();
+    setup.system.confirm_after(Duration::ZERO);
+    setup.system.reconnect();
     assert_eq!(running.shift(LATER, ORDERS, &[]).await.unwrap().messages, 3);
-    until("all", || arrived(&site) == [1, 2, 1, 2, 3]).await;
-    assert_eq!(marked(&site), [false, false, true, true, false]);
+    until("all", || arrived(&setup) == [1, 2, 1, 2, 3]).await;
+    assert_eq!(marked(&setup), [false, false, true, true, false]);
     running.bridge.stop().await.unwrap();
 }
 
 /// A replay of what fails again ends.
 #[tokio::test]
 async fn a_move_takes_what_was_there_when_it_began() {
-    let site = Site::new("", &[orders("", "")]);
-    treat(&site, PublishResponse::Refuse);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, (1..=300).map(message)).await;
     running.wait_for_depth(FAILED, 300).await;
     let order = MoveRequest { rate: Some(1000), ..between(FAILED, ORDERS) };
-    let moved = tokio::time::timeout(super::PATIENCE, running.order(order)).await.unwrap().unwrap();
+    let moved = tokio::time::timeout(super::TIMEOUT, running.order(order)).await.unwrap().unwrap();
     assert_eq!(moved.messages, 300);
     running.wait_for_depth(FAILED, 300).await;
     assert_eq!(running.ordinals(FAILED), (1..=300).collect::<Vec<_>>());
@@ -97,9 +97,9 @@ async fn a_move_takes_what_was_there_when_it_began() {
 
 #[tokio::test]
 async fn conditions_limits_rates_and_dry_runs() {
-    let site = Site::new("", &[orders("", "")]);
-    site.system.disconnect("away");
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.system.disconnect("away");
+    let running = setup.start().await;
     send(&running, (1..=40).map(message)).await;
     let only = |conditions: &[&str]| MoveRequest {
         conditions: conditions.iter().map(|text| text.parse().unwrap()).collect(),
@@ -127,9 +127,9 @@ async fn conditions_limits_rates_and_dry_runs() {
 
 #[tokio::test]
 async fn a_stop_ends_a_slow_move_and_loses_nothing() {
-    let site = Site::new("", &[orders("", "")]);
-    site.system.disconnect("away");
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.system.disconnect("away");
+    let running = setup.start().await;
     send(&running, (1..=200).map(message)).await;
     let view = running.bridge.view();
     let mut shift = view.internal().begin_move(MoveRequest { rate: Some(1), ..between(ORDERS, LATER) }).unwrap();
@@ -138,9 +138,9 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
         Ok::<_, QueueError>(())
     });
     until("it has begun", || running.depth(LATER) > 0).await;
-    tokio::time::timeout(super::PATIENCE, running.bridge.stop()).await.unwrap().unwrap();
+    tokio::time::timeout(super::TIMEOUT, running.bridge.stop()).await.unwrap().unwrap();
     assert!(moving.await.unwrap().is_err());
-    let running = site.start().await;
+    let running = setup.start().await;
     let all: BTreeSet<u32> = running.ordinals(ORDERS).into_iter().chain(running.ordinals(LATER)).collect();
     assert_eq!(all.len(), 200);
     running.bridge.stop().await.unwrap();
@@ -150,14 +150,14 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
 #[tokio::test]
 async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_for() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
-    let site = Site::new("", &[orders("", rest), route("invoices", "", rest)]);
-    treat(&site, PublishResponse::Refuse);
+    let setup = Setup::new("", &[orders("", rest), route("invoices", "", rest)]);
+    treat(&setup, PublishResponse::Refuse);
     let invoices = connector_api::Address { exchange: "invoices".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(invoices, PublishResponse::Refuse);
-    let running = site.start().await;
+    setup.system.treat(invoices, PublishResponse::Refuse);
+    let running = setup.start().await;
     send(&running, [to("orders", 1), to("invoices", 2), to("orders", 3)]).await;
     running.wait_for_depth(r"system$;deadletter", 3).await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     let tally = running.shift(r"system$;deadletter", ORDERS, &[]).await.unwrap();
     assert_eq!((tally.messages, tally.unfit), (2, 1));
     assert_eq!(tally.unfit_reason.as_deref(), Some(r"it comes from private$\invoices"));
@@ -174,27 +174,27 @@ async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_
 /// What it has may have been taken, and may yet be: nobody moves that.
 #[tokio::test]
 async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() {
-    let site = Site::new("", &[orders("", "")]);
-    site.system.confirm_after(Duration::from_secs(60));
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.system.confirm_after(Duration::from_secs(60));
+    let running = setup.start().await;
     send(&running, [message(1), message(2)]).await;
-    until("both are on their way", || arrived(&site) == [1, 2]).await;
+    until("both are on their way", || arrived(&setup) == [1, 2]).await;
     let error = running.shift(ORDERS, LATER, &[]).await.unwrap_err().to_string();
     assert!(error.contains("in flight to the broker") && error.contains("20 s"), "{error}");
     assert_eq!((running.depth(ORDERS), running.depth(LATER)), (2, 0));
     // The forwarder goes on as if nobody had asked.
-    site.system.confirm_after(Duration::ZERO);
-    site.system.drop_connections("at last");
+    setup.system.confirm_after(Duration::ZERO);
+    setup.system.drop_connections("at last");
     running.wait_for_depth(ORDERS, 0).await;
-    assert_eq!(arrived(&site), [1, 2, 1, 2]);
+    assert_eq!(arrived(&setup), [1, 2, 1, 2]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn what_is_imported_as_a_dead_letter_can_be_replayed() {
-    let site = Site::new("", &[orders("", "")]);
-    site.system.disconnect("away");
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    setup.system.disconnect("away");
+    let running = setup.start().await;
     send(&running, [message(1)]).await;
     let exported = running.export(ORDERS);
     running.import(r"system$;deadletter", &exported).await.unwrap();
@@ -202,22 +202,22 @@ async fn what_is_imported_as_a_dead_letter_can_be_replayed() {
     assert_eq!((row.origin.as_deref(), row.reason.as_deref()), (Some(ORDERS), Some("imported by an operator")));
     assert_eq!(running.shift(r"system$;deadletter", ORDERS, &[]).await.unwrap().messages, 1);
     assert_eq!(running.ordinals(ORDERS), [1, 1]);
-    site.system.reconnect();
-    until("both", || arrived(&site) == [1, 1]).await;
-    assert_eq!(marked(&site), [false, true]);
+    setup.system.reconnect();
+    until("both", || arrived(&setup) == [1, 1]).await;
+    assert_eq!(marked(&setup), [false, true]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn what_makes_no_sense_is_refused_with_a_sentence() {
-    let site = Site::new(
+    let setup = Setup::new(
         "",
         &[orders("", ""), ("back", test_support::setup::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))],
     );
-    site.system.disconnect("away");
-    let running = site.start().await;
-    site.system.reconnect();
-    site.system.put("out", incoming("x"));
+    setup.system.disconnect("away");
+    let running = setup.start().await;
+    setup.system.reconnect();
+    setup.system.put("out", incoming("x"));
     let outgoing = r"outgoing:DIRECT=OS:gone.invalid\private$\q";
     running.wait_for_depth(outgoing, 1).await;
     for (from, to, why) in [
@@ -256,11 +256,11 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
 async fn what_waits_for_a_machine_goes_to_it_by_another_address_or_becomes_a_dead_letter_and_comes_back() {
     let mut machine = Machine::new("win01");
     let gone = r"DIRECT=OS:gone.invalid\private$\q";
-    let site = Site::new("", &[("back", test_support::setup::route(gone, "", ""))]);
-    site.know(&[&machine]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[("back", test_support::setup::route(gone, "", ""))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
     for number in 0..3 {
-        site.system.put("out", incoming(&format!("body {number}")));
+        setup.system.put("out", incoming(&format!("body {number}")));
     }
     let from = format!("outgoing:{gone}");
     running.wait_for_depth(&from, 3).await;
@@ -287,9 +287,9 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
     const DEAD: &str = r"system$;deadletter";
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", test_support::setup::route(&machine.queue("q"), "", ""))]);
-    site.know(&[&machine]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[("back", test_support::setup::route(&machine.queue("q"), "", ""))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
     let from = format!("outgoing:{}", machine.queue("q"));
     let is_moved = AtomicBool::new(false);
     // As long as the operator is at it.
@@ -297,7 +297,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
         let mut count = 0;
         while count < 2000 || !is_moved.load(Ordering::Relaxed) {
             for number in count..count + 20 {
-                site.system.put("out", incoming(&format!("{number:06}")));
+                setup.system.put("out", incoming(&format!("{number:06}")));
             }
             count += 20;
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -320,7 +320,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
         moved
     };
     let both = async { tokio::join!(putting, moving) };
-    let (count, moved) = tokio::time::timeout(super::PATIENCE, both).await.expect("some were moved");
+    let (count, moved) = tokio::time::timeout(super::TIMEOUT, both).await.expect("some were moved");
     running.wait_for_depth(&from, 0).await;
     let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
     let dead = running.export(DEAD);

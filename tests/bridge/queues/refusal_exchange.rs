@@ -9,7 +9,7 @@ use test_support::machine::Machine;
 use test_support::orders_route::{
     FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat,
 };
-use test_support::setup::Site;
+use test_support::setup::Setup;
 use test_support::transactional_sender::Sender;
 
 use super::until;
@@ -17,30 +17,30 @@ use super::until;
 const SETTINGS: [&str; 3] = ["stored", "safe", "confirmed"];
 
 /// The label "bad" makes the broker refuse a message, where the routing key is the label.
-fn site(acknowledge: &str, from: &str, to: &str, routing_key: &str) -> Site {
+fn setup(acknowledge: &str, from: &str, to: &str, routing_key: &str) -> Setup {
     let (name, text) = orders(
         &format!("acknowledge = \"{acknowledge}\"\n{from}"),
         &format!("{to}\n[on_failure]\nrefused = \"exchange:refused\"\nunroutable = \"exchange:nowhere\""),
     );
-    let site = Site::new("", &[(name, text.replace("\"x\"", &format!("{routing_key:?}")))]);
-    site.system.treat(Address { routing_key: "bad".to_owned(), ..address() }, PublishResponse::Refuse);
-    site
+    let setup = Setup::new("", &[(name, text.replace("\"x\"", &format!("{routing_key:?}")))]);
+    setup.system.treat(Address { routing_key: "bad".to_owned(), ..address() }, PublishResponse::Refuse);
+    setup
 }
 
 fn exchange(name: &str) -> Address {
     Address { exchange: name.to_owned(), routing_key: "orders".to_owned() }
 }
 
-fn taken(site: &Site, name: &str) -> Vec<u32> {
-    site.system.take(&exchange(name)).iter().map(|message| ordinal(&message.message_id)).collect()
+fn taken(setup: &Setup, name: &str) -> Vec<u32> {
+    setup.system.take(&exchange(name)).iter().map(|message| ordinal(&message.message_id)).collect()
 }
 
 #[tokio::test]
 async fn a_message_refused_in_the_middle_of_a_full_head_goes_to_the_exchange_and_the_others_go_on() {
     for setting in SETTINGS {
-        let site = site(setting, "transactional = true", "", "{label}");
-        site.system.confirm_after(Duration::from_millis(5));
-        let running = site.start().await;
+        let setup = setup(setting, "transactional = true", "", "{label}");
+        setup.system.confirm_after(Duration::from_millis(5));
+        let running = setup.start().await;
         let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
         sender.connect(running.address).await;
         let mut messages: Vec<_> = (1..=64).map(|number| sender.message(number - 1, number)).collect();
@@ -51,11 +51,11 @@ async fn a_message_refused_in_the_middle_of_a_full_head_goes_to_the_exchange_and
         finals[31].1 = MessageClass::NACK_RECEIVE_REJECTED;
         sender.wait_for_finals(&finals).await;
 
-        let [refused] = site.system.take(&exchange("refused")).try_into().unwrap();
+        let [refused] = setup.system.take(&exchange("refused")).try_into().unwrap();
         assert_eq!(refused.message_id, messages[31].id().to_string());
         let class = Value::Int(MessageClass::NACK_RECEIVE_REJECTED.0.into());
         assert_eq!(refused.headers.get("msmq-refused-class"), Some(&class));
-        assert_eq!(arrived(&site), (1001..=1064).filter(|id| *id != 1032).collect::<Vec<_>>(), "{setting}");
+        assert_eq!(arrived(&setup), (1001..=1064).filter(|id| *id != 1032).collect::<Vec<_>>(), "{setting}");
         running.wait_for_depth(ORDERS, 0).await;
         assert_eq!(running.depth(FAILED) + running.depth("system$;deadxact"), 0);
         running.bridge.stop().await.unwrap();
@@ -67,22 +67,22 @@ async fn a_passing_failure_of_the_exchange_is_retried_and_the_sender_is_told_aft
     for (setting, from) in [("stored", "journal = true"), ("safe", ""), ("confirmed", "")] {
         let mut machine = Machine::new("admin");
         machine.switch_on().await;
-        let site = site(setting, from, "", "x");
-        site.know(&[&machine]);
-        treat(&site, PublishResponse::Refuse);
-        site.system.treat(exchange("refused"), PublishResponse::Nack);
-        let running = site.start().await;
+        let setup = setup(setting, from, "", "x");
+        setup.know(&[&machine]);
+        treat(&setup, PublishResponse::Refuse);
+        setup.system.treat(exchange("refused"), PublishResponse::Nack);
+        let running = setup.start().await;
         let is_told = || classes(&machine).contains(&MessageClass::NACK_RECEIVE_REJECTED);
         let mend = async {
             until("the route fails", || running.failing().is_some_and(|why| why.contains("\"refused\""))).await;
             assert_eq!((running.depth(ORDERS), is_told()), (1, false), "{setting}");
-            site.system.drop_connections("a restart");
-            site.system.treat(exchange("refused"), PublishResponse::Accept);
+            setup.system.drop_connections("a restart");
+            setup.system.treat(exchange("refused"), PublishResponse::Accept);
         };
         tokio::join!(send(&running, [asking(&machine, 1)]), mend);
         until("the sender is told", is_told).await;
         running.wait_for_depth(ORDERS, 0).await;
-        assert_eq!(taken(&site, "refused"), [1]);
+        assert_eq!(taken(&setup, "refused"), [1]);
         assert_eq!(running.depth(FAILED) + running.depth(r"private$\orders;journal"), 0);
         running.bridge.stop().await.unwrap();
     }
@@ -93,10 +93,10 @@ async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reason
     for (setting, treatment) in
         SETTINGS.into_iter().zip([PublishResponse::Refuse, PublishResponse::Unroutable, PublishResponse::Refuse])
     {
-        let site = site(setting, "", "", "x");
-        treat(&site, PublishResponse::Unroutable);
-        site.system.treat(exchange("nowhere"), treatment);
-        let running = site.start().await;
+        let setup = setup(setting, "", "", "x");
+        treat(&setup, PublishResponse::Unroutable);
+        setup.system.treat(exchange("nowhere"), treatment);
+        let running = setup.start().await;
         send(&running, (1..=40).map(message)).await;
         running.wait_for_depth(FAILED, 40).await;
         assert_eq!(running.ordinals(FAILED), (1..=40).collect::<Vec<_>>());
@@ -109,27 +109,27 @@ async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reason
 /// One after the other, they would take 200 s.
 #[tokio::test]
 async fn unroutable_messages_in_a_row_share_their_round_trips() {
-    let site = site("safe", "", "", "x");
-    treat(&site, PublishResponse::Unroutable);
-    site.system.confirm_after(Duration::from_millis(400));
-    let running = site.start().await;
+    let setup = setup("safe", "", "", "x");
+    treat(&setup, PublishResponse::Unroutable);
+    setup.system.confirm_after(Duration::from_millis(400));
+    let running = setup.start().await;
     send(&running, (1..=500).map(message)).await;
     running.wait_for_depth(ORDERS, 0).await;
-    assert_eq!(taken(&site, "nowhere"), (1..=500).collect::<Vec<_>>());
+    assert_eq!(taken(&setup, "nowhere"), (1..=500).collect::<Vec<_>>());
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn only_with_confirmed_dead_letters_go_to_the_exchange() {
     for (setting, expected) in [("safe", (vec![], 1)), ("confirmed", (vec![1], 0))] {
-        let site = site(setting, "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"", "x");
-        let running = site.start().await;
+        let setup = setup(setting, "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"", "x");
+        let running = setup.start().await;
         let mut long = message(1);
         long.properties.extension = vec![1; 2000].into();
         send(&running, [long]).await;
         running.wait_for_depth("system$;deadletter", expected.1).await;
         running.wait_for_depth(ORDERS, 0).await;
-        assert_eq!((taken(&site, "refused"), running.depth("system$;deadletter")), expected);
+        assert_eq!((taken(&setup, "refused"), running.depth("system$;deadletter")), expected);
         running.bridge.stop().await.unwrap();
     }
 }

@@ -5,7 +5,7 @@ use mqbridge::bridge::{BodyForm, Disclosure};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use mqbridge::net::{PeerLocation, SendRequest, SessionHandle};
 use test_support::orders_route::{ORDERS, arrived, message, orders};
-use test_support::setup::{Running, Site};
+use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::Sender;
 use tokio::sync::mpsc;
 
@@ -24,7 +24,7 @@ fn spoilt(message: &UserMessage) -> Bytes {
 }
 
 /// Sends packets on a session of their own. Gives how many were acknowledged before it ended, or once all are.
-async fn offer(sender: &Sender, running: &Running, packets: &[Bytes]) -> usize {
+async fn offer(sender: &Sender, running: &RunningBridge, packets: &[Bytes]) -> usize {
     let (lanes, _switch) = sender.machine.call(running.address).await;
     let located = PeerLocation { addresses: vec![running.address], server: Guid::NULL };
     let lane: SessionHandle = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
@@ -35,8 +35,7 @@ async fn offer(sender: &Sender, running: &Running, packets: &[Bytes]) -> usize {
     }
     drop(acknowledged);
     let mut count = 0;
-    while count < packets.len()
-        && tokio::time::timeout(super::PATIENCE, acknowledgments.recv()).await.unwrap().is_some()
+    while count < packets.len() && tokio::time::timeout(super::TIMEOUT, acknowledgments.recv()).await.unwrap().is_some()
     {
         count += 1;
     }
@@ -46,8 +45,8 @@ async fn offer(sender: &Sender, running: &Running, packets: &[Bytes]) -> usize {
 
 #[tokio::test]
 async fn at_its_third_coming_an_unreadable_packet_is_kept_and_what_is_behind_it_goes_on() {
-    let site = Site::new("", &[orders("", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    let running = setup.start().await;
     let (sender, other) = (Sender::new("win01", ""), Sender::new("win02", ""));
     let packet = spoilt(&message(7));
     let packets = [message(1).to_packet().unwrap(), packet.clone(), message(2).to_packet().unwrap()];
@@ -56,7 +55,7 @@ async fn at_its_third_coming_an_unreadable_packet_is_kept_and_what_is_behind_it_
     assert_eq!(offer(&other, &running, &packets[1..]).await, 0, "another machine's is another packet");
     assert_eq!(running.depth(UNREADABLE), 0);
     assert_eq!(offer(&sender, &running, &packets).await, 3);
-    until("the next message", || arrived(&site) == [1, 2]).await;
+    until("the next message", || arrived(&setup) == [1, 2]).await;
 
     let [row] = running.peek(UNREADABLE).try_into().unwrap();
     let reason = row.reason.unwrap();
@@ -85,8 +84,8 @@ async fn at_its_third_coming_an_unreadable_packet_is_kept_and_what_is_behind_it_
 
 #[tokio::test]
 async fn an_operator_moves_imports_and_purges_unreadable_packets() {
-    let site = Site::new("", &[orders("", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("", "")]);
+    let running = setup.start().await;
     assert!(running.peek(UNREADABLE).is_empty(), "it is there before it is needed");
     let sender = Sender::new("win01", "");
     let packet = spoilt(&message(7));
@@ -106,8 +105,8 @@ async fn an_operator_moves_imports_and_purges_unreadable_packets() {
 
 #[tokio::test]
 async fn the_sequence_of_an_unreadable_message_moves_on_and_nothing_final_is_said_of_it() {
-    let site = Site::new("", &[orders("transactional = true", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("transactional = true", "")]);
+    let running = setup.start().await;
     let sender = Sender::new("win01", r"OS:bridge01\private$\orders");
     let mut packets: Vec<_> = (1..=3).map(|number| sender.message(number - 1, number).to_packet().unwrap()).collect();
     packets[1] = spoilt(&sender.message(1, 2));
@@ -120,15 +119,15 @@ async fn the_sequence_of_an_unreadable_message_moves_on_and_nothing_final_is_sai
     sender.connect(running.address).await;
     sender.wait_for_order(3).await;
     sender.wait_for_finals(&[(1, MessageClass::ACK_RECEIVE), (3, MessageClass::ACK_RECEIVE)]).await;
-    until("both others", || arrived(&site) == [1001, 1003]).await;
+    until("both others", || arrived(&setup) == [1001, 1003]).await;
     assert_eq!(running.depth(UNREADABLE), 1);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn without_room_for_it_an_unreadable_packet_stays_with_its_sender() {
-    let site = Site::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", "")]);
+    let running = setup.start().await;
     let sender = Sender::new("win01", "");
     let large = |ordinal| {
         let mut message = message(ordinal);
@@ -150,8 +149,8 @@ async fn without_room_for_it_an_unreadable_packet_stays_with_its_sender() {
 /// Whoever claims to be another machine can't make the bridge pass over what that one sends.
 #[tokio::test]
 async fn a_strangers_unreadable_packet_does_not_end_the_sequence_of_another_machine() {
-    let site = Site::new("", &[orders("transactional = true", "")]);
-    let running = site.start().await;
+    let setup = Setup::new("", &[orders("transactional = true", "")]);
+    let running = setup.start().await;
     let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
     sender.connect(running.address).await;
     sender.send_numbers(1..=2).await;
@@ -165,6 +164,6 @@ async fn a_strangers_unreadable_packet_does_not_end_the_sequence_of_another_mach
     }
     assert_eq!(running.depth(UNREADABLE), 1);
     sender.send_numbers(3..=4).await;
-    until("all of its own", || arrived(&site) == [1001, 1002, 1003, 1004]).await;
+    until("all of its own", || arrived(&setup) == [1001, 1002, 1003, 1004]).await;
     running.bridge.stop().await.unwrap();
 }

@@ -6,30 +6,30 @@ use std::net::TcpStream;
 use std::process::Output;
 
 use serde_json::Value;
-use test_support::process::{Bridge, NO_BROKER, PATIENCE, Site, mqbridge, route, status};
+use test_support::process::{BridgeProcess, NO_BROKER, Setup, TIMEOUT, mqbridge, route, status};
 
-pub(crate) fn site(process: &str) -> Site {
-    let site = Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
-    write(&site, "steady", &route("steady", "steady", "steady", "", ""));
-    site
+pub(crate) fn setup(process: &str) -> Setup {
+    let setup = Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
+    write(&setup, "steady", &route("steady", "steady", "steady", "", ""));
+    setup
 }
 
 /// Puts a route into its place, as a whole: a bridge may be reading.
-pub(crate) fn write(site: &Site, name: &str, text: &str) {
-    let new = site.path().join("new");
+pub(crate) fn write(setup: &Setup, name: &str, text: &str) {
+    let new = setup.path().join("new");
     fs::write(&new, text).unwrap();
-    fs::rename(new, site.path().join(format!("routes/{name}.toml"))).unwrap();
+    fs::rename(new, setup.path().join(format!("routes/{name}.toml"))).unwrap();
 }
 
 /// Puts something else into the main file.
-pub(crate) fn replace(site: &Site, from: &str, to: &str) {
-    let text = fs::read_to_string(site.config()).unwrap();
+pub(crate) fn replace(setup: &Setup, from: &str, to: &str) {
+    let text = fs::read_to_string(setup.config()).unwrap();
     assert!(text.contains(from), "{from}");
-    fs::write(site.config(), text.replace(from, to)).unwrap();
+    fs::write(setup.config(), text.replace(from, to)).unwrap();
 }
 
-pub(crate) fn reload(site: &Site, arguments: &[&str]) -> (i32, String, String) {
-    let config = site.config();
+pub(crate) fn reload(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
+    let config = setup.config();
     let fixed = ["reload", "--config", config.to_str().unwrap()];
     let Output { status, stdout, stderr } = mqbridge(&[&fixed[..], arguments].concat()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -37,17 +37,17 @@ pub(crate) fn reload(site: &Site, arguments: &[&str]) -> (i32, String, String) {
 }
 
 /// How often this event came.
-pub(crate) fn count(bridge: &Bridge, event: &str) -> usize {
+pub(crate) fn count(bridge: &BridgeProcess, event: &str) -> usize {
     bridge.log().iter().filter(|line| line["event"] == event).count()
 }
 
 /// What only the connector knows to be wrong, `check` says as `run` does.
 #[test]
 fn what_a_connector_refuses_is_a_fault_of_the_configuration() {
-    let site = site("");
-    replace(&site, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
+    let setup = setup("");
+    replace(&setup, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
     for command in ["check", "run"] {
-        let output = mqbridge(&[command, "--config", site.config().to_str().unwrap()]).output().unwrap();
+        let output = mqbridge(&[command, "--config", setup.config().to_str().unwrap()]).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(78), "{command}: {said}");
         assert!(said.contains("frame_max"), "{command}: {said}");
@@ -56,8 +56,8 @@ fn what_a_connector_refuses_is_a_fault_of_the_configuration() {
 
 #[test]
 fn the_daemon_and_the_commands_use_route_options() {
-    let site = site("");
-    let config = site.config();
+    let setup = setup("");
+    let config = setup.config();
     let write = |unroutable: &str| {
         let route = "[from]\nqueue = 'events'\n[to]\nconnector = 'rabbit'\nexchange = 'events'\n[on_failure]";
         fs::write(config.with_file_name("routes/events.toml"), format!("{route}\nunroutable = '{unroutable}'"))
@@ -70,7 +70,7 @@ fn the_daemon_and_the_commands_use_route_options() {
     };
     write("drop");
     assert!(run(&["check"]).contains("unroutable ones: dropped"));
-    let _bridge = site.start();
+    let _bridge = setup.start();
     assert!(run(&["route", "explain", "events"]).contains("dropped and counted"));
     let restarts = || run(&["reload", "--json"]).replace([' ', '\n'], "").contains(r#""changed":["events"]"#);
     assert!(!restarts());
@@ -80,29 +80,29 @@ fn the_daemon_and_the_commands_use_route_options() {
 
 #[test]
 fn the_smallest_frame_size_starts_with_a_warning() {
-    let site = site("");
-    replace(&site, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
-    let bridge = site.start();
+    let setup = setup("");
+    replace(&setup, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
+    let bridge = setup.start();
     assert!(bridge.log().iter().any(|line| line["reason"].to_string().contains("frame_max is raised to 8192")));
 }
 
 /// While somebody puts another one in its place, or its disk is away.
 #[test]
 fn a_directory_of_routes_that_is_away_removes_none() {
-    let site = site("");
-    let bridge = site.start();
-    let (routes, away) = (site.path().join("routes"), site.path().join("away"));
+    let setup = setup("");
+    let bridge = setup.start();
+    let (routes, away) = (setup.path().join("routes"), setup.path().join("away"));
     fs::rename(&routes, &away).unwrap();
-    let (code, _, err) = reload(&site, &[]);
+    let (code, _, err) = reload(&setup, &[]);
     assert_eq!(code, 78, "{err}");
     assert!(err.contains("routes_dir: does not exist, but routes are running; to remove all of them"), "{err}");
     // Something that can't be read as a directory.
     fs::write(&routes, "").unwrap();
-    let (code, _, err) = reload(&site, &[]);
+    let (code, _, err) = reload(&setup, &[]);
     assert_eq!(code, 78, "{err}");
     fs::remove_file(&routes).unwrap();
     fs::rename(&away, &routes).unwrap();
-    let (code, out, err) = reload(&site, &[]);
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("no route has changed; 2 routes are unchanged\n"), "{out}");
     assert_eq!(count(&bridge, "route_removed"), 0);
@@ -110,20 +110,20 @@ fn a_directory_of_routes_that_is_away_removes_none() {
 
 #[test]
 fn it_says_what_has_changed() {
-    let site = site("");
-    let bridge = site.start();
-    let (code, out, err) = reload(&site, &[]);
+    let setup = setup("");
+    let bridge = setup.start();
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert!(
         out.contains("is in effect; the log level is info\nno route has changed; 2 routes are unchanged\n"),
         "{out}"
     );
 
-    write(&site, "orders", &route("orders", "elsewhere", "orders", "", ""));
-    write(&site, "more", &route("more", "more", "more", "", ""));
-    replace(&site, "[admin]", "[store]\nquota = \"1GiB\"\n[admin]");
-    replace(&site, "ping = []", "ping = []\nmax_sessions = 7");
-    let (code, out, err) = reload(&site, &[]);
+    write(&setup, "orders", &route("orders", "elsewhere", "orders", "", ""));
+    write(&setup, "more", &route("more", "more", "more", "", ""));
+    replace(&setup, "[admin]", "[store]\nquota = \"1GiB\"\n[admin]");
+    replace(&setup, "ping = []", "ping = []\nmax_sessions = 7");
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, err.as_str()), (0, ""));
     for line in [
         "route orders: changed",
@@ -135,8 +135,8 @@ fn it_says_what_has_changed() {
         assert!(out.lines().any(|said| said == line), "{line}: {out}");
     }
 
-    fs::remove_file(site.path().join("routes/more.toml")).unwrap();
-    let (code, out, _) = reload(&site, &["--json"]);
+    fs::remove_file(setup.path().join("routes/more.toml")).unwrap();
+    let (code, out, _) = reload(&setup, &["--json"]);
     assert_eq!(code, 0);
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(report["taken"], true);
@@ -144,25 +144,25 @@ fn it_says_what_has_changed() {
     assert_eq!(report["routes"]["unchanged"], serde_json::json!(["orders", "steady"]));
     assert_eq!(report["connectors"]["unchanged"], serde_json::json!(["rabbit"]));
     assert_eq!(report["next_start"], serde_json::json!(["queue_manager.max_sessions", "store.quota"]));
-    assert_eq!(status(&site)["routes"].as_array().unwrap().len(), 2);
+    assert_eq!(status(&setup)["routes"].as_array().unwrap().len(), 2);
     assert!(bridge.stop().success());
 }
 
 /// Everything at once, and nothing of it is taken: not the routes that are right, not the keys, not the level of the log.
 #[test]
 fn a_faulty_configuration_changes_nothing_and_all_is_said() {
-    let site = site("[keys]\nformer_key_files = [\"former.pem\"]\n[directory]\nkind = \"file\"");
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    let former = site.path().join("former.pem");
+    let setup = setup("[keys]\nformer_key_files = [\"former.pem\"]\n[directory]\nkind = \"file\"");
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    let former = setup.path().join("former.pem");
     assert!(mqbridge(&["key", "new", former.to_str().unwrap()]).output().unwrap().status.success());
-    let bridge = site.start();
-    let before = status(&site);
-    write(&site, "right", &route("right", "right", "right", "", ""));
-    replace(&site, "level = \"info\"", "level = \"debug\"");
-    fs::write(site.path().join("directory.toml"), "[[usr]]\n").unwrap();
+    let bridge = setup.start();
+    let before = status(&setup);
+    write(&setup, "right", &route("right", "right", "right", "", ""));
+    replace(&setup, "level = \"info\"", "level = \"debug\"");
+    fs::write(setup.path().join("directory.toml"), "[[usr]]\n").unwrap();
     fs::write(former, "nonsense").unwrap();
     let said = |expected: &[&str], times: usize| {
-        let (code, out, err) = reload(&site, &[]);
+        let (code, out, err) = reload(&setup, &[]);
         assert_eq!((code, out.as_str()), (78, ""), "{err}");
         for part in expected {
             assert!(err.contains(part), "{part}: {err}");
@@ -176,7 +176,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
     };
     said(&["directory.toml:1: ", "usr", "keys.former_key_files: ", "former.pem is not usable"], 2);
     // What is wrong with the text of files is said before the files that they name are looked at.
-    write(&site, "wrong", "[from]\nqueue = 'private$\\wrong'\nquoto = 1\n[to]\nconnector = \"rabit\"\n");
+    write(&setup, "wrong", "[from]\nqueue = 'private$\\wrong'\nquoto = 1\n[to]\nconnector = \"rabit\"\n");
     said(
         &[
             "routes/wrong.toml:3: from.quoto: ",
@@ -185,24 +185,24 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
         ],
         5,
     );
-    let (code, out, _) = reload(&site, &["--json"]);
+    let (code, out, _) = reload(&setup, &["--json"]);
     assert_eq!(code, 78);
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(report["taken"], false);
     let fault = &report["problems"][0];
     assert!(fault["file"].as_str().unwrap().ends_with("routes/wrong.toml"), "{fault}");
     assert_eq!((fault["line"].as_u64(), fault["key"].as_str()), (Some(3), Some("from.quoto")));
-    fs::remove_file(site.path().join("routes/wrong.toml")).unwrap();
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    replace(&site, "former_key_files = [\"former.pem\"]", "");
-    let after = status(&site);
+    fs::remove_file(setup.path().join("routes/wrong.toml")).unwrap();
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    replace(&setup, "former_key_files = [\"former.pem\"]", "");
+    let after = status(&setup);
     assert_eq!(before["routes"], after["routes"]);
     assert_eq!(before["key_cache"]["private_keys"], after["key_cache"]["private_keys"]);
     for event in ["config_reloaded", "keys_reloaded", "directory_reloaded", "route_added", "log_level_changed"] {
         assert_eq!(count(&bridge, event), 0, "{event}");
     }
     // Put right, it is taken as a whole.
-    let (code, out, err) = reload(&site, &[]);
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("route right: added") && out.contains("the log level is debug"), "{out}");
     assert!(bridge.stop().success());
@@ -210,13 +210,13 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
 
 #[test]
 fn what_came_of_it_is_counted_for_the_metrics() {
-    let site = site("[http]\nlisten=\"127.0.0.1:0\"");
-    let bridge = site.start();
+    let setup = setup("[http]\nlisten=\"127.0.0.1:0\"");
+    let bridge = setup.start();
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let address = listening["address"].as_str().unwrap().to_owned();
     let counted = || {
         let mut stream = TcpStream::connect(&address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
         let mut page = String::new();
         stream.read_to_string(&mut page).unwrap();
@@ -227,56 +227,56 @@ fn what_came_of_it_is_counted_for_the_metrics() {
         (of("ok"), of("failed"))
     };
     assert_eq!(counted(), (0, 0));
-    assert_eq!(reload(&site, &[]).0, 0);
+    assert_eq!(reload(&setup, &[]).0, 0);
     assert_eq!(counted(), (1, 0));
-    write(&site, "wrong", "nonsense");
-    assert_eq!(reload(&site, &[]).0, 78);
+    write(&setup, "wrong", "nonsense");
+    assert_eq!(reload(&setup, &[]).0, 78);
     assert_eq!(counted(), (1, 1));
     assert!(bridge.stop().success());
 }
 
 #[test]
 fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
-    let site = site("");
-    let bridge = site.start();
-    let text = fs::read_to_string(site.config()).unwrap();
-    fs::write(site.config(), text.clone() + "[[[\n").unwrap();
-    let (code, out, err) = reload(&site, &[]);
+    let setup = setup("");
+    let bridge = setup.start();
+    let text = fs::read_to_string(setup.config()).unwrap();
+    fs::write(setup.config(), text.clone() + "[[[\n").unwrap();
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, out.as_str()), (78, ""));
     assert!(err.contains("mqbridge.toml:") && err.contains("nothing was applied"), "{err}");
     // SIGHUP has the bridge say it, too.
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "config_not_reloaded");
-    fs::write(site.config(), text).unwrap();
-    assert_eq!(reload(&site, &[]).0, 0);
+    fs::write(setup.config(), text).unwrap();
+    assert_eq!(reload(&setup, &[]).0, 0);
     assert!(bridge.stop().success());
-    let (code, _, err) = reload(&site, &[]);
+    let (code, _, err) = reload(&setup, &[]);
     assert!(code == 1 && err.contains("no bridge answers at"), "{err}");
 }
 
 #[test]
 fn the_log_shows_more_until_the_next_reload() {
-    let site = site("");
-    let mut bridge = site.start();
+    let setup = setup("");
+    let mut bridge = setup.start();
     // That its broker is away is said once, and must not come when all is to be quiet.
     bridge.wait_for(|line| line["event"] == "connector_retry");
-    let (code, out, _) = reload(&site, &["--log-level", "debug"]);
+    let (code, out, _) = reload(&setup, &["--log-level", "debug"]);
     assert_eq!((code, out.as_str()), (0, "the log level is debug until the next reload\n"));
     let line = bridge.wait_for(|line| line["event"] == "log_level_changed");
     assert_eq!((line["from"].as_str(), line["to"].as_str()), (Some("info"), Some("debug")));
     bridge.wait_for(|line| line["level"] == "debug");
     assert_eq!(count(&bridge, "reloading"), 0, "no file was read");
-    let (code, out, _) = reload(&site, &["--log-level", "trace", "--json"]);
+    let (code, out, _) = reload(&setup, &["--log-level", "trace", "--json"]);
     assert_eq!((code, serde_json::from_str::<Value>(&out).unwrap()["log_level"].as_str()), (0, Some("trace")));
-    assert_eq!(reload(&site, &["--log-level", "loud"]).0, 2);
-    assert_eq!(reload(&site, &[]).0, 0);
+    assert_eq!(reload(&setup, &["--log-level", "loud"]).0, 2);
+    assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "info");
     // The file says so from now on.
-    replace(&site, "level = \"info\"", "level = \"warn\"");
-    assert_eq!(reload(&site, &[]).0, 0);
+    replace(&setup, "level = \"info\"", "level = \"warn\"");
+    assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "warn");
     let quiet = bridge.log().len();
-    assert_eq!(reload(&site, &[]).0, 0);
+    assert_eq!(reload(&setup, &[]).0, 0);
     // To the end, so that whatever would be said has been.
     bridge.signal("TERM");
     assert!(bridge.wait().success());

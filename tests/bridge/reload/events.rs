@@ -12,21 +12,21 @@ use std::time::Instant;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::pki::{AUTHORITY, Pki, Request};
-use test_support::process::{PATIENCE, Site, eventually, mqbridge, route, status};
+use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
+use test_support::process::{Setup, TIMEOUT, eventually, mqbridge, route, status};
 use test_support::sender::{deliver, message, message_to};
 
-use super::commands::{count, reload, replace, site, write};
+use super::commands::{count, reload, replace, setup, write};
 
 #[test]
 fn each_change_has_its_line() {
-    let site = site("");
-    let bridge = site.start();
+    let setup = setup("");
+    let bridge = setup.start();
     deliver(bridge.address, &[message("orders", 1), message("steady", 1)]);
-    write(&site, "more", &route("more", "more", "more", "", ""));
-    write(&site, "steady", &route("steady", "steady", "steady", "", "max_in_flight = 3"));
-    fs::remove_file(site.path().join("routes/orders.toml")).unwrap();
-    replace(&site, "repeat_limit = 100000", "repeat_limit = 100001");
+    write(&setup, "more", &route("more", "more", "more", "", ""));
+    write(&setup, "steady", &route("steady", "steady", "steady", "", "max_in_flight = 3"));
+    fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
+    replace(&setup, "repeat_limit = 100000", "repeat_limit = 100001");
     bridge.signal("HUP");
     let line = bridge.wait_for(|line| line["event"] == "config_reloaded");
     assert_eq!(line["level"], "info");
@@ -42,7 +42,7 @@ fn each_change_has_its_line() {
     // Nobody sends on what is left in its queue, as at a start.
     let left = bridge.wait_for(|line| line["event"] == "queue_without_route");
     assert_eq!((left["queue"].as_str(), left["count"].as_u64()), (Some("private$\\orders"), Some(1)));
-    let shown = status(&site);
+    let shown = status(&setup);
     let names: Vec<_> = shown["routes"].as_array().unwrap().iter().map(|route| route["name"].clone()).collect();
     assert_eq!(names, ["more", "steady"]);
     assert_eq!(shown["routes"][1]["queue_messages"].as_u64(), Some(1));
@@ -52,20 +52,20 @@ fn each_change_has_its_line() {
 /// One reading serves all who asked before it began, and the last one sees the last change.
 #[test]
 fn many_signals_are_few_readings_and_the_last_change_counts() {
-    let site = site("");
-    let bridge = site.start();
+    let setup = setup("");
+    let bridge = setup.start();
     let hang_up = || kill_process(Pid::from_raw(bridge.pid().cast_signed()).unwrap(), Signal::HUP).unwrap();
     // As a rotation of the keys does, which a reading waits for.
-    let identity = fs::File::open(site.path().join("state/identity")).unwrap();
+    let identity = fs::File::open(setup.path().join("state/identity")).unwrap();
     identity.lock().unwrap();
     let held = Instant::now();
     hang_up();
     bridge.wait_for(|line| line["event"] == "reloading");
     for number in 1..=40 {
-        write(&site, "orders", &route("orders", "orders", &format!("key{number}"), "", ""));
+        write(&setup, "orders", &route("orders", "orders", &format!("key{number}"), "", ""));
         hang_up();
     }
-    write(&site, "last", &route("last", "last", "last", "", ""));
+    write(&setup, "last", &route("last", "last", "last", "", ""));
     hang_up();
     identity.unlock().unwrap();
     // A reading gives up after ten seconds: on a machine that stands still that long the next one is the one that waited.
@@ -73,7 +73,7 @@ fn many_signals_are_few_readings_and_the_last_change_counts() {
     bridge.wait_for_count(2, |line| ["config_reloaded", "config_not_reloaded"].iter().any(|end| line["event"] == *end));
     bridge.wait_for(|line| line["event"] == "route_added" && line["route"] == "last");
     // One at the end changes nothing more: the last one was seen.
-    let (_, out, _) = reload(&site, &[]);
+    let (_, out, _) = reload(&setup, &[]);
     assert!(out.contains("no route has changed; 3 routes are unchanged"), "{out}");
     // That one, two, and one more for each place where the last signal may have been on its way when the second began: with the
     // system, and with whoever hears signals in the bridge.
@@ -87,9 +87,9 @@ fn many_signals_are_few_readings_and_the_last_change_counts() {
 /// What is for a name that the bridge was not told of stays with its sender, and the log says so once. A reload is enough.
 #[test]
 fn a_name_is_added_without_a_restart() {
-    let site = site("");
-    replace(&site, "name = \"bridge01\"", "name = \"bridge01\"\naccept_as = [\"old.example\"]");
-    let bridge = site.start();
+    let setup = setup("");
+    replace(&setup, "name = \"bridge01\"", "name = \"bridge01\"\naccept_as = [\"old.example\"]");
+    let bridge = setup.start();
     let messages = [1, 2, 3].map(|number| {
         let mut message = message_to(r"OS:shop.example\private$\orders", number);
         message.delivery = DeliveryMode::Transactional(TransactionHeader {
@@ -108,8 +108,8 @@ fn a_name_is_added_without_a_restart() {
     assert!(reason.contains("shop.example") && reason.contains("queue_manager.accept_as"), "{reason}");
     assert_eq!(count(&bridge, "message_left_with_sender"), 1, "the log says it once");
     assert_eq!(count(&bridge, "message_refused"), 0);
-    replace(&site, "old.example", "shop.example");
-    let (code, out, err) = reload(&site, &[]);
+    replace(&setup, "old.example", "shop.example");
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("queue_manager.accept_as: changed to shop.example"), "{out}");
     bridge.wait_for(|line| line["event"] == "own_names_changed" && line["level"] == "info");
@@ -119,24 +119,24 @@ fn a_name_is_added_without_a_restart() {
 /// A secret in a file of its own is changed there: the connector that names it is another one.
 #[test]
 fn a_file_that_a_connector_names_counts_as_part_of_it() {
-    let site = site("");
-    let uris = site.path().join("uris");
+    let setup = setup("");
+    let uris = setup.path().join("uris");
     let put = |text: &str| {
         fs::write(&uris, text).unwrap();
         fs::set_permissions(&uris, fs::Permissions::from_mode(0o600)).unwrap();
     };
     put("amqp://guest:one@127.0.0.1:1/%2f\n");
-    replace(&site, "uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]", "uri_file = \"uris\"");
-    let bridge = site.start();
-    assert!(reload(&site, &[]).1.contains("no route has changed"));
+    replace(&setup, "uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]", "uri_file = \"uris\"");
+    let bridge = setup.start();
+    assert!(reload(&setup, &[]).1.contains("no route has changed"));
     put("amqp://guest:two@127.0.0.1:1/%2f\n");
-    let (code, out, err) = reload(&site, &[]);
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     for line in ["connector rabbit: changed", "route orders: changed", "route steady: changed"] {
         assert!(out.contains(line), "{line}: {out}");
     }
     put("amqp://guest:t/wo@127.0.0.1:1/%2f\n");
-    let (code, _, err) = reload(&site, &[]);
+    let (code, _, err) = reload(&setup, &[]);
     assert!(code == 78 && err.contains("connectors.rabbit.uri_file") && !err.contains("t/wo"), "{err}");
     assert_eq!(err.matches("uris:1").count(), 1, "said once: {err}");
     assert!(bridge.stop().success());
@@ -147,20 +147,20 @@ fn a_file_that_a_connector_names_counts_as_part_of_it() {
 fn certificates_that_are_others_now_count_as_changes_of_what_names_them() {
     let authorities = Pki::new();
     authorities.issue("old", &AUTHORITY, None);
-    authorities.issue("new", &Request { subject: "another root", key: "qm-local-4096", ..AUTHORITY }, None);
-    let site = site("");
-    let put = |name: &str, authority: &str| fs::write(site.path().join(name), authorities.pem(authority)).unwrap();
+    authorities.issue("new", &CertificateRequest { subject: "another root", key: "qm-local-4096", ..AUTHORITY }, None);
+    let setup = setup("");
+    let put = |name: &str, authority: &str| fs::write(setup.path().join(name), authorities.pem(authority)).unwrap();
     put("trusted.pem", "old");
     put("broker.pem", "old");
     replace(
-        &site,
+        &setup,
         "uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]",
         "uris = [\"amqps://guest:guest@127.0.0.1:1/%2f\"]\ntls.ca_file = \"broker.pem\"",
     );
-    write(&site, "orders", &route("orders", "orders", "orders", "trust = [\"trusted.pem\"]", ""));
-    let bridge = site.start();
+    write(&setup, "orders", &route("orders", "orders", "orders", "trust = [\"trusted.pem\"]", ""));
+    let bridge = setup.start();
     let said = || {
-        let (code, out, err) = reload(&site, &[]);
+        let (code, out, err) = reload(&setup, &[]);
         assert_eq!(code, 0, "{err}");
         out.lines().skip(1).map(str::to_owned).collect::<Vec<_>>()
     };
@@ -187,36 +187,36 @@ fn from(sid: [u8; 4], ordinal: u32) -> UserMessage {
 /// What the directory says of a queue is in force at once, for a route that has not changed as well.
 #[test]
 fn who_may_send_by_the_directory_is_read_anew() {
-    let site = site("[directory]\nkind = \"file\"");
-    let directory = |site: &Site, access: &str| {
-        let path: &Path = site.path();
+    let setup = setup("[directory]\nkind = \"file\"");
+    let directory = |setup: &Setup, access: &str| {
+        let path: &Path = setup.path();
         let text = format!("[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"{access}\"]\n");
         fs::write(path.join("directory.toml"), text).unwrap();
     };
-    directory(&site, "S-1-5-21-1-2-3-1104");
-    let bridge = site.start();
+    directory(&setup, "S-1-5-21-1-2-3-1104");
+    let bridge = setup.start();
     let (first, second) = ([0x50, 4, 0, 0], [0x51, 4, 0, 0]);
     deliver(bridge.address, &[from(first, 1), from(second, 2)]);
-    let waiting = || status(&site)["routes"][0]["queue_messages"].as_u64().unwrap();
+    let waiting = || status(&setup)["routes"][0]["queue_messages"].as_u64().unwrap();
     assert_eq!(waiting(), 1);
-    directory(&site, "S-1-5-21-1-2-3-1105");
-    let (code, out, err) = reload(&site, &[]);
+    directory(&setup, "S-1-5-21-1-2-3-1105");
+    let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("no route has changed; 2 routes are unchanged"), "{out}");
     deliver(bridge.address, &[from(first, 3), from(second, 4)]);
     assert_eq!(waiting(), 2);
     bridge.wait_for_exactly(2, |line| line["event"] == "message_refused");
     // Without the file there would be no list, and everybody could send.
-    fs::remove_file(site.path().join("directory.toml")).unwrap();
-    let (code, _, err) = reload(&site, &[]);
+    fs::remove_file(setup.path().join("directory.toml")).unwrap();
+    let (code, _, err) = reload(&setup, &[]);
     assert!(code == 78 && err.contains("directory.toml: does not exist, but had entries"), "{err}");
     assert!(bridge.stop().success());
-    let again = mqbridge(&["run", "--config", site.config().to_str().unwrap()]).output().unwrap();
+    let again = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]).output().unwrap();
     let err = String::from_utf8_lossy(&again.stderr);
     assert!(again.status.code() == Some(1) && err.contains("does not exist, but had entries"), "{err}");
     // Somebody who wants none of it says so.
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    assert!(site.start().stop().success());
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    assert!(setup.start().stop().success());
 }
 
 /// Whoever sends SIGHUP can't know how far the process is. Here it stands still before it has said all that is wrong with its
@@ -224,10 +224,10 @@ fn who_may_send_by_the_directory_is_read_anew() {
 #[test]
 fn a_signal_before_the_bridge_runs_does_not_end_the_process() {
     const PIPE: usize = 64 << 10;
-    let site = site("");
+    let setup = setup("");
     let nonsense = (0..3000).map(|number| format!("nonsense{number} = 1\n")).collect::<Vec<_>>().concat();
-    fs::write(site.config(), nonsense + &fs::read_to_string(site.config()).unwrap()).unwrap();
-    let mut process = mqbridge(&["run", "--config", site.config().to_str().unwrap()]);
+    fs::write(setup.config(), nonsense + &fs::read_to_string(setup.config()).unwrap()).unwrap();
+    let mut process = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]);
     let mut process = process.stderr(Stdio::piped()).spawn().unwrap();
     let mut errors = process.stderr.take().unwrap();
     let ((begun, has_begun), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel());
@@ -238,7 +238,7 @@ fn a_signal_before_the_bridge_runs_does_not_end_the_process() {
         let mut rest = Vec::new();
         errors.read_to_end(&mut rest).unwrap()
     });
-    has_begun.recv_timeout(PATIENCE).unwrap();
+    has_begun.recv_timeout(TIMEOUT).unwrap();
     kill_process(Pid::from_child(&process), Signal::HUP).unwrap();
     go_on.send(()).unwrap();
     let status = eventually("it ends", || process.try_wait().unwrap());

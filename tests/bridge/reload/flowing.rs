@@ -10,16 +10,16 @@ use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::store::Store;
 use test_support::bridge::OPTIONS;
-use test_support::memory_store::Disk;
+use test_support::memory_store::MemoryDisk;
 use test_support::sender;
-use test_support::wait::{PATIENCE, eventually, pass, until};
+use test_support::wait::{TIMEOUT, eventually, pass, until};
 use tokio::sync::oneshot;
 
-use super::site::{Running, Site, ordinal, send};
+use super::setup::{RunningBridge, Setup, ordinal, send};
 
 /// All that is to come has come.
-async fn wait_for(site: &Site, exchange: &str, count: usize) {
-    until(&format!("{count} messages at {exchange}"), || site.arrived(exchange).len() >= count).await;
+async fn wait_for(setup: &Setup, exchange: &str, count: usize) {
+    until(&format!("{count} messages at {exchange}"), || setup.arrived(exchange).len() >= count).await;
 }
 
 fn up_to(last: u32) -> Vec<u32> {
@@ -29,12 +29,12 @@ fn up_to(last: u32) -> Vec<u32> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_changes_lose_double_and_reorder_nothing() {
     const MESSAGES: u32 = 1500;
-    let site = Site::new("");
-    site.route("steady", "steady", "", "");
-    site.route("shifting", "shifting", "", "max_in_flight = 16");
+    let setup = Setup::new("");
+    setup.route("steady", "steady", "", "");
+    setup.route("shifting", "shifting", "", "max_in_flight = 16");
     // Something is on its way at any moment.
-    site.system.confirm_after(Duration::from_millis(3));
-    let mut running = site.start().await;
+    setup.system.confirm_after(Duration::from_millis(3));
+    let mut running = setup.start().await;
     let address = running.address;
     let sending = ["steady", "shifting"].map(|queue| {
         tokio::spawn(async move {
@@ -50,37 +50,37 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     let mut came = 0;
     for round in 0..12 {
         // Its journal, its window, its name: each is another route, and one queue.
-        site.route("shifting", "shifting", "journal = true", &format!("max_in_flight = {}", 16 + round % 5));
+        setup.route("shifting", "shifting", "journal = true", &format!("max_in_flight = {}", 16 + round % 5));
         if round % 7 == 3 {
-            site.remove("shifting");
-            site.route("renamed", "shifting", "", "strict_order = true");
+            setup.remove("shifting");
+            setup.route("renamed", "shifting", "", "strict_order = true");
         }
-        site.route("coming", "coming", "", "");
-        let changes = running.reload(&site).await.unwrap();
+        setup.route("coming", "coming", "", "");
+        let changes = running.reload(&setup).await.unwrap();
         assert!(changes.routes.unchanged.contains(&"steady".to_owned()), "{changes:?}");
         send(&mut coming, "coming", came + 1..=came + 100).await;
         came += 100;
         // What is still there is there when it comes back.
-        site.remove("coming");
+        setup.remove("coming");
         if round % 7 == 3 {
-            site.remove("renamed");
+            setup.remove("renamed");
         }
-        site.route("shifting", "shifting", "", "max_in_flight = 64");
-        running.reload(&site).await.unwrap();
+        setup.route("shifting", "shifting", "", "max_in_flight = 64");
+        running.reload(&setup).await.unwrap();
         assert!(running.route("coming").is_none());
     }
-    site.route("coming", "coming", "", "");
-    let changes = running.reload(&site).await.unwrap();
+    setup.route("coming", "coming", "", "");
+    let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.routes.unchanged, ["shifting", "steady"]);
     for sent in sending {
         // The session that it was opened with.
         drop(sent.await.unwrap());
     }
     for (exchange, last) in [("steady", MESSAGES), ("shifting", MESSAGES), ("coming", came)] {
-        wait_for(&site, exchange, last as usize).await;
-        assert_eq!(site.arrived(exchange), up_to(last), "{exchange}");
+        wait_for(&setup, exchange, last as usize).await;
+        assert_eq!(setup.arrived(exchange), up_to(last), "{exchange}");
     }
-    let repeats = site.system.arrived();
+    let repeats = setup.system.arrived();
     let repeats = repeats.iter().filter(|message| message.headers.get("msmq-redelivered") == Some(&Value::Bool(true)));
     assert_eq!(repeats.count(), 0);
     // The last confirms come behind their messages.
@@ -95,32 +95,32 @@ async fn many_changes_lose_double_and_reorder_nothing() {
 /// Confirms that are owed are waited for; what comes meanwhile is stored, and goes out behind them.
 #[tokio::test]
 async fn a_changed_route_begins_when_what_is_on_its_way_has_arrived() {
-    let site = Site::new("");
-    site.route("orders", "orders", "", "max_in_flight = 8");
-    site.route("other", "other", "", "");
-    let mut running = site.start().await;
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "max_in_flight = 8");
+    setup.route("other", "other", "", "");
+    let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
-    site.system.block("the test says so");
+    setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=20).await;
-    let changed = |site: &Site| site.route("orders", "orders", "", "max_in_flight = 4");
-    changed(&site);
-    let changes = running.reload(&site).await.unwrap();
+    let changed = |setup: &Setup| setup.route("orders", "orders", "", "max_in_flight = 4");
+    changed(&setup);
+    let changes = running.reload(&setup).await.unwrap();
     assert_eq!(
         (&*changes.routes.changed, &*changes.routes.unchanged),
         (&["orders".to_owned()][..], &["other".to_owned()][..])
     );
     send(&mut dialed, "orders", 21..=40).await;
     // Changed again before the first change is through.
-    site.route("orders", "orders", "", "max_in_flight = 2");
-    running.reload(&site).await.unwrap();
+    setup.route("orders", "orders", "", "max_in_flight = 2");
+    running.reload(&setup).await.unwrap();
     send(&mut dialed, "orders", 41..=60).await;
     pass(Duration::from_millis(200)).await;
-    assert!(site.system.arrived().is_empty());
+    assert!(setup.system.arrived().is_empty());
     assert_eq!(running.route("orders").unwrap().queue_messages, 60, "all are stored");
-    site.system.unblock();
-    wait_for(&site, "orders", 60).await;
+    setup.system.unblock();
+    wait_for(&setup, "orders", 60).await;
     until("all are confirmed", || running.route("orders").unwrap().queue_messages == 0).await;
-    assert_eq!(site.arrived("orders"), up_to(60));
+    assert_eq!(setup.arrived("orders"), up_to(60));
     assert_eq!(running.sessions().len(), 1, "{:?}", running.sessions());
     running.bridge.stop().await.unwrap();
 }
@@ -128,25 +128,25 @@ async fn a_changed_route_begins_when_what_is_on_its_way_has_arrived() {
 /// A broker that never answers must not keep the old route for ever. What it may have is sent again, marked.
 #[tokio::test]
 async fn a_route_leaves_a_broker_that_does_not_answer() {
-    let site = Site::new("shutdown_timeout = \"1s\"");
-    site.route("orders", "orders", "", "max_in_flight = 8");
-    let mut running = site.start().await;
+    let setup = Setup::new("shutdown_timeout = \"1s\"");
+    setup.route("orders", "orders", "", "max_in_flight = 8");
+    let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
-    site.system.block("the test says so");
+    setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=20).await;
     // A window that is all but full is not filled up.
     eventually("they are handed over", || Some(in_flight(&running)).filter(|count| *count >= 6)).await;
-    site.process(
+    setup.process(
         "shutdown_timeout = \"1s\"",
         "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n",
     );
-    site.route("orders", "orders", "", "connector = \"second\"");
-    let changes = running.reload(&site).await.unwrap();
+    setup.route("orders", "orders", "", "connector = \"second\"");
+    let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.connectors.added, ["second"]);
-    until("the new route has begun", || site.gate.begun("orders") == 2).await;
-    site.system.unblock();
+    until("the new route has begun", || setup.gate.begun("orders") == 2).await;
+    setup.system.unblock();
     until("all are confirmed", || running.route("orders").unwrap().queue_messages == 0).await;
-    let mut arrived = site.system.arrived();
+    let mut arrived = setup.system.arrived();
     // The first broker has taken what it was given, after all.
     let handed_over = arrived.len() as u32 - 20;
     assert!((6..=8).contains(&handed_over), "{handed_over}");
@@ -158,14 +158,14 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
     let marked: Vec<_> = arrived.iter().filter(is_marked).map(ordinal).collect();
     assert_eq!(marked, up_to(handed_over), "those that were handed over, and no others");
     // What was left behind then is settled since, and no stop is unclean for it: what was never handed over is not marked.
-    site.system.disconnect("the test says so");
+    setup.system.disconnect("the test says so");
     send(&mut dialed, "orders", 21..=22).await;
     running.bridge.stop().await.unwrap();
-    let running = site.start().await;
-    site.system.reconnect();
+    let running = setup.start().await;
+    setup.system.reconnect();
     let before = handed_over as usize + 20;
-    wait_for(&site, "orders", before + 2).await;
-    let arrived = site.system.arrived();
+    wait_for(&setup, "orders", before + 2).await;
+    let arrived = setup.system.arrived();
     let marked: Vec<_> = arrived.iter().skip(before).filter(is_marked).map(ordinal).collect();
     assert_eq!(marked, Vec::<u32>::new());
     running.bridge.stop().await.unwrap();
@@ -174,32 +174,32 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
 /// A connector that goes is closed when the last route has left it, however many changes ago that was stopped.
 #[tokio::test]
 async fn a_connector_goes_when_nothing_is_on_its_way_on_it() {
-    let site = Site::new("");
-    site.route("orders", "orders", "", "max_in_flight = 32");
-    let mut running = site.start().await;
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "max_in_flight = 32");
+    let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
-    site.system.block("the test says so");
+    setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=8).await;
     on_their_way(&running, 8).await;
-    site.route("orders", "orders", "", "max_in_flight = 4");
-    running.reload(&site).await.unwrap();
-    site.process("", "heartbeat = \"7s\"\n");
-    let changes = running.reload(&site).await.unwrap();
+    setup.route("orders", "orders", "", "max_in_flight = 4");
+    running.reload(&setup).await.unwrap();
+    setup.process("", "heartbeat = \"7s\"\n");
+    let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.connectors.changed, ["memory"]);
     // Whoever closes it too soon has done so by now.
     pass(Duration::from_millis(300)).await;
-    site.system.unblock();
+    setup.system.unblock();
     until("all are confirmed", || running.route("orders").unwrap().queue_messages == 0).await;
-    assert_eq!(site.arrived("orders"), up_to(8), "each once");
+    assert_eq!(setup.arrived("orders"), up_to(8), "each once");
     running.bridge.stop().await.unwrap();
 }
 
 /// In a window with room for many more: a fuller one may wait for room before it takes the last of them.
-async fn on_their_way(running: &Running, count: u32) {
+async fn on_their_way(running: &RunningBridge, count: u32) {
     until("they are handed over", || in_flight(running) == count).await;
 }
 
-fn in_flight(running: &Running) -> u32 {
+fn in_flight(running: &RunningBridge) -> u32 {
     let routes = running.bridge.view().figures().routes;
     routes.iter().map(|route| u32::try_from(route.reading.in_flight).unwrap()).sum()
 }
@@ -211,12 +211,12 @@ struct Held {
 }
 
 /// Syncs wait from now on, though not for ever: a test whose only thread waits with them must come to an end, too.
-async fn hold(disk: Arc<Disk>) -> Held {
+async fn hold(disk: Arc<MemoryDisk>) -> Held {
     let ((stands, standing), (free, freed)) = (oneshot::channel(), mpsc::channel());
     let holding = std::thread::spawn(move || {
         let _held = disk.gate.write().unwrap();
         stands.send(()).unwrap();
-        let _ = freed.recv_timeout(PATIENCE);
+        let _ = freed.recv_timeout(TIMEOUT);
     });
     standing.await.unwrap();
     Held { free, holding }
@@ -232,14 +232,14 @@ impl Held {
 /// While the disk makes the queue of a new route, whatever shares the thread with the reload goes on.
 #[tokio::test]
 async fn a_reload_that_waits_for_the_disk_holds_up_nothing_else() {
-    let site = Site::new("");
-    site.route("orders", "orders", "", "");
-    let disk = Disk::new();
-    let mut running = site.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    let disk = MemoryDisk::new();
+    let mut running = setup.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
     let held = hold(disk).await;
-    site.route("coming", "coming", "journal = true", "");
+    setup.route("coming", "coming", "journal = true", "");
     {
-        let mut reloading = std::pin::pin!(running.reload(&site));
+        let mut reloading = std::pin::pin!(running.reload(&setup));
         let early = tokio::time::timeout(Duration::from_millis(200), &mut reloading).await;
         assert!(early.is_err(), "time went on only when the disk had answered: {early:?}");
         held.give_back();
@@ -252,33 +252,33 @@ async fn a_reload_that_waits_for_the_disk_holds_up_nothing_else() {
 #[tokio::test]
 async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed() {
     // Long enough for a test that is held up between its steps.
-    let site = Site::new("shutdown_timeout = \"10s\"");
+    let setup = Setup::new("shutdown_timeout = \"10s\"");
     let orders = |window: u32| {
         let to =
             format!("routing_key = \"{{label}}\"\nmax_in_flight = {window}\n[on_failure]\nrefused = \"dead-letter\"");
         let text =
             format!("[from]\nqueue = 'private$\\orders'\n[to]\nconnector = \"memory\"\nexchange = \"orders\"\n{to}\n");
-        std::fs::write(site.path().join("routes/orders.toml"), text).unwrap();
+        std::fs::write(setup.path().join("routes/orders.toml"), text).unwrap();
     };
     orders(32);
-    let disk = Disk::new();
-    let mut running = site.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
+    let disk = MemoryDisk::new();
+    let mut running = setup.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     let last = Address { exchange: "orders".to_owned(), routing_key: "message 8".to_owned() };
-    site.system.treat(last, PublishResponse::Refuse);
-    site.system.block("the test says so");
+    setup.system.treat(last, PublishResponse::Refuse);
+    setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=8).await;
     on_their_way(&running, 8).await;
     let held = hold(disk).await;
     orders(4);
-    running.reload(&site).await.unwrap();
-    site.system.unblock();
-    wait_for(&site, "orders", 7).await;
+    running.reload(&setup).await.unwrap();
+    setup.system.unblock();
+    wait_for(&setup, "orders", 7).await;
     // Longer than the route has patience.
     pass(Duration::from_millis(10_500)).await;
     held.give_back();
     until("nothing waits", || running.route("orders").unwrap().queue_messages == 0).await;
-    assert_eq!(site.arrived("orders"), up_to(7), "each once");
+    assert_eq!(setup.arrived("orders"), up_to(7), "each once");
     assert_eq!(running.route("orders").unwrap().dead_lettered_messages, 1);
     running.bridge.stop().await.unwrap();
 }
@@ -286,19 +286,19 @@ async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed(
 /// A stop in the middle of it all ends in order, and what was admitted is there at the next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_among_changes_is_harmless() {
-    let site = Site::new("");
-    site.route("orders", "orders", "", "");
-    site.system.confirm_after(Duration::from_millis(5));
-    let running = site.start().await;
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    setup.system.confirm_after(Duration::from_millis(5));
+    let running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     send(&mut dialed, "orders", 1..=500).await;
-    let Running { bridge, .. } = running;
+    let RunningBridge { bridge, .. } = running;
     let refit = bridge.refit();
     let (stopped, done) = (AtomicBool::new(false), &AtomicBool::new(false));
     let changing = async {
         for window in (1..=64).cycle() {
-            site.route("orders", "orders", "", &format!("max_in_flight = {window}"));
-            let config = mqbridge::config::load(&site.path().join("mqbridge.toml"), |_| None).unwrap();
+            setup.route("orders", "orders", "", &format!("max_in_flight = {window}"));
+            let config = mqbridge::config::load(&setup.path().join("mqbridge.toml"), |_| None).unwrap();
             let (connectors, routes) = (BTreeMap::default(), BTreeSet::default());
             let renewal = mqbridge::bridge::ReloadInput { config: &config, connectors, routes, directory: None };
             let Ok(plan) = refit.plan(renewal).await else { break };
@@ -317,9 +317,9 @@ async fn a_stop_among_changes_is_harmless() {
     };
     let (result, ()) = tokio::join!(stopping, changing);
     result.unwrap();
-    let running = site.start().await;
-    wait_for(&site, "orders", 500).await;
-    let mut arrived = site.arrived("orders");
+    let running = setup.start().await;
+    wait_for(&setup, "orders", 500).await;
+    let mut arrived = setup.arrived("orders");
     arrived.dedup();
     assert_eq!(arrived, up_to(500));
     assert!(stopped.load(Ordering::SeqCst));

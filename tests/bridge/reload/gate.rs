@@ -10,7 +10,7 @@ use connector_api::{BrokerEntity, Connector, Inlet, InletOptions, Outlet, Outlet
 use futures_util::future::BoxFuture;
 use tokio::sync::{Barrier, watch};
 
-/// What all connectors of a site share.
+/// What all connectors of a setup share.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) is_open: watch::Sender<bool>,

@@ -6,5 +6,5 @@ mod events;
 mod flowing;
 mod gate;
 mod ports;
-mod site;
+mod setup;
 mod standing;

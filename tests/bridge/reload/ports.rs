@@ -7,24 +7,24 @@ use mqbridge::mqqb::session::SendToken;
 use mqbridge::mqqb::wire::Ping;
 use test_support::process;
 use test_support::sender;
-use test_support::wait::{PATIENCE, pass, until};
+use test_support::wait::{TIMEOUT, pass, until};
 use testkit::PortBlock;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::site::{Running, Site, send};
+use super::setup::{RunningBridge, Setup, send};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
 const PLACE: &str = "[on_failure]\nrefused = \"exchange:refused\"";
 const CUT_OFF: &str = "none reaches its broker";
 
-async fn closed_because(running: &Running, why: &str) {
+async fn closed_because(running: &RunningBridge, why: &str) {
     let says_so = |it: &String| it.starts_with("the MSMQ ports are closed") && it.contains(why);
     until(why, || running.bridge.view().report().not_ready.iter().any(says_so)).await;
     assert!(!listens(running));
 }
 
-fn listens(running: &Running) -> bool {
+fn listens(running: &RunningBridge) -> bool {
     running.bridge.view().report().queue_manager.listen == [running.address.to_string()]
 }
 
@@ -36,50 +36,50 @@ async fn answers_ping(port: u16, patience: Duration) -> bool {
 
 #[tokio::test]
 async fn the_ports_close_while_the_broker_is_away_and_open_again_once_they_are_free() {
-    let (site, ports) = (Site::new(""), PortBlock::claim().unwrap());
-    let (file, ping) = (site.path().join("mqbridge.toml"), ports.port(1));
+    let (setup, ports) = (Setup::new(""), PortBlock::claim().unwrap());
+    let (file, ping) = (setup.path().join("mqbridge.toml"), ports.port(1));
     let text = std::fs::read_to_string(&file).unwrap().replace(":0\"", &format!(":{}\"", ports.port(0)));
     std::fs::write(file, text.replace("ping = []", &format!("ping = [\"127.0.0.1:{ping}\"]"))).unwrap();
-    site.route("orders", "orders", CONFIRMED, PLACE);
-    let running = site.start().await;
+    setup.route("orders", "orders", CONFIRMED, PLACE);
+    let running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     send(&mut dialed, "orders", [1]).await;
 
-    site.system.disconnect("the cluster is away");
+    setup.system.disconnect("the cluster is away");
     dialed.send(SendToken(0), sender::encoded(&sender::message("orders", 2)), true).unwrap();
-    assert!(timeout(PATIENCE, dialed.acknowledged()).await.unwrap().is_err(), "closed, and nothing acknowledged");
+    assert!(timeout(TIMEOUT, dialed.acknowledged()).await.unwrap().is_err(), "closed, and nothing acknowledged");
     closed_because(&running, CUT_OFF).await;
     assert!(TcpStream::connect(running.address).is_err());
     assert!(!answers_ping(ping, Duration::from_millis(200)).await);
 
     let other_program = TcpListener::bind(running.address).unwrap();
-    site.system.reconnect();
+    setup.system.reconnect();
     closed_because(&running, "cannot listen on").await;
     drop(other_program);
     until("it is ready", || running.bridge.view().report().not_ready.is_empty()).await;
-    assert!(answers_ping(ping, PATIENCE).await);
+    assert!(answers_ping(ping, TIMEOUT).await);
     send(&mut sender::connect(running.address).await.unwrap(), "orders", [2, 3]).await;
-    assert_eq!(site.arrived("orders"), [1, 2, 3]);
+    assert_eq!(setup.arrived("orders"), [1, 2, 3]);
 }
 
 #[tokio::test]
 async fn the_ports_follow_reloads_and_keep_the_number_that_the_system_chose() {
-    let site = Site::new("");
-    site.route("orders", "orders", CONFIRMED, PLACE);
-    site.route("prices", "prices", "", "");
-    let mut running = site.start().await;
+    let setup = Setup::new("");
+    setup.route("orders", "orders", CONFIRMED, PLACE);
+    setup.route("prices", "prices", "", "");
+    let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
-    site.system.disconnect("the cluster is away");
+    setup.system.disconnect("the cluster is away");
     pass(Duration::from_secs(3)).await;
     // One route has its disk.
     send(&mut dialed, "prices", [1]).await;
 
-    site.remove("prices");
-    running.reload(&site).await.unwrap();
+    setup.remove("prices");
+    running.reload(&setup).await.unwrap();
     closed_because(&running, CUT_OFF).await;
 
-    site.route("prices", "prices", "", "");
-    running.reload(&site).await.unwrap();
+    setup.route("prices", "prices", "", "");
+    running.reload(&setup).await.unwrap();
     until("it listens", || listens(&running)).await;
     send(&mut sender::connect(running.address).await.unwrap(), "prices", [2]).await;
 }
@@ -89,9 +89,9 @@ fn a_bridge_that_starts_without_its_broker_says_that_its_ports_are_closed_and_st
     let ports = PortBlock::claim().unwrap();
     let nobody = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
     let route = process::route("orders", "orders", "x", CONFIRMED, PLACE);
-    let site = process::Site::new(&format!("amqp://{nobody}"), "", &[("orders", &route)]);
-    let bridge = site.start();
+    let setup = process::Setup::new(&format!("amqp://{nobody}"), "", &[("orders", &route)]);
+    let bridge = setup.start();
     assert!(bridge.wait_for_event("ports_closed")["reason"].as_str().unwrap().contains(CUT_OFF));
-    process::until("status says so", || process::status(&site)["not_ready"].to_string().contains(CUT_OFF));
+    process::until("status says so", || process::status(&setup)["not_ready"].to_string().contains(CUT_OFF));
     assert!(bridge.stop().success());
 }

@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
 };
 use test_support::machine::Machine;
 use test_support::relay::relay;
-use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
 use super::{body, eventually, until};
 
@@ -45,21 +45,21 @@ fn classes(messages: &[UserMessage]) -> Vec<MessageClass> {
     messages.iter().map(|message| message.properties.class).collect()
 }
 
-async fn site(process: &str, from: &str) -> (Machine, Site, Running) {
+async fn setup(process: &str, from: &str) -> (Machine, Setup, RunningBridge) {
     let mut machine = Machine::new("admin");
     machine.switch_on().await;
-    let site = Site::new(process, &[("in", inward("orders", "orders", from))]);
-    site.know(&[&machine]);
-    let running = site.start().await;
-    (machine, site, running)
+    let setup = Setup::new(process, &[("in", inward("orders", "orders", from))]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
+    (machine, setup, running)
 }
 
 #[tokio::test]
 async fn reached_its_queue_and_was_received() {
-    let (machine, site, bridge) = site("", "").await;
+    let (machine, setup, bridge) = setup("", "").await;
     // The broker takes nothing yet.
     let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
-    site.system.treat(address.clone(), PublishResponse::Nack);
+    setup.system.treat(address.clone(), PublishResponse::Nack);
     let mut express = asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 2);
     express.delivery = DeliveryMode::Express;
     let sent = [asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 1), express];
@@ -73,11 +73,11 @@ async fn reached_its_queue_and_was_received() {
         assert_eq!(acknowledgment.delivery, original.delivery);
         assert_eq!(acknowledgment.properties.label, original.properties.label);
         assert_eq!(acknowledgment.properties.app_specific, 77);
-        assert_eq!(acknowledgment.id().source, site.guid);
+        assert_eq!(acknowledgment.id().source, setup.guid);
         assert_eq!(acknowledgment.properties.ack_request, AckRequest(0));
         assert_eq!(body(acknowledgment), "", "a positive one has no body");
     }
-    site.system.treat(address, PublishResponse::Accept);
+    setup.system.treat(address, PublishResponse::Accept);
     let received = machine.wait_for(4).await.split_off(2);
     assert_eq!(classes(&received), [MessageClass::ACK_RECEIVE; 2]);
     assert_eq!(MessageId::from_wire(received[0].properties.correlation_id), sent[0].id());
@@ -88,7 +88,7 @@ async fn reached_its_queue_and_was_received() {
 #[tokio::test]
 async fn refusals_are_answered_with_their_class() {
     for (insecure, unknown) in [(false, None), (true, Some(MessageClass::NACK_BAD_DST_Q))] {
-        let (machine, _site, bridge) = site(&format!("insecure_nacks = {insecure}"), "").await;
+        let (machine, _site, bridge) = setup(&format!("insecure_nacks = {insecure}"), "").await;
         let acks = machine.queue("acks");
         let mut expired = asking(&acks, r"OS:bridge01\private$\orders", 2);
         expired.user.sent_time -= 100;
@@ -127,10 +127,10 @@ async fn acknowledgments_for_what_was_sent_are_taken() {
         if forwarded {
             routes.push(("acks", inward("acks", "acks", "")));
         }
-        let site = Site::new("", &routes);
-        site.know(&[&machine]);
-        let bridge = site.start().await;
-        site.system.put("out", incoming("question"));
+        let setup = Setup::new("", &routes);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        setup.system.put("out", incoming("question"));
         let sent = machine.wait_for(1).await.remove(0);
         assert_eq!(sent.properties.ack_request, AckRequest(EVERYTHING));
         assert_eq!(sent.admin_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\acks");
@@ -139,7 +139,7 @@ async fn acknowledgments_for_what_was_sent_are_taken() {
         acknowledgment.properties.correlation_id = sent.id().to_wire();
         send(bridge.address, &[acknowledgment]).await;
         if forwarded {
-            let arrived = eventually("the acknowledgment", || site.system.arrived().pop()).await;
+            let arrived = eventually("the acknowledgment", || setup.system.arrived().pop()).await;
             assert_eq!(arrived.correlation_id, Some(sent.id().to_string()));
             assert_eq!(arrived.headers.get("msmq-class"), Some(&connector_api::Value::Int(0x8004)));
         }
@@ -152,16 +152,16 @@ async fn acknowledgments_for_what_was_sent_are_taken() {
 #[tokio::test]
 async fn an_acknowledgment_that_can_t_be_delivered_waits() {
     let mut machine = Machine::new("late");
-    let site = Site::new("", &[("in", inward("orders", "orders", ""))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "orders", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     send(bridge.address, &[asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 1)]).await;
     until("two acknowledgments wait", || {
         bridge.report().outgoing.first().is_some_and(|queue| queue.queue_messages == 2)
     })
     .await;
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     machine.switch_on().await;
     let answers = machine.wait_for(2).await;
     assert_eq!(classes(&answers), [MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]);
@@ -173,7 +173,7 @@ async fn an_acknowledgment_that_can_t_be_delivered_waits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_who_names_a_thousand_administration_queues_leaves_places_to_others() {
     const SHARE: usize = 500;
-    let (machine, _site, bridge) = site("", "").await;
+    let (machine, _site, bridge) = setup("", "").await;
     let orders = r"OS:bridge01\private$\orders";
     let everywhere = (0..2 * SHARE as u32 + 50).map(|number| {
         let nowhere = Guid::derived(Guid::NULL, &number.to_string());

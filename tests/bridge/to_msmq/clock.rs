@@ -7,11 +7,11 @@ use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, incoming, route};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
 use tokio::time::Instant;
 
 use super::acknowledgments::send_as;
-use super::transactional::{final_ack, header, order_ack, put, site};
+use super::transactional::{final_ack, header, order_ack, put, setup};
 use super::{body, eventually, pass, until};
 
 const DAY: i64 = 86_400;
@@ -21,7 +21,7 @@ fn clock() -> (Clock, impl Fn(i64)) {
     (Clock::start().off_by(seconds), |days| seconds.store(days * DAY, Ordering::Relaxed))
 }
 
-fn messages(bridge: &Running, queue: &str) -> u64 {
+fn messages(bridge: &RunningBridge, queue: &str) -> u64 {
     let queues = bridge.report().queues;
     queues.iter().filter(|found| found.name.starts_with(queue)).map(|found| found.messages).sum()
 }
@@ -29,12 +29,12 @@ fn messages(bridge: &Running, queue: &str) -> u64 {
 /// What is on its way is sent again when its time by the monotonic clock has come, and its sequence goes on.
 #[tokio::test]
 async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
-    let (machine, mut site) = site("timers", "", "dead_letter = true").await;
+    let (machine, mut setup) = setup("timers", "", "dead_letter = true").await;
     let (clock, set) = clock();
-    site.clock = Some(clock);
-    let bridge = site.start().await;
+    setup.clock = Some(clock);
+    let bridge = setup.start().await;
     let began = Instant::now();
-    put(&site, 0..3);
+    put(&setup, 0..3);
     machine.wait_for(3).await;
     let next_resend = || bridge.report().outgoing[0].next_resend_s;
     eventually("the session is settled", next_resend).await;
@@ -46,19 +46,19 @@ async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
         assert!((least..=30).contains(&left), "{left} s with the clock off by {days} days");
         assert_eq!(machine.inbox.messages().len(), 3, "with the clock off by {days} days");
     }
-    put(&site, 3..5);
+    put(&setup, 3..5);
     let sent = machine.wait_for(5).await;
     assert_eq!(header(&sent[4]).sequence_id, header(&sent[0]).sequence_id);
     assert_eq!(header(&sent[3]).previous_sequence_number, header(&sent[2]).sequence_number);
-    let finals = sent.iter().map(|message| final_ack(machine.guid, &site, message, MessageClass::ACK_RECEIVE));
-    let acks: Vec<_> = std::iter::once(order_ack(machine.guid, &site, &sent[4])).chain(finals).collect();
+    let finals = sent.iter().map(|message| final_ack(machine.guid, &setup, message, MessageClass::ACK_RECEIVE));
+    let acks: Vec<_> = std::iter::once(order_ack(machine.guid, &setup, &sent[4])).chain(finals).collect();
     send_as(machine.guid, bridge.address, &acks).await;
     until("nothing is awaited", || messages(&bridge, "outgoing:") + messages(&bridge, "sent:") == 0).await;
     bridge.bridge.stop().await.unwrap();
 
     // It began today, and begins again yesterday: what it sends then is new to its receiver all the same.
-    let bridge = site.start().await;
-    put(&site, 5..6);
+    let bridge = setup.start().await;
+    put(&setup, 5..6);
     let next = machine.wait_for(6).await.remove(5);
     assert!(header(&next).sequence_id > header(&sent[4]).sequence_id);
     bridge.bridge.stop().await.unwrap();
@@ -70,24 +70,24 @@ async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
 async fn limits_in_time_hold_again_when_the_clock_is_right_again() {
     let mut machine = Machine::new("limits");
     let to = "time_to_reach_queue = \"1h\"\ndead_letter = true";
-    let mut site = Site::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", to))]);
-    site.know(&[&machine]);
+    let mut setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", to))]);
+    setup.know(&[&machine]);
     let (clock, set) = clock();
-    site.clock = Some(clock);
-    let bridge = site.start().await;
-    put(&site, 0..2);
+    setup.clock = Some(clock);
+    let bridge = setup.start().await;
+    put(&setup, 0..2);
     until("two wait", || messages(&bridge, "outgoing:") == 2).await;
     set(1);
     until("both are dead letters", || messages(&bridge, "system$;deadletter") == 2).await;
     set(0);
-    site.system.put("out", IncomingMessage { expiration: Some(1000), ..incoming("2") });
-    put(&site, 3..4);
+    setup.system.put("out", IncomingMessage { expiration: Some(1000), ..incoming("2") });
+    put(&setup, 3..4);
     until("only what had a second is given up", || {
         messages(&bridge, "system$;deadletter") == 3 && messages(&bridge, "outgoing:") == 1
     })
     .await;
     set(-1);
-    put(&site, 4..5);
+    put(&setup, 4..5);
     machine.switch_on().await;
     let arrived = machine.wait_for(2).await;
     assert_eq!(arrived.iter().map(body).collect::<Vec<_>>(), ["3", "4"]);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use test_support::machine::Machine;
-use test_support::setup::{Site, incoming, route};
+use test_support::setup::{Setup, incoming, route};
 
-use super::{PATIENCE, body, eventually, leading_away, leading_to, until};
+use super::{TIMEOUT, body, eventually, leading_away, leading_to, until};
 
 /// The bodies in the order in which they came first.
 fn first_arrivals(messages: &[UserMessage]) -> Vec<u32> {
@@ -22,9 +22,9 @@ fn numbered(numbers: std::ops::Range<u32>) -> impl Iterator<Item = IncomingMessa
 
 #[tokio::test]
 async fn order_is_kept_through_sessions_that_break_in_the_middle() {
-    let (mut machine, site, bridge) = leading_to("breaking", "", "").await;
+    let (mut machine, setup, bridge) = leading_to("breaking", "", "").await;
     for message in numbered(0..500) {
-        site.system.put("out", message);
+        setup.system.put("out", message);
     }
     for round in 0..5 {
         machine.inbox.break_after(40 + round);
@@ -33,7 +33,7 @@ async fn order_is_kept_through_sessions_that_break_in_the_middle() {
         machine.inbox.break_after(0);
         machine.switch_on().await;
     }
-    until("all are settled", || site.system.unsettled("out") == 0 && site.system.waiting("out") == 0).await;
+    until("all are settled", || setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 0).await;
     let messages = machine.inbox.messages();
     assert_eq!(first_arrivals(&messages), (0..500).collect::<Vec<_>>());
     // A repeat is the same message: its receiver knows it by its identifier.
@@ -46,18 +46,18 @@ async fn order_is_kept_through_sessions_that_break_in_the_middle() {
 async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_acknowledged() {
     let mut machine = Machine::new("kills");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", route(&machine.queue("q"), "", ""))]);
-    site.know(&[&machine]);
+    let setup = Setup::new("", &[("back", route(&machine.queue("q"), "", ""))]);
+    setup.know(&[&machine]);
     for message in numbered(0..400) {
-        site.system.put("out", message);
+        setup.system.put("out", message);
     }
     for _ in 0..4 {
-        let bridge = site.start().await;
+        let bridge = setup.start().await;
         tokio::time::sleep(Duration::from_millis(120)).await;
         bridge.crash().await;
     }
-    let bridge = site.start().await;
-    until("all are settled", || site.system.unsettled("out") == 0 && site.system.waiting("out") == 0).await;
+    let bridge = setup.start().await;
+    until("all are settled", || setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 0).await;
     until("all have left", || bridge.report().outgoing.iter().all(|queue| queue.queue_messages == 0)).await;
     assert_eq!(first_arrivals(&machine.inbox.messages()), (0..400).collect::<Vec<_>>());
     bridge.bridge.stop().await.unwrap();
@@ -66,13 +66,13 @@ async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_
 /// The identifier is the same, and the broker does not say that it delivers again: these are two messages.
 #[tokio::test]
 async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
-    let (machine, site, bridge) = leading_to("twice", "", "").await;
+    let (machine, setup, bridge) = leading_to("twice", "", "").await;
     let constant = |body| IncomingMessage { message_id: Some("constant".to_owned()), ..incoming(body) };
-    site.system.put("out", constant("1"));
-    site.system.put("out", constant("2"));
+    setup.system.put("out", constant("1"));
+    setup.system.put("out", constant("2"));
     machine.wait_for(2).await;
     // This one is delivered again.
-    site.system.put("out", IncomingMessage { redelivered: true, ..constant("2") });
+    setup.system.put("out", IncomingMessage { redelivered: true, ..constant("2") });
     until("the repeat is known", || bridge.report().return_routes[0].duplicates == 1).await;
     assert_eq!(machine.inbox.messages().len(), 2);
     bridge.bridge.stop().await.unwrap();
@@ -81,17 +81,17 @@ async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
 /// The machine is away for longer than the broker would wait: the deliveries are settled, for the messages are on disk.
 #[tokio::test]
 async fn deliveries_are_settled_while_the_destination_is_away() {
-    let (mut machine, site, bridge) = leading_away("away", "settle_after = \"1s\"\nprefetch = 10", "").await;
+    let (mut machine, setup, bridge) = leading_away("away", "settle_after = \"1s\"\nprefetch = 10", "").await;
     for message in numbered(0..30) {
-        site.system.put("out", message);
+        setup.system.put("out", message);
     }
-    until("ten deliveries are open", || site.system.unsettled("out") == 10).await;
+    until("ten deliveries are open", || setup.system.unsettled("out") == 10).await;
     let failing = eventually("the queue is failing", || {
         bridge.report().outgoing.into_iter().find(|queue| queue.state == "failing" && queue.attempt > 1)
     })
     .await;
     assert!(failing.reason.unwrap().contains("cannot connect"), "it says why");
-    until("all are settled", || site.system.unsettled("out") == 0 && site.system.waiting("out") == 0).await;
+    until("all are settled", || setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 0).await;
     assert_eq!(bridge.report().outgoing[0].queue_messages, 30);
     machine.switch_on().await;
     assert_eq!(first_arrivals(&machine.wait_for(30).await), (0..30).collect::<Vec<_>>());
@@ -104,20 +104,20 @@ async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() 
     for (dead_letter, kept) in [(true, 2), (false, 0)] {
         let machine = Machine::new("expiring");
         let to = format!("dead_letter = {dead_letter}\ntime_to_reach_queue = \"1s\"");
-        let site = Site::new("", &[("back", route(&machine.queue("q"), "settle_after = \"10m\"", &to))]);
-        site.know(&[&machine]);
-        let bridge = site.start().await;
-        site.system.put("out", incoming("1"));
+        let setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"10m\"", &to))]);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        setup.system.put("out", incoming("1"));
         // On a slow disk it has expired when it is there.
         let came = || bridge.report().outgoing.first().is_some_and(|it| it.queue_messages + it.expired_messages == 1);
         until("it waits", came).await;
-        site.system.put("out", incoming("2"));
+        setup.system.put("out", incoming("2"));
         until("both have expired", || bridge.report().outgoing[0].expired_messages == 2).await;
         let queues = bridge.report().queues;
         let dead = queues.iter().find(|queue| queue.name == "system$;deadletter").unwrap();
         assert_eq!(dead.messages, kept);
         assert_eq!(bridge.report().outgoing[0].queue_messages, 0);
-        until("the deliveries are settled", || site.system.unsettled("out") == 0).await;
+        until("the deliveries are settled", || setup.system.unsettled("out") == 0).await;
         bridge.bridge.stop().await.unwrap();
     }
 }
@@ -127,12 +127,12 @@ async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() 
 #[tokio::test]
 async fn machines_that_misbehave_are_waited_for() {
     let mut machine = Machine::new("misbehaving");
-    let site = Site::new("handshake_timeout = \"1s\"", &[("back", route(&machine.queue("q"), "", ""))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("handshake_timeout = \"1s\"", &[("back", route(&machine.queue("q"), "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let mute = tokio::net::TcpListener::bind(machine.address).await.unwrap();
-    site.system.put("out", incoming("0"));
-    let (connection, _) = tokio::time::timeout(PATIENCE, mute.accept()).await.expect("the bridge calls").unwrap();
+    setup.system.put("out", incoming("0"));
+    let (connection, _) = tokio::time::timeout(TIMEOUT, mute.accept()).await.expect("the bridge calls").unwrap();
     let reason =
         eventually("the queue is failing", || bridge.report().outgoing.first().and_then(|queue| queue.reason.clone()))
             .await;
@@ -157,9 +157,9 @@ async fn machines_that_misbehave_are_waited_for() {
 #[tokio::test]
 async fn a_session_that_the_other_side_opened_is_used() {
     let machine = Machine::new("calling");
-    let site = Site::new("", &[("back", route(&format!("PRIVATE={}\\0000000a", machine.guid), "", ""))]);
-    let bridge = site.start().await;
-    site.system.put("out", incoming("1"));
+    let setup = Setup::new("", &[("back", route(&format!("PRIVATE={}\\0000000a", machine.guid), "", ""))]);
+    let bridge = setup.start().await;
+    setup.system.put("out", incoming("1"));
     let reason =
         eventually("the queue is failing", || bridge.report().outgoing.first().and_then(|queue| queue.reason.clone()))
             .await;
@@ -180,12 +180,12 @@ async fn an_impostor_gets_nothing() {
     let mut impostor = Machine::new("impostor");
     impostor.guid = machine.guid;
     machine.address.set_ip([127, 0, 0, 2].into());
-    let site = Site::new("", &[("back", route("{reply_to}", "", ""))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let _session = impostor.call(bridge.address).await;
     for name in [format!("PRIVATE={}\\0000000a", machine.guid), machine.queue("q")] {
-        site.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("for the real one") });
+        setup.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("for the real one") });
     }
     until("both wait", || bridge.report().outgoing.iter().filter(|queue| queue.state == "failing").count() == 2).await;
     machine.switch_on().await;
@@ -199,13 +199,13 @@ async fn an_impostor_gets_nothing() {
 async fn the_directory_says_where_numbered_queues_are() {
     let mut machine = Machine::new("numbered");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", route("{reply_to}", "", ""))]);
-    site.know(&[&machine]);
+    let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
+    setup.know(&[&machine]);
     let public = Guid::from_random([0xAB; 16]);
-    site.know_queue(&machine, "orders", public);
-    let bridge = site.start().await;
+    setup.know_queue(&machine, "orders", public);
+    let bridge = setup.start().await;
     for name in [format!("PRIVATE={}\\0000000a", machine.guid), format!("PUBLIC={public}"), machine.queue("direct")] {
-        site.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("1") });
+        setup.system.put("out", IncomingMessage { reply_to: Some(name), ..incoming("1") });
     }
     let mut messages = machine.wait_for(3).await;
     messages.sort_by_key(|message| message.id().ordinal);

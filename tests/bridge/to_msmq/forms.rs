@@ -4,7 +4,7 @@ use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
 use test_support::machine::Machine;
-use test_support::setup::{Site, incoming, inward, route};
+use test_support::setup::{Setup, incoming, inward, route};
 
 use super::{body, eventually, leading_to, until};
 
@@ -20,9 +20,9 @@ fn with_headers(headers: impl IntoIterator<Item = (&'static str, Value)>) -> Inc
 async fn everything_that_has_a_place_in_msmq_arrives_there() {
     let mut machine = Machine::new("forms");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", route(&machine.queue("replies"), "", ""))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("back", route(&machine.queue("replies"), "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let mut headers = Headers::new();
     headers.set("msmq-label", Value::Text("Grüße".to_owned()));
     headers.set("msmq-app-specific", Value::Int(0xFFFF_FFFF));
@@ -30,7 +30,7 @@ async fn everything_that_has_a_place_in_msmq_arrives_there() {
     headers.set("msmq-class", Value::Int(0x1234));
     headers.set("msmq-extension", Value::Bytes(Bytes::from_static(&[0, 1, 0xFF])));
     headers.set("msmq-response-queue", Value::Text(r"DIRECT=OS:win07\private$\answers".to_owned()));
-    site.system.put(
+    setup.system.put(
         "out",
         IncomingMessage {
             message_id: Some(r"c778ca24-7c5a-4060-80c0-aeee428d53ae\4294967295".to_owned()),
@@ -59,17 +59,17 @@ async fn everything_that_has_a_place_in_msmq_arrives_there() {
     assert_eq!(properties.class.0, 0x1234);
     assert_eq!(properties.extension.as_ref(), [0, 1, 0xFF]);
     assert_eq!(body(&message), "body");
-    until("the delivery is settled", || site.system.unsettled("out") == 0).await;
+    until("the delivery is settled", || setup.system.unsettled("out") == 0).await;
     bridge.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_plain_message_gets_what_msmq_has_for_it() {
-    let (machine, site, bridge) = leading_to("plain", "", "body_type = \"bytes\"\ntime_to_reach_queue = \"1h\"").await;
-    site.system.put("out", incoming("one"));
-    site.system.put("out", IncomingMessage { message_id: Some("not one of MSMQ's".to_owned()), ..incoming("two") });
+    let (machine, setup, bridge) = leading_to("plain", "", "body_type = \"bytes\"\ntime_to_reach_queue = \"1h\"").await;
+    setup.system.put("out", incoming("one"));
+    setup.system.put("out", IncomingMessage { message_id: Some("not one of MSMQ's".to_owned()), ..incoming("two") });
     let messages = machine.wait_for(2).await;
-    assert!(messages.iter().all(|message| message.id().source == site.guid));
+    assert!(messages.iter().all(|message| message.id().source == setup.guid));
     assert_eq!(messages[1].id().ordinal, messages[0].id().ordinal + 1);
     let message = &messages[0];
     assert_eq!(message.delivery, DeliveryMode::Recoverable);
@@ -85,7 +85,7 @@ async fn a_plain_message_gets_what_msmq_has_for_it() {
 /// Each of these goes to the dead letters of its queue, and the next one proceeds.
 #[tokio::test]
 async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
-    let (machine, site, bridge) = leading_to("refused", "", "").await;
+    let (machine, setup, bridge) = leading_to("refused", "", "").await;
     let bad = [
         with_headers([("msmq-label", Value::Text("x".repeat(250)))]),
         with_headers([("msmq-label", Value::Text("a\0b".to_owned()))]),
@@ -100,12 +100,12 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
     ];
     let count = bad.len();
     for message in bad {
-        site.system.put("out", message);
+        setup.system.put("out", message);
     }
     // None of these is a reason to refuse.
     let mut nested = Headers::new();
     nested.set("deep", Value::List(vec![Value::Table(Headers::new()), Value::Null]));
-    site.system.put(
+    setup.system.put(
         "out",
         IncomingMessage {
             correlation_id: Some("c".repeat(300)),
@@ -122,7 +122,7 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
     let message = machine.wait_for(1).await.remove(0);
     assert_eq!(message.properties.correlation_id, [0; 20]);
     assert_eq!(message.response_queue(), None);
-    until("all bad ones are refused", || site.system.refused("out").len() == count).await;
+    until("all bad ones are refused", || setup.system.refused("out").len() == count).await;
     assert_eq!(bridge.report().return_routes[0].rejected_messages, count as u64);
     assert_eq!(machine.inbox.messages().len(), 1);
     bridge.bridge.stop().await.unwrap();
@@ -130,7 +130,7 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
 
 #[tokio::test]
 async fn properties_without_a_place_are_carried_in_the_extension_when_the_route_says_so() {
-    let (machine, site, bridge) = leading_to("carried", "", "carry_headers = true").await;
+    let (machine, setup, bridge) = leading_to("carried", "", "carry_headers = true").await;
     let mut message = with_headers([
         ("tenant", Value::Text("acme".to_owned())),
         ("raw", Value::Bytes(Bytes::from_static(&[0xAB, 0x01]))),
@@ -138,8 +138,8 @@ async fn properties_without_a_place_are_carried_in_the_extension_when_the_route_
     ]);
     message.content_type = Some("text/xml".to_owned());
     message.app_id = Some("shop".to_owned());
-    site.system.put("out", message);
-    site.system.put("out", with_headers([("tenant", Value::Null), ("msmq-extension", Value::Text("own".to_owned()))]));
+    setup.system.put("out", message);
+    setup.system.put("out", with_headers([("tenant", Value::Null), ("msmq-extension", Value::Text("own".to_owned()))]));
     let messages = machine.wait_for(2).await;
     let carried: serde_json::Value = serde_json::from_slice(&messages[0].properties.extension).unwrap();
     assert_eq!(
@@ -155,17 +155,17 @@ async fn each_message_can_name_its_destination() {
     let (mut first, mut second) = (Machine::new("first"), Machine::new("second"));
     first.switch_on().await;
     second.switch_on().await;
-    let site = Site::new("", &[("back", route("{reply_to}", "", ""))]);
-    site.know(&[&first, &second]);
-    let bridge = site.start().await;
-    site.system.put("out", IncomingMessage { reply_to: Some(first.queue("a")), ..incoming("1") });
-    site.system.put("out", with_headers([("msmq-response-queue", Value::Text(second.queue("b")))]));
-    site.system.put("out", IncomingMessage { reply_to: Some("amq.gen-abc".to_owned()), ..incoming("nobody") });
-    site.system.put(
+    let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
+    setup.know(&[&first, &second]);
+    let bridge = setup.start().await;
+    setup.system.put("out", IncomingMessage { reply_to: Some(first.queue("a")), ..incoming("1") });
+    setup.system.put("out", with_headers([("msmq-response-queue", Value::Text(second.queue("b")))]));
+    setup.system.put("out", IncomingMessage { reply_to: Some("amq.gen-abc".to_owned()), ..incoming("nobody") });
+    setup.system.put(
         "out",
         IncomingMessage { reply_to: Some(r"DIRECT=OS:x\private$\q;journal".to_owned()), ..incoming("nobody") },
     );
-    site.system.put(
+    setup.system.put(
         "out",
         IncomingMessage { reply_to: Some("DL=c778ca24-7c5a-4060-80c0-aeee428d53ae".to_owned()), ..incoming("nobody") },
     );
@@ -173,7 +173,7 @@ async fn each_message_can_name_its_destination() {
     assert_eq!(message.destination(), first.queue("a").parse::<FormatName>().ok());
     assert_eq!(message.response_queue(), None, "a reply needs no reply");
     assert_eq!(second.wait_for(1).await[0].destination(), second.queue("b").parse::<FormatName>().ok());
-    until("three are refused", || site.system.refused("out").len() == 3).await;
+    until("three are refused", || setup.system.refused("out").len() == 3).await;
     bridge.bridge.stop().await.unwrap();
 }
 
@@ -183,22 +183,23 @@ async fn each_message_can_name_its_destination() {
 async fn replies_find_their_way_in_both_directions() {
     let mut machine = Machine::new("requester");
     machine.switch_on().await;
-    let site = Site::new("", &[("back", route(&machine.queue("replies"), "", "")), ("in", inward("requests", "", ""))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup =
+        Setup::new("", &[("back", route(&machine.queue("replies"), "", "")), ("in", inward("requests", "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let mut request = super::acknowledgments::message(r"OS:bridge01\private$\requests", 1);
     let queue: FormatName = machine.queue("replies").to_uppercase().parse().unwrap();
     request.user.response =
         mqbridge::mqqb::wire::QueueField::naming(&queue, request.user.queue_manager_address).unwrap();
     super::acknowledgments::send(bridge.address, &[request.clone()]).await;
-    let arrived = eventually("the request", || site.system.arrived().pop()).await;
+    let arrived = eventually("the request", || setup.system.arrived().pop()).await;
     assert_eq!(arrived.reply_to.as_deref(), Some("out"));
     // The responder answers as every responder does.
-    site.system.put("out", IncomingMessage { correlation_id: Some(arrived.message_id), ..incoming("answer") });
+    setup.system.put("out", IncomingMessage { correlation_id: Some(arrived.message_id), ..incoming("answer") });
     let answer = machine.wait_for(1).await.remove(0);
     assert_eq!(MessageId::from_wire(answer.properties.correlation_id), request.id());
     // And a request the other way: its reply-to is the address that the route "in" leads to.
-    site.system.put("out", IncomingMessage { reply_to: Some("x".to_owned()), ..incoming("question") });
+    setup.system.put("out", IncomingMessage { reply_to: Some("x".to_owned()), ..incoming("question") });
     let question = machine.wait_for(2).await.remove(1);
     assert_eq!(question.response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\requests");
     bridge.bridge.stop().await.unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use mqbridge::store::{Medium, Store, StoreOptions};
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
 use super::acknowledgments::{message, send};
 use super::{body, eventually, pass, until};
@@ -24,12 +24,12 @@ fn asking(machine: &Machine, admin: &str, ordinal: u32) -> UserMessage {
     message
 }
 
-fn outgoing(bridge: &Running) -> Vec<String> {
+fn outgoing(bridge: &RunningBridge) -> Vec<String> {
     bridge.report().outgoing.into_iter().map(|queue| queue.queue).collect()
 }
 
 /// Waits until only so many queues have messages: what is not acknowledged when time passes is sent again.
-async fn settled(bridge: &Running, with_messages: usize) {
+async fn settled(bridge: &RunningBridge, with_messages: usize) {
     until("the others are empty", || {
         let report = bridge.report().outgoing;
         report.iter().filter(|queue| queue.queue_messages > 0).count() == with_messages
@@ -43,10 +43,10 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
     let away = Machine::new("win02");
-    let site = Site::new("", &[("in", inward("orders", "x", "")), ("back", route(&away.queue("q"), "", ""))]);
-    site.know(&[&machine, &away]);
-    let bridge = site.start().await;
-    site.system.put("out", incoming("waits"));
+    let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("back", route(&away.queue("q"), "", ""))]);
+    setup.know(&[&machine, &away]);
+    let bridge = setup.start().await;
+    setup.system.put("out", incoming("waits"));
     send(bridge.address, &[asking(&machine, "once", 1), asking(&machine, "often", 2)]).await;
     assert_eq!(machine.wait_for(2).await.len(), 2);
     let all = ["often", "once"].map(|queue| format!("outgoing:{}", machine.queue(queue)));
@@ -69,12 +69,12 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
     bridge.crash().await;
 
     // What waits for a machine waits for it however long that takes, and what was dropped stays so.
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     settled(&bridge, 1).await;
     pass(Duration::from_hours(3)).await;
     until("only what has messages is left", || outgoing(&bridge) == [waiting.clone()]).await;
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     assert_eq!(outgoing(&bridge), [waiting]);
     bridge.bridge.stop().await.unwrap();
 }
@@ -84,11 +84,11 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
 async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
     const COUNT: usize = 40;
     let mut away = Machine::new("win02");
-    let site = Site::new("", &[("back", route(&away.queue("q"), "", "quota = \"1 MiB\""))]);
-    site.know(&[&away]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("back", route(&away.queue("q"), "", "quota = \"1 MiB\""))]);
+    setup.know(&[&away]);
+    let bridge = setup.start().await;
     for number in 0..COUNT {
-        site.system.put("out", incoming(&format!("{number:02} {}", "x".repeat(60_000))));
+        setup.system.put("out", incoming(&format!("{number:02} {}", "x".repeat(60_000))));
     }
     until("the queue is full", || bridge.report().return_routes.iter().any(|route| route.reason.is_some())).await;
     for _ in 0..75 {
@@ -118,9 +118,9 @@ async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
 async fn a_queue_that_was_made_anew_is_counted_from_the_beginning() {
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    let site = Site::new("", &[("in", inward("orders", "x", ""))]);
-    site.know(&[&machine]);
-    let mut bridge = site.start().await;
+    let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
+    setup.know(&[&machine]);
+    let mut bridge = setup.start().await;
     send(bridge.address, &[asking(&machine, "once", 1), asking(&machine, "once", 2), asking(&machine, "once", 3)])
         .await;
     machine.wait_for(3).await;
@@ -181,11 +181,11 @@ impl Medium for Moody {
 async fn a_queue_that_could_not_be_dropped_has_one_courier() {
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
-    let site = Site::new("", &[("in", inward("orders", "x", ""))]);
-    site.know(&[&machine]);
+    let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
+    setup.know(&[&machine]);
     let medium = Arc::new(Moody::default());
     let options = StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
-    let bridge = site.start_on(Store::open_on(medium.clone(), options).unwrap()).await;
+    let bridge = setup.start_on(Store::open_on(medium.clone(), options).unwrap()).await;
     send(bridge.address, &[asking(&machine, "once", 1)]).await;
     machine.wait_for(1).await;
     settled(&bridge, 0).await;

@@ -22,25 +22,25 @@ mod windows_ids;
 
 use test_support::machine::Machine;
 use test_support::setup;
-use test_support::setup::{Running, Site};
-use test_support::wait::{PATIENCE, eventually, pass, until};
+use test_support::setup::{RunningBridge, Setup};
+use test_support::wait::{TIMEOUT, eventually, pass, until};
 
 fn body(message: &mqbridge::mqqb::wire::UserMessage) -> String {
     String::from_utf8(message.properties.body.to_vec()).unwrap()
 }
 
 /// A machine, and a bridge with a route from the queue `out` to the machine's queue `q`. The machine is off.
-async fn leading_away(name: &str, from: &str, to: &str) -> (Machine, Site, Running) {
+async fn leading_away(name: &str, from: &str, to: &str) -> (Machine, Setup, RunningBridge) {
     let machine = Machine::new(name);
-    let site = Site::new("", &[("back", setup::route(&machine.queue("q"), from, to))]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
-    (machine, site, bridge)
+    let setup = Setup::new("", &[("back", setup::route(&machine.queue("q"), from, to))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
+    (machine, setup, bridge)
 }
 
 /// The same with the machine on.
-async fn leading_to(name: &str, from: &str, to: &str) -> (Machine, Site, Running) {
-    let (mut machine, site, bridge) = leading_away(name, from, to).await;
+async fn leading_to(name: &str, from: &str, to: &str) -> (Machine, Setup, RunningBridge) {
+    let (mut machine, setup, bridge) = leading_away(name, from, to).await;
     machine.switch_on().await;
-    (machine, site, bridge)
+    (machine, setup, bridge)
 }

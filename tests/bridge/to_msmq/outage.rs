@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use connector_api::IncomingMessage;
 use test_support::machine::Machine;
-use test_support::setup::{Site, incoming, route};
+use test_support::setup::{Setup, incoming, route};
 use test_support::thread_log;
 
 use super::{body, eventually, leading_away, pass, until};
@@ -15,16 +15,16 @@ use super::{body, eventually, leading_away, pass, until};
 async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_is_away() {
     let mut machine = Machine::new("weekend");
     let to = route(&machine.queue("q"), "settle_after = \"1s\"", "quota = \"1 MiB\"");
-    let site = Site::new("", &[("back", to)]);
-    site.know(&[&machine]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("back", to)]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
     let large = "x".repeat(300 << 10);
     for number in 0..6 {
         let message = incoming(&format!("{number}{large}"));
-        site.system.put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..message });
+        setup.system.put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..message });
     }
     // Three are on our disk; the others wait where they were.
-    let are_back = || (site.system.unsettled("out") == 0 && site.system.waiting("out") == 3).then_some(());
+    let are_back = || (setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 3).then_some(());
     eventually("the others are back", are_back).await;
     for _ in 0..20 {
         pass(Duration::from_secs(1)).await;
@@ -42,16 +42,16 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
 #[tokio::test]
 async fn deliveries_that_a_blocked_route_cannot_hold_come_again_in_order() {
     thread_log::install();
-    let (mut machine, site, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
+    let (mut machine, setup, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
     let large = "x".repeat(2_000_000);
     for number in 0..24 {
-        site.system.put("out", incoming(&format!("{number:02}{large}")));
+        setup.system.put("out", incoming(&format!("{number:02}{large}")));
     }
     until("the queue is full", || bridge.report().return_routes[0].state == "failing").await;
     for _ in 0..30 {
         pass(Duration::from_secs(1)).await;
     }
-    assert_eq!(site.system.unsettled("out"), 24, "nothing is returned while the stored ones are open");
+    assert_eq!(setup.system.unsettled("out"), 24, "nothing is returned while the stored ones are open");
     machine.switch_on().await;
     let arrived: Vec<u32> = machine.wait_for(24).await.iter().map(|it| body(it)[..2].parse().unwrap()).collect();
     assert_eq!(arrived, (0..24).collect::<Vec<_>>());

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::{Body, IncomingMessage, Message, Value};
-use test_support::setup::{Running, Site, incoming, inward, route};
+use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -57,8 +57,8 @@ impl Drop for Line {
 
 /// A sender, a receiver, and the line between.
 struct Pair {
-    sender: Site,
-    receiver: Site,
+    sender: Setup,
+    receiver: Setup,
     line: Line,
     /// The receiver's own while it is dead, too.
     _ports: PortBlock,
@@ -68,11 +68,12 @@ impl Pair {
     async fn new(to: &str) -> Self {
         let ports = PortBlock::claim().unwrap();
         let port = ports.port(0);
-        let receiver = Site::named("bridge02", port, "", &[("in", inward("orders", "orders", "transactional = true"))]);
+        let receiver =
+            Setup::named("bridge02", port, "", &[("in", inward("orders", "orders", "transactional = true"))]);
         let line = Line::to(([127, 0, 0, 1], port).into()).await;
         let to = format!("delivery = \"transactional\"\n{to}");
-        let sender = Site::new("", &[("back", route(r"DIRECT=OS:bridge02\private$\orders", "", &to))]);
-        sender.know_site("bridge02", receiver.guid, line.address);
+        let sender = Setup::new("", &[("back", route(r"DIRECT=OS:bridge02\private$\orders", "", &to))]);
+        sender.know_bridge("bridge02", receiver.guid, line.address);
         Self { sender, receiver, line, _ports: ports }
     }
 
@@ -93,7 +94,7 @@ fn is_published_again(message: &Message) -> bool {
     message.headers.get("msmq-redelivered") == Some(&Value::Bool(true))
 }
 
-async fn nothing_is_left(sender: &Running) {
+async fn nothing_is_left(sender: &RunningBridge) {
     eventually("all are acknowledged", || {
         let outgoing = sender.report().outgoing;
         let queue = outgoing.first()?;

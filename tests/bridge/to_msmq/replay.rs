@@ -2,15 +2,15 @@
 
 use mqbridge::bridge::{MoveRequest, OperationCounts};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
-use test_support::setup::Running;
+use test_support::setup::RunningBridge;
 
 use super::acknowledgments::send_as;
-use super::transactional::{depth, final_ack, header, order_ack, put, site};
+use super::transactional::{depth, final_ack, header, order_ack, put, setup};
 use super::{body, leading_away, until};
 
 const DEADXACT: &str = "system$;deadxact";
 
-async fn shift(bridge: &Running, from: &str, to: &str, limit: Option<u64>) -> OperationCounts {
+async fn shift(bridge: &RunningBridge, from: &str, to: &str, limit: Option<u64>) -> OperationCounts {
     let order = MoveRequest { from: from.to_owned(), to: to.to_owned(), limit, ..MoveRequest::default() };
     let mut moving = bridge.bridge.view().internal().begin_move(order).unwrap();
     while moving.step().await.unwrap() {}
@@ -20,10 +20,10 @@ async fn shift(bridge: &Running, from: &str, to: &str, limit: Option<u64>) -> Op
 #[tokio::test]
 async fn expired_messages_get_their_time_again() {
     for (delivery, dead) in [("transactional", DEADXACT), ("recoverable", "system$;deadletter")] {
-        let (mut machine, site, bridge) = leading_away("renewed", "", &format!("delivery = {delivery:?}")).await;
-        put(&site, 0..3);
+        let (mut machine, setup, bridge) = leading_away("renewed", "", &format!("delivery = {delivery:?}")).await;
+        put(&setup, 0..3);
         until("they are stored", || depth(&bridge, "outgoing:") == 3).await;
-        site.set_forward(5 * 86_400);
+        setup.set_forward(5 * 86_400);
         until("they have expired", || depth(&bridge, dead) == 3).await;
         machine.switch_on().await;
         let tally = shift(&bridge, dead, &format!("outgoing:{}", machine.queue("q")), None).await;
@@ -35,13 +35,13 @@ async fn expired_messages_get_their_time_again() {
 
 #[tokio::test]
 async fn a_refused_message_gets_a_new_place_and_can_be_refused_again() {
-    let (machine, site) = site("again", "", "dead_letter = true").await;
-    let bridge = site.start().await;
-    put(&site, 0..1);
+    let (machine, setup) = setup("again", "", "dead_letter = true").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..1);
     for round in 1..=2 {
         let message = machine.wait_for(round).await.pop().unwrap();
-        let refusal = final_ack(machine.guid, &site, &message, MessageClass::NACK_ACCESS_DENIED);
-        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &message)]).await;
+        let refusal = final_ack(machine.guid, &setup, &message, MessageClass::NACK_ACCESS_DENIED);
+        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &message)]).await;
         send_as(machine.guid, bridge.address, &[refusal]).await;
         assert_eq!(shift(&bridge, DEADXACT, &format!("outgoing:{}", machine.queue("q")), None).await.messages, 1);
     }
@@ -53,9 +53,9 @@ async fn a_refused_message_gets_a_new_place_and_can_be_refused_again() {
 
 #[tokio::test]
 async fn the_messages_behind_one_that_is_moved_out_do_not_wait_for_it() {
-    let (machine, site) = site("unblocked", "", "").await;
-    let bridge = site.start().await;
-    put(&site, 0..2);
+    let (machine, setup) = setup("unblocked", "", "").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..2);
     machine.wait_for(2).await;
     let outgoing = format!("outgoing:{}", machine.queue("q"));
     let elsewhere = shift(&bridge, &outgoing, r"outgoing:DIRECT=OS:other.invalid\private$\q", None).await;
@@ -64,6 +64,6 @@ async fn the_messages_behind_one_that_is_moved_out_do_not_wait_for_it() {
     let names_no_predecessor =
         |message: &UserMessage| body(message) == "1" && header(message).previous_sequence_number == 0;
     until("the second one is sent again", || machine.inbox.messages().iter().any(names_no_predecessor)).await;
-    until("the moved one is settled", || site.system.unsettled("out") == 1).await;
+    until("the moved one is settled", || setup.system.unsettled("out") == 1).await;
     bridge.crash().await;
 }

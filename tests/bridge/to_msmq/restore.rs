@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use connector_api::IncomingMessage;
 use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
-use test_support::setup::{Running, Site, incoming, route};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::thread_log;
 
 use super::transactional::depth;
@@ -22,7 +22,7 @@ fn logged<const N: usize>(events: [&str; N]) -> [usize; N] {
 }
 
 struct Rig {
-    site: Site,
+    setup: Setup,
     windows: Receiver,
     copy: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -32,49 +32,51 @@ impl Rig {
         thread_log::install();
         let to = format!("delivery = \"{delivery}\"\ndead_letter = false");
         let back = route(DESTINATION, &format!("settle_after = \"{settle_after}\""), &to);
-        let (site, windows) =
-            (Site::new("shutdown_timeout = \"1s\"", &[("back", back)]), Receiver::start(OrderAcks::AtOnce));
-        fs::write(site.path().join("directory.toml"), windows.directory()).unwrap();
-        Self { site, windows, copy: BTreeMap::new() }
+        let (setup, windows) =
+            (Setup::new("shutdown_timeout = \"1s\"", &[("back", back)]), Receiver::start(OrderAcks::AtOnce));
+        fs::write(setup.path().join("directory.toml"), windows.directory()).unwrap();
+        Self { setup, windows, copy: BTreeMap::new() }
     }
 
     fn put(&self, numbers: Range<u32>) {
         for number in numbers {
-            self.site.system.put("out", IncomingMessage { body: number.to_be_bytes().to_vec().into(), ..incoming("") });
+            self.setup
+                .system
+                .put("out", IncomingMessage { body: number.to_be_bytes().to_vec().into(), ..incoming("") });
         }
     }
 
     /// Waits until the bridge has nothing left to send.
-    async fn send(&self, bridge: &Running, numbers: Range<u32>) {
+    async fn send(&self, bridge: &RunningBridge, numbers: Range<u32>) {
         self.put(numbers.clone());
         let is_done = || self.accepted().last() == Some(&(numbers.end - 1)) && depth(bridge, "outgoing:") == 0;
         until(&format!("{numbers:?} at the receiver"), is_done).await;
     }
 
     async fn run(&self, numbers: Range<u32>) {
-        let bridge = self.site.start().await;
+        let bridge = self.setup.start().await;
         self.send(&bridge, numbers).await;
         bridge.bridge.stop().await.unwrap();
     }
 
     fn copy(&mut self) {
-        self.copy = STATE.into_iter().map(|name| (name, fs::read(self.site.path().join(name)).unwrap())).collect();
+        self.copy = STATE.into_iter().map(|name| (name, fs::read(self.setup.path().join(name)).unwrap())).collect();
     }
 
     fn restore(&self, names: &[&str]) {
         for name in names {
-            fs::write(self.site.path().join(name), &self.copy[name]).unwrap();
+            fs::write(self.setup.path().join(name), &self.copy[name]).unwrap();
         }
     }
 
     /// Makes a copy in which messages 1 to `count` wait. The bridge is stopped, and the receiver is on again.
     async fn copy_with_waiting(&mut self, count: u32, is_settled: bool) {
         self.windows.switch_off();
-        let bridge = self.site.start().await;
+        let bridge = self.setup.start().await;
         self.put(1..count + 1);
         until("they wait", || depth(&bridge, "outgoing:") == u64::from(count)).await;
         if is_settled {
-            until("the bridge owns them", || self.site.system.unsettled("out") == 0).await;
+            until("the bridge owns them", || self.setup.system.unsettled("out") == 0).await;
         }
         self.copy();
         bridge.bridge.stop().await.unwrap();
@@ -97,7 +99,7 @@ async fn new_messages_arrive_after_a_restore_and_after_a_lost_store() {
             rig.restore(names);
             rig.run(first..first + 3).await;
         }
-        fs::remove_file(rig.site.path().join(STORE)).unwrap();
+        fs::remove_file(rig.setup.path().join(STORE)).unwrap();
         rig.run(14..20).await;
         assert_eq!((rig.accepted(), rig.windows.state().discarded), ((1..20).collect(), 0), "{delivery}");
     }
@@ -111,7 +113,7 @@ async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothi
         rig.copy_with_waiting(count, is_settled).await;
         rig.run(1000..1001).await;
         rig.restore(&STATE);
-        let bridge = rig.site.start().await;
+        let bridge = rig.setup.start().await;
         rig.send(&bridge, 1001..1004).await;
         assert_eq!(rig.accepted(), (1..=count).chain(1000..1004).collect::<Vec<_>>());
         assert_eq!(depth(&bridge, "system$;deadxact"), u64::from(count));
@@ -125,7 +127,7 @@ async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothi
 async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obsolete() {
     let mut rig = Rig::new("transactional", "1s");
     rig.copy_with_waiting(1, true).await;
-    let (watermark, link) = (rig.site.path().join("store.watermark"), rig.site.path().join("link"));
+    let (watermark, link) = (rig.setup.path().join("store.watermark"), rig.setup.path().join("link"));
     fs::hard_link(&watermark, &link).unwrap();
     rig.run(2..3).await;
     rig.restore(&[STORE]);
@@ -139,7 +141,7 @@ async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obso
 async fn a_restored_message_that_never_arrived_is_sent() {
     let mut rig = Rig::new("transactional", "20m");
     rig.copy_with_waiting(1, false).await;
-    assert_eq!(rig.site.system.drain("out").len(), 1);
+    assert_eq!(rig.setup.system.drain("out").len(), 1);
     rig.restore(&STATE);
     rig.run(2..3).await;
     assert_eq!(rig.accepted(), [1, 2]);
@@ -149,15 +151,15 @@ async fn a_restored_message_that_never_arrived_is_sent() {
 async fn restored_messages_whose_sequence_has_gone_on_are_set_aside_too() {
     let mut rig = Rig::new("transactional", "1s");
     rig.windows.switch_off();
-    let bridge = rig.site.start().await;
+    let bridge = rig.setup.start().await;
     rig.put(1..3);
-    until("the bridge owns them", || depth(&bridge, "outgoing:") == 2 && rig.site.system.unsettled("out") == 0).await;
+    until("the bridge owns them", || depth(&bridge, "outgoing:") == 2 && rig.setup.system.unsettled("out") == 0).await;
     rig.copy();
     rig.windows.switch_on();
     rig.send(&bridge, 3..9).await;
     bridge.bridge.stop().await.unwrap();
     rig.restore(&STATE);
-    let bridge = rig.site.start().await;
+    let bridge = rig.setup.start().await;
     rig.send(&bridge, 9..10).await;
     assert_eq!((rig.accepted(), depth(&bridge, "system$;deadxact")), ((1..10).collect(), 2));
     bridge.bridge.stop().await.unwrap();
@@ -168,7 +170,7 @@ async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
     let mut rig = Rig::new("transactional", "1s");
     rig.copy_with_waiting(1, true).await;
     rig.windows.state().order_acks = OrderAcks::Withheld;
-    let bridge = rig.site.start().await;
+    let bridge = rig.setup.start().await;
     rig.put(2..3);
     until("one is sent, one waits", || rig.accepted() == [1] && depth(&bridge, "outgoing:") == 2).await;
     tokio::time::sleep(std::time::Duration::from_secs(7)).await;
@@ -184,15 +186,15 @@ async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
 /// What a process sees that is resumed from a memory snapshot.
 #[tokio::test]
 async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
-    let (machine, site) = super::transactional::site("resumed", "", "").await;
+    let (machine, setup) = super::transactional::setup("resumed", "", "").await;
     thread_log::install();
-    let bridge = site.start().await;
-    super::transactional::put(&site, 0..1);
+    let bridge = setup.start().await;
+    super::transactional::put(&setup, 0..1);
     let before = machine.wait_for(1).await.remove(0);
-    let order_ack = super::transactional::order_ack(machine.guid, &site, &before);
+    let order_ack = super::transactional::order_ack(machine.guid, &setup, &before);
     super::acknowledgments::send_as(machine.guid, bridge.address, &[order_ack]).await;
-    site.set_forward(600);
-    super::transactional::put(&site, 1..2);
+    setup.set_forward(600);
+    super::transactional::put(&setup, 1..2);
     let after = machine.wait_for(2).await.remove(1);
     assert!(after.id().ordinal.wrapping_sub(before.id().ordinal) >= 599 * 65_536 && logged(["time_gap"]) != [0]);
     let [before, after] = [&before, &after].map(super::transactional::header);
@@ -204,20 +206,21 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
 async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_are_not() {
     for is_restored in [false, true] {
         let mut rig = Rig::new("recoverable", "20m");
-        fs::write(rig.site.path().join("routes/in.toml"), test_support::setup::inward("orders", "orders", "")).unwrap();
-        rig.site.system.disconnect("away");
-        let bridge = rig.site.start().await;
+        fs::write(rig.setup.path().join("routes/in.toml"), test_support::setup::inward("orders", "orders", ""))
+            .unwrap();
+        rig.setup.system.disconnect("away");
+        let bridge = rig.setup.start().await;
         let order = super::acknowledgments::message(r"OS:bridge01\private$\orders", 1);
         super::acknowledgments::send(bridge.address, &[order]).await;
         bridge.bridge.stop().await.unwrap();
         if is_restored {
             rig.copy();
-            rig.site.start().await.bridge.stop().await.unwrap();
+            rig.setup.start().await.bridge.stop().await.unwrap();
             rig.restore(&STATE);
         }
-        rig.site.system.reconnect();
-        let bridge = rig.site.start().await;
-        let arrived = test_support::bridge::arrived(&rig.site.system, 1).await;
+        rig.setup.system.reconnect();
+        let bridge = rig.setup.start().await;
+        let arrived = test_support::bridge::arrived(&rig.setup.system, 1).await;
         assert_eq!(arrived[0].headers.get("msmq-redelivered") == Some(&connector_api::Value::Bool(true)), is_restored);
         bridge.bridge.stop().await.unwrap();
     }
@@ -227,7 +230,7 @@ async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_
 async fn a_watermark_that_cannot_be_written_is_a_warning_and_ids_stay_unique() {
     let rig = Rig::new("recoverable", "20m");
     rig.run(1..4).await;
-    fs::create_dir(rig.site.path().join("store.watermark.new")).unwrap();
+    fs::create_dir(rig.setup.path().join("store.watermark.new")).unwrap();
     rig.run(4..7).await;
     rig.run(7..10).await;
     assert_eq!((rig.accepted(), logged(["watermark_not_written"])), ((1..10).collect(), [4]));

@@ -3,12 +3,12 @@
 use mqbridge::admin::commands::run_send;
 use mqbridge::cli::{self, Command, Exit};
 use mqbridge::commands::CommandContext;
-use test_support::setup::{Running, Site, inward};
+use test_support::setup::{RunningBridge, Setup, inward};
 
 use super::until;
 
 /// Runs `mqbridge send` with these arguments: how it ends, and what it says.
-async fn send(bridge: &Running, queue: &str, arguments: &str) -> (Exit, String) {
+async fn send(bridge: &RunningBridge, queue: &str, arguments: &str) -> (Exit, String) {
     let destination = format!(r"DIRECT=OS:bridge01\private$\{queue}");
     let port = bridge.address.port().to_string();
     let fixed = ["mqbridge", "send", "--to", &destination, "--host", "127.0.0.1", "--port", &port, "--body", "b"];
@@ -24,12 +24,12 @@ async fn send(bridge: &Running, queue: &str, arguments: &str) -> (Exit, String) 
 #[tokio::test]
 async fn it_says_what_became_of_its_messages() {
     let routes = [("in", inward("orders", "x", "transactional = true")), ("plain", inward("plain", "x", ""))];
-    let site = Site::new("", &routes);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &routes);
+    let bridge = setup.start().await;
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --count 100").await;
     assert_eq!(exit, Exit::Done, "{text}");
     assert!(text.contains("sent 100 messages from") && text.contains("acknowledged in order by"), "{text}");
-    until("all have arrived", || site.system.arrived().len() == 100).await;
+    until("all have arrived", || setup.system.arrived().len() == 100).await;
 
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --count 3").await;
     assert_eq!(exit, Exit::Done, "{text}");
@@ -43,7 +43,7 @@ async fn it_says_what_became_of_its_messages() {
 
     until("nothing waits for machines that were never there", || bridge.report().final_acks_owed == 0).await;
 
-    site.system.block("the test says so");
+    setup.system.block("the test says so");
     // Long enough for the machine to take the message, whatever else it does.
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --timeout 10s").await;
     assert_eq!(exit, Exit::Failed, "{text}");
@@ -51,15 +51,15 @@ async fn it_says_what_became_of_its_messages() {
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --admin-queue DIRECT=OS:a\\b").await;
     assert_eq!(exit, Exit::Usage, "{text}");
-    site.system.unblock();
+    setup.system.unblock();
     bridge.bridge.stop().await.unwrap();
 }
 
 /// The session acknowledges refused messages, too.
 #[tokio::test]
 async fn a_message_that_no_route_takes_does_not_look_like_a_success() {
-    let site = Site::new("", &[("plain", inward("plain", "x", ""))]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("plain", inward("plain", "x", ""))]);
+    let bridge = setup.start().await;
     for queue in ["plain", "nothing"] {
         let (exit, text) = send(&bridge, queue, "").await;
         assert_eq!(exit, Exit::Done, "{text}");
@@ -85,8 +85,8 @@ async fn a_message_that_no_route_takes_does_not_look_like_a_success() {
     assert!(text.contains("does not confirm the arrival in the queue") && text.contains("message_refused"), "{text}");
     bridge.bridge.stop().await.unwrap();
 
-    let site = Site::new("insecure_nacks = true", &[("plain", inward("plain", "x", ""))]);
-    let bridge = site.start().await;
+    let setup = Setup::new("insecure_nacks = true", &[("plain", inward("plain", "x", ""))]);
+    let bridge = setup.start().await;
     let (exit, text) = send(&bridge, "nothing", "--wait-final").await;
     assert_eq!(exit, Exit::Failed, "{text}");
     assert!(text.contains("was not delivered: NACK_BAD_DST_Q, there is no such queue"), "{text}");

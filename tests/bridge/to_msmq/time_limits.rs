@@ -2,7 +2,7 @@
 
 use connector_api::IncomingMessage;
 use test_support::machine::Machine;
-use test_support::setup::{Site, incoming, route};
+use test_support::setup::{Setup, incoming, route};
 
 use super::body;
 use super::eventually;
@@ -14,13 +14,13 @@ const EXPIRATION: u64 = 90_000;
 #[tokio::test]
 async fn the_time_begins_when_the_delivery_is_taken() {
     let mut machine = Machine::new("limits-begin");
-    let site = Site::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", "dead_letter = true"))]);
-    site.know(&[&machine]);
-    let put = |body: &str| site.system.put("out", IncomingMessage { expiration: Some(EXPIRATION), ..incoming(body) });
+    let setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", "dead_letter = true"))]);
+    setup.know(&[&machine]);
+    let put = |body: &str| setup.system.put("out", IncomingMessage { expiration: Some(EXPIRATION), ..incoming(body) });
     // By the clock of this machine it waits there for a minute.
     put("waited there");
-    site.set_forward(60);
-    let bridge = site.start().await;
+    setup.set_forward(60);
+    let bridge = setup.start().await;
     let stored = |count| {
         let bridge = &bridge;
         eventually("stored", move || (bridge.report().outgoing.first()?.queue_messages == count).then_some(()))
@@ -28,7 +28,7 @@ async fn the_time_begins_when_the_delivery_is_taken() {
     stored(1).await;
     let taken = now() + 60;
     // And here for another one.
-    site.set_forward(120);
+    setup.set_forward(120);
     put("fresh");
     stored(2).await;
     machine.switch_on().await;

@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
     UserMessage, WideText,
 };
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, incoming, route};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::acknowledgments::send_as;
 use super::{body, eventually, pass, until};
@@ -19,21 +19,22 @@ const POSITIVE: MessageClass = MessageClass::ACK_RECEIVE;
 const NEGATIVE: MessageClass = MessageClass::NACK_ACCESS_DENIED;
 
 /// A machine that takes transactional messages and says nothing of them, and a bridge that sends it some.
-pub(crate) async fn site(name: &str, process: &str, to: &str) -> (Machine, Site) {
+pub(crate) async fn setup(name: &str, process: &str, to: &str) -> (Machine, Setup) {
     let mut machine = Machine::new(name);
     machine.switch_on().await;
     let dead_letter = if to.contains("dead_letter") { "" } else { "dead_letter = false" };
     let to = format!("delivery = \"transactional\"\n{dead_letter}\n{to}");
     // A stop would wait for the order acknowledgments.
     let process = format!("shutdown_timeout = \"1s\"\n{process}");
-    let site = Site::new(&process, &[("back", route(&machine.queue("q"), "settle_after = \"20m\"", &to))]);
-    site.know(&[&machine]);
-    (machine, site)
+    let setup = Setup::new(&process, &[("back", route(&machine.queue("q"), "settle_after = \"20m\"", &to))]);
+    setup.know(&[&machine]);
+    (machine, setup)
 }
 
-pub(crate) fn put(site: &Site, bodies: std::ops::Range<u32>) {
+pub(crate) fn put(setup: &Setup, bodies: std::ops::Range<u32>) {
     for number in bodies {
-        site.system
+        setup
+            .system
             .put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) });
     }
 }
@@ -59,7 +60,7 @@ fn ordering(machine: Guid, ordinal: u32, bridge: Guid, class: MessageClass, cont
     message
 }
 
-pub(crate) fn order_ack(machine: Guid, site: &Site, about: &UserMessage) -> UserMessage {
+pub(crate) fn order_ack(machine: Guid, setup: &Setup, about: &UserMessage) -> UserMessage {
     let header = header(about);
     let body = OrderAckBody {
         sequence_id: header.sequence_id,
@@ -67,10 +68,10 @@ pub(crate) fn order_ack(machine: Guid, site: &Site, about: &UserMessage) -> User
         previous_sequence_number: header.sequence_number - 1,
         reserved: [0; 20],
     };
-    ordering(machine, 1, site.guid, MessageClass::ORDER_ACK, body.encode())
+    ordering(machine, 1, setup.guid, MessageClass::ORDER_ACK, body.encode())
 }
 
-pub(crate) fn final_ack(machine: Guid, site: &Site, about: &UserMessage, class: MessageClass) -> UserMessage {
+pub(crate) fn final_ack(machine: Guid, setup: &Setup, about: &UserMessage, class: MessageClass) -> UserMessage {
     let header = header(about);
     let body = FinalAckBody {
         sequence_id: header.sequence_id,
@@ -78,24 +79,24 @@ pub(crate) fn final_ack(machine: Guid, site: &Site, about: &UserMessage, class: 
         previous_sequence_number: header.previous_sequence_number,
         message: about.id(),
     };
-    ordering(machine, 2, site.guid, class, body.encode())
+    ordering(machine, 2, setup.guid, class, body.encode())
 }
 
-pub(crate) fn depth(bridge: &Running, name: &str) -> u64 {
+pub(crate) fn depth(bridge: &RunningBridge, name: &str) -> u64 {
     let queues = bridge.report().queues;
     queues.iter().filter(|queue| queue.name.starts_with(name)).map(|queue| queue.messages).sum()
 }
 
 /// Messages in the outgoing queue, of those kept until their final acknowledgment, in the journal, and dead ones.
-fn depths(bridge: &Running) -> [u64; 4] {
+fn depths(bridge: &RunningBridge) -> [u64; 4] {
     ["outgoing:", "sent:", "system$;journal", "system$;deadxact"].map(|name| depth(bridge, name))
 }
 
-async fn wait_for_depths(bridge: &Running, expected: [u64; 4]) {
+async fn wait_for_depths(bridge: &RunningBridge, expected: [u64; 4]) {
     until(&format!("{expected:?}"), || depths(bridge) == expected).await;
 }
 
-async fn stays(bridge: &Running, expected: [u64; 4]) {
+async fn stays(bridge: &RunningBridge, expected: [u64; 4]) {
     wait_for_depths(bridge, expected).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(depths(bridge), expected);
@@ -104,12 +105,12 @@ async fn stays(bridge: &Running, expected: [u64; 4]) {
 #[tokio::test]
 async fn each_message_is_a_transaction_and_names_the_one_before_it() {
     for keep in [false, true] {
-        let (machine, site) = site("forms", "", &format!("dead_letter = {keep}")).await;
-        let bridge = site.start().await;
+        let (machine, setup) = setup("forms", "", &format!("dead_letter = {keep}")).await;
+        let bridge = setup.start().await;
         for number in 0..5 {
             let foreign = Guid::from_random([7; 16]);
             let message_id = Some(format!("{foreign}\\{number}"));
-            site.system.put(
+            setup.system.put(
                 "out",
                 IncomingMessage { message_id, priority: Some(7 - number), ..incoming(&number.to_string()) },
             );
@@ -125,7 +126,7 @@ async fn each_message_is_a_transaction_and_names_the_one_before_it() {
             assert_eq!(header.sequence_id.ordinal, bridge_queue(&messages[0]));
             assert_eq!(header.previous_sequence_number, previous);
             assert!(header.sequence_number > previous);
-            assert_eq!(message.id().source, site.guid, "the sequence is this queue manager's");
+            assert_eq!(message.id().source, setup.guid, "the sequence is this queue manager's");
             assert_eq!(message.base.priority(), 0, "nothing overtakes");
             previous = header.sequence_number;
         }
@@ -138,10 +139,10 @@ async fn each_message_is_a_transaction_and_names_the_one_before_it() {
 async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_session() {
     const COUNT: usize = 6;
     for breaks_after in 1..=COUNT {
-        let (mut machine, site) = site("breaks", "", "").await;
+        let (mut machine, setup) = setup("breaks", "", "").await;
         machine.inbox.break_after(breaks_after);
-        let bridge = site.start().await;
-        put(&site, 0..COUNT as u32);
+        let bridge = setup.start().await;
+        put(&setup, 0..COUNT as u32);
         machine.wait_for(breaks_after - 1).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
         machine.switch_off().await;
@@ -150,7 +151,7 @@ async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_se
         // The first of them was taken, and that it was is lost, or not.
         let acknowledged = usize::from(breaks_after % 2 == 0 && !before.is_empty());
         if acknowledged == 1 {
-            send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &before[0])]).await;
+            send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &before[0])]).await;
         }
         machine.switch_on().await;
         let messages = machine.wait_for(before.len() + COUNT - acknowledged).await;
@@ -167,18 +168,18 @@ async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_se
         })
         .await;
         stays(&bridge, [(COUNT - acknowledged) as u64, 0, 0, 0]).await;
-        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, again.last().unwrap())]).await;
+        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, again.last().unwrap())]).await;
         assert_eq!(depths(&bridge), [0; 4], "the acknowledgment is settled when the messages have left");
-        until("the deliveries are settled", || site.system.unsettled("out") == 0).await;
+        until("the deliveries are settled", || setup.system.unsettled("out") == 0).await;
         bridge.bridge.stop().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_receiver_that_says_nothing_gets_everything_again_when_the_time_has_come() {
-    let (machine, site) = site("mute", "", "").await;
-    let bridge = site.start().await;
-    put(&site, 0..3);
+    let (machine, setup) = setup("mute", "", "").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..3);
     machine.wait_for(3).await;
     for round in 1..=4_usize {
         next_resend(&bridge, 3).await;
@@ -191,17 +192,17 @@ async fn a_receiver_that_says_nothing_gets_everything_again_when_the_time_has_co
         let bodies: Vec<_> = messages[3 * round..].iter().map(body).collect();
         assert_eq!(bodies, ["0", "1", "2"]);
     }
-    assert_eq!(site.system.unsettled("out"), 3, "deliveries wait for the order acknowledgment");
+    assert_eq!(setup.system.unsettled("out"), 3, "deliveries wait for the order acknowledgment");
     until("they are counted", || bridge.bridge.view().figures().outward.resent == 4 * 3).await;
     let last = machine.inbox.messages().pop().unwrap();
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &last)]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &last)]).await;
     assert_eq!(depths(&bridge), [0; 4]);
     until("nothing is to be sent again", || bridge.report().outgoing[0].next_resend_s.is_none()).await;
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Waits until the session has acknowledged what was sent last, so that its time runs; how many seconds are left of that.
-async fn next_resend(bridge: &Running, messages: u64) -> u64 {
+async fn next_resend(bridge: &RunningBridge, messages: u64) -> u64 {
     eventually("the session is settled", || {
         let queue = bridge.report().outgoing.remove(0);
         queue.next_resend_s.filter(|left| queue.unacknowledged_messages == messages && *left > 20)
@@ -212,9 +213,9 @@ async fn next_resend(bridge: &Running, messages: u64) -> u64 {
 /// A session on which nothing comes and goes is closed, and what was sent on it waits for its time all the same.
 #[tokio::test]
 async fn the_end_of_an_idle_session_is_no_reason_to_send_again() {
-    let (machine, site) = site("idle", "idle_timeout = \"15s\"", "").await;
-    let bridge = site.start().await;
-    put(&site, 0..2);
+    let (machine, setup) = setup("idle", "idle_timeout = \"15s\"", "").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..2);
     machine.wait_for(2).await;
     let began = Instant::now();
     for round in 2..=4 {
@@ -243,9 +244,9 @@ async fn advance(seconds: u64) {
 
 #[tokio::test]
 async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_nothing() {
-    let (machine, site) = site("doubted", "", "dead_letter = true").await;
-    let bridge = site.start().await;
-    put(&site, 0..3);
+    let (machine, setup) = setup("doubted", "", "dead_letter = true").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..3);
     let messages = machine.wait_for(3).await;
     let stranger = Guid::from_random([66; 16]);
     let mut other_queue = messages[2].clone();
@@ -260,32 +261,32 @@ async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_no
     let mut another = messages[2].clone();
     another.user.message_id += 1;
     let doubtful = [
-        order_ack(stranger, &site, &messages[2]),
-        final_ack(stranger, &site, &messages[0], NEGATIVE),
-        final_ack(stranger, &site, &messages[1], POSITIVE),
+        order_ack(stranger, &setup, &messages[2]),
+        final_ack(stranger, &setup, &messages[0], NEGATIVE),
+        final_ack(stranger, &setup, &messages[1], POSITIVE),
     ];
     send_as(stranger, bridge.address, &doubtful).await;
     let wrong = [
-        order_ack(machine.guid, &site, &other_queue),
-        order_ack(machine.guid, &site, &other_store),
-        final_ack(machine.guid, &site, &other_queue, POSITIVE),
-        final_ack(machine.guid, &site, &other_store, NEGATIVE),
-        final_ack(machine.guid, &site, &nothing, NEGATIVE),
-        final_ack(machine.guid, &site, &another, POSITIVE),
+        order_ack(machine.guid, &setup, &other_queue),
+        order_ack(machine.guid, &setup, &other_store),
+        final_ack(machine.guid, &setup, &other_queue, POSITIVE),
+        final_ack(machine.guid, &setup, &other_store, NEGATIVE),
+        final_ack(machine.guid, &setup, &nothing, NEGATIVE),
+        final_ack(machine.guid, &setup, &another, POSITIVE),
     ];
     send_as(machine.guid, bridge.address, &wrong).await;
     stays(&bridge, [3, 0, 0, 0]).await;
     // Of the past, and of the future: it says nothing of what was not sent.
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &messages[1])]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[1])]).await;
     assert_eq!(depths(&bridge), [1, 2, 0, 0]);
-    send_as(machine.guid, bridge.address, &[0, 1].map(|n| order_ack(machine.guid, &site, &messages[n]))).await;
+    send_as(machine.guid, bridge.address, &[0, 1].map(|n| order_ack(machine.guid, &setup, &messages[n]))).await;
     assert_eq!(depths(&bridge), [1, 2, 0, 0]);
     let mut future = messages[2].clone();
     let DeliveryMode::Transactional(header) = &mut future.delivery else { panic!("it is transactional") };
     header.sequence_number += 1000;
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &future)]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &future)]).await;
     assert_eq!(depths(&bridge), [0, 3, 0, 0]);
-    put(&site, 3..4);
+    put(&setup, 3..4);
     machine.wait_for(4).await;
     stays(&bridge, [1, 3, 0, 0]).await;
     bridge.bridge.stop().await.unwrap();
@@ -295,19 +296,19 @@ async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_no
 #[tokio::test]
 async fn after_a_restart_the_address_says_who_may_acknowledge() {
     for known in [false, true] {
-        let (machine, site) = site("moved", "", "dead_letter = true").await;
-        let bridge = site.start().await;
-        put(&site, 0..1);
+        let (machine, setup) = setup("moved", "", "dead_letter = true").await;
+        let bridge = setup.start().await;
+        put(&setup, 0..1);
         let message = machine.wait_for(1).await.remove(0);
-        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &message)]).await;
+        send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &message)]).await;
         bridge.crash().await;
         if !known {
-            let path = site.path().join("directory.toml");
+            let path = setup.path().join("directory.toml");
             let text = std::fs::read_to_string(&path).unwrap();
             std::fs::write(&path, text.replace("127.0.0.1", "127.0.0.2")).unwrap();
         }
-        let bridge = site.start().await;
-        send_as(machine.guid, bridge.address, &[final_ack(machine.guid, &site, &message, POSITIVE)]).await;
+        let bridge = setup.start().await;
+        send_as(machine.guid, bridge.address, &[final_ack(machine.guid, &setup, &message, POSITIVE)]).await;
         assert_eq!(depths(&bridge), [0, u64::from(!known), 0, 0]);
         bridge.bridge.stop().await.unwrap();
     }
@@ -335,12 +336,12 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
         // Side by side: most of it is waiting for sessions to acknowledge.
         let cases = [AfterTheOrderAck, BeforeIt, Together].into_iter().flat_map(|when| [(when, false), (when, true)]);
         futures_util::future::join_all(cases.map(async |(when, dies)| {
-            let (mut machine, site) = site("deciding", "", keep).await;
-            let mut bridge = site.start().await;
-            put(&site, 0..1);
+            let (mut machine, setup) = setup("deciding", "", keep).await;
+            let mut bridge = setup.start().await;
+            put(&setup, 0..1);
             let message = machine.wait_for(1).await.remove(0);
-            let order = order_ack(machine.guid, &site, &message);
-            let last = final_ack(machine.guid, &site, &message, class);
+            let order = order_ack(machine.guid, &setup, &message);
+            let last = final_ack(machine.guid, &setup, &message, class);
             if when == AfterTheOrderAck {
                 send_as(machine.guid, bridge.address, std::slice::from_ref(&order)).await;
                 assert_eq!(depths(&bridge), [0, 1, 0, 0]);
@@ -350,7 +351,7 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
             if dies {
                 machine.switch_off().await;
                 bridge.crash().await;
-                bridge = site.start().await;
+                bridge = setup.start().await;
             }
             match when {
                 AfterTheOrderAck => send_as(machine.guid, bridge.address, std::slice::from_ref(&last)).await,
@@ -365,10 +366,10 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
             // Again, and after another death.
             send_as(machine.guid, bridge.address, &[last.clone(), order.clone()]).await;
             bridge.crash().await;
-            let bridge = site.start().await;
+            let bridge = setup.start().await;
             send_as(machine.guid, bridge.address, &[last, order]).await;
             assert_eq!(depths(&bridge), expected, "{keep} {class} {when:?} {dies}");
-            until("the delivery is settled", || site.system.unsettled("out") == 0).await;
+            until("the delivery is settled", || setup.system.unsettled("out") == 0).await;
             bridge.bridge.stop().await.unwrap();
         }))
         .await;
@@ -379,27 +380,27 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
 /// of a sequence of its own, which begins when the one before is acknowledged.
 #[tokio::test]
 async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
-    let (mut machine, site) = site("dying", "", "").await;
-    let mut bridge = site.start().await;
-    put(&site, 0..4);
+    let (mut machine, setup) = setup("dying", "", "").await;
+    let mut bridge = setup.start().await;
+    put(&setup, 0..4);
     let first = machine.wait_for(4).await;
     machine.switch_off().await;
     bridge.crash().await;
-    bridge = site.start().await;
-    put(&site, 4..6);
+    bridge = setup.start().await;
+    put(&setup, 4..6);
     until("six wait", || depths(&bridge)[0] == 6).await;
     bridge.crash().await;
-    bridge = site.start().await;
+    bridge = setup.start().await;
     machine.switch_on().await;
     let messages = machine.wait_for(8).await;
     for (before, after) in first.iter().zip(&messages[4..]) {
         assert_eq!((before.id(), header(before)), (after.id(), header(after)));
     }
     // It dies with the acknowledgment on disk.
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &messages[6])]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[6])]).await;
     machine.switch_off().await;
     bridge.crash().await;
-    bridge = site.start().await;
+    bridge = setup.start().await;
     assert_eq!(depths(&bridge), [3, 0, 0, 0]);
     machine.switch_on().await;
     let messages = machine.wait_for(9).await;
@@ -407,7 +408,7 @@ async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
     assert_eq!(header(&messages[8]).previous_sequence_number, 0);
     stays(&bridge, [3, 0, 0, 0]).await;
     assert_eq!(machine.inbox.messages().len(), 9, "the next sequence waits");
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &messages[8])]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[8])]).await;
     let messages = machine.wait_for(11).await;
     let [next, last] = [9, 10].map(|n| header(&messages[n]));
     assert_eq!([9, 10].map(|n| body(&messages[n])), ["4", "5"]);
@@ -420,25 +421,25 @@ async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
 /// The state directory is put back as it was: what is sent then is new to a receiver that has seen the days between.
 #[tokio::test]
 async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
-    let (machine, site) = site("restored", "", "").await;
-    let bridge = site.start().await;
-    put(&site, 0..2);
+    let (machine, setup) = setup("restored", "", "").await;
+    let bridge = setup.start().await;
+    put(&setup, 0..2);
     let messages = machine.wait_for(2).await;
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &messages[1])]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[1])]).await;
     bridge.bridge.stop().await.unwrap();
-    let (store, copy) = (site.path().join("store.redb"), site.path().join("copy"));
+    let (store, copy) = (setup.path().join("store.redb"), setup.path().join("copy"));
     // Nobody writes to it any more once its lock is free.
     let is_free = || std::fs::File::open(&store).unwrap().try_lock().is_ok().then_some(());
     eventually("the store is closed", is_free).await;
     std::fs::copy(&store, &copy).unwrap();
-    let bridge = site.start().await;
-    put(&site, 2..4);
+    let bridge = setup.start().await;
+    put(&setup, 2..4);
     let lost = machine.wait_for(4).await;
     bridge.crash().await;
     eventually("the store is closed", is_free).await;
     std::fs::copy(&copy, &store).unwrap();
-    let bridge = site.start().await;
-    put(&site, 4..6);
+    let bridge = setup.start().await;
+    put(&setup, 4..6);
     let messages = machine.wait_for(6).await;
     let (lost, new) = (header(&lost[2]), header(&messages[4]));
     assert_eq!(lost.sequence_number, new.sequence_number, "the running numbers are the same again");
@@ -448,13 +449,13 @@ async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
 
 #[tokio::test]
 async fn the_gap_of_a_message_that_has_expired_is_bridged() {
-    let (mut machine, site) = site("gaps", "", "dead_letter = true").await;
+    let (mut machine, setup) = setup("gaps", "", "dead_letter = true").await;
     machine.switch_off().await;
-    let bridge = site.start().await;
-    put(&site, 0..1);
+    let bridge = setup.start().await;
+    put(&setup, 0..1);
     let brief = IncomingMessage { expiration: Some(1000), ..incoming("1") };
-    site.system.put("out", brief);
-    put(&site, 2..4);
+    setup.system.put("out", brief);
+    put(&setup, 2..4);
     eventually("it has expired", || (bridge.report().outgoing.first()?.expired_messages == 1).then_some(())).await;
     wait_for_depths(&bridge, [3, 0, 0, 1]).await;
     assert_eq!(depth(&bridge, "system$;deadletter"), 0);
@@ -473,16 +474,16 @@ async fn copies_of_what_was_sent_are_kept_as_far_as_there_is_room() {
         let mut machine = Machine::new("journaled");
         machine.switch_on().await;
         let process = format!("[store]\njournal_quota = \"{quota}\"");
-        let site = Site::new(&process, &[("back", route(&machine.queue("q"), "", "journal = true"))]);
-        site.know(&[&machine]);
-        let bridge = site.start().await;
+        let setup = Setup::new(&process, &[("back", route(&machine.queue("q"), "", "journal = true"))]);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
         for number in 0..3 {
-            site.system.put("out", incoming(&format!("{number}{}", "x".repeat(600_000))));
+            setup.system.put("out", incoming(&format!("{number}{}", "x".repeat(600_000))));
         }
         let messages = machine.wait_for(3).await;
         assert!(messages.iter().all(|message| message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL)));
         wait_for_depths(&bridge, [0, 0, kept, 0]).await;
-        until("the deliveries are settled", || site.system.unsettled("out") == 0).await;
+        until("the deliveries are settled", || setup.system.unsettled("out") == 0).await;
         assert_eq!(bridge.report().outgoing[0].sent_messages, 3);
         bridge.bridge.stop().await.unwrap();
     }
@@ -491,14 +492,14 @@ async fn copies_of_what_was_sent_are_kept_as_far_as_there_is_room() {
 #[tokio::test]
 async fn a_dead_letter_without_room_stays_where_it_is() {
     let process = "[store]\ndead_letter_quota = \"1 MiB\"";
-    let (machine, site) = site("crowded", process, "dead_letter = true").await;
-    let bridge = site.start().await;
+    let (machine, setup) = setup("crowded", process, "dead_letter = true").await;
+    let bridge = setup.start().await;
     for number in 0..3 {
-        site.system.put("out", incoming(&format!("{number}{}", "x".repeat(600_000))));
+        setup.system.put("out", incoming(&format!("{number}{}", "x".repeat(600_000))));
     }
     let messages = machine.wait_for(3).await;
-    let acks = messages.iter().map(|message| final_ack(machine.guid, &site, message, NEGATIVE));
-    let acks: Vec<_> = std::iter::once(order_ack(machine.guid, &site, &messages[2])).chain(acks).collect();
+    let acks = messages.iter().map(|message| final_ack(machine.guid, &setup, message, NEGATIVE));
+    let acks: Vec<_> = std::iter::once(order_ack(machine.guid, &setup, &messages[2])).chain(acks).collect();
     send_as(machine.guid, bridge.address, &acks).await;
     stays(&bridge, [0, 2, 0, 1]).await;
     bridge.bridge.stop().await.unwrap();
@@ -507,17 +508,17 @@ async fn a_dead_letter_without_room_stays_where_it_is() {
 /// What waits for final acknowledgments counts as waiting for the destination: a reader that is away does not fill the disk.
 #[tokio::test]
 async fn messages_that_nobody_reads_keep_to_the_quota_of_their_destination() {
-    let (machine, site) = site("unread", "", "dead_letter = true\nquota = \"1 MiB\"").await;
-    let bridge = site.start().await;
+    let (machine, setup) = setup("unread", "", "dead_letter = true\nquota = \"1 MiB\"").await;
+    let bridge = setup.start().await;
     for number in 0..20 {
-        site.system.put("out", incoming(&format!("{number:02}{}", "x".repeat(100_000))));
+        setup.system.put("out", incoming(&format!("{number:02}{}", "x".repeat(100_000))));
     }
     let messages = machine.wait_for(10).await;
-    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &site, &messages[9])]).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[9])]).await;
     until("the route is held", || bridge.report().return_routes[0].state == "failing").await;
     advance(5).await;
     assert!((10..=11).contains(&machine.inbox.messages().len()));
-    let acks: Vec<_> = messages.iter().map(|message| final_ack(machine.guid, &site, message, POSITIVE)).collect();
+    let acks: Vec<_> = messages.iter().map(|message| final_ack(machine.guid, &setup, message, POSITIVE)).collect();
     send_as(machine.guid, bridge.address, &acks).await;
     machine.wait_for(19).await;
     bridge.bridge.stop().await.unwrap();

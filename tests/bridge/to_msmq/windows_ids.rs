@@ -2,7 +2,7 @@
 
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageId, UserMessage};
-use test_support::setup::{Site, incoming, inward};
+use test_support::setup::{Setup, incoming, inward};
 
 use super::acknowledgments::{message, send};
 use super::{body, eventually, leading_to};
@@ -36,12 +36,12 @@ fn every_spelling_is_read_and_one_is_written() {
 
 #[tokio::test]
 async fn identifiers_keep_their_value_on_the_way_to_msmq() {
-    let (machine, site, bridge) = leading_to("ids", "", "").await;
+    let (machine, setup, bridge) = leading_to("ids", "", "").await;
     for (printed, ordinal) in ORDINALS {
         // The source says which one it is: a repeat would be known.
         let source = format!("{{{ordinal:08X}-7C5A-4060-80C0-{:012X}}}", printed.len());
         let id = format!(r"{source}\{printed}");
-        site.system.put(
+        setup.system.put(
             "out",
             IncomingMessage {
                 message_id: Some(id.clone()),
@@ -51,15 +51,15 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
         );
         let mut by_header = incoming(&ordinal.to_string());
         by_header.headers.set("msmq-correlation-id", Value::Text(id));
-        site.system.put("out", by_header);
+        setup.system.put("out", by_header);
     }
-    site.system.put("out", IncomingMessage { correlation_id: Some(format!(" {{{SOURCE}}} ")), ..incoming("0") });
+    setup.system.put("out", IncomingMessage { correlation_id: Some(format!(" {{{SOURCE}}} ")), ..incoming("0") });
     let messages = machine.wait_for(2 * ORDINALS.len() + 1).await;
     for message in &messages {
         assert_eq!(correlation(message).ordinal.to_string(), body(message));
         assert!(!correlation(message).source.is_null());
     }
-    let own = messages.iter().filter(|message| message.id().source != site.guid);
+    let own = messages.iter().filter(|message| message.id().source != setup.guid);
     assert_eq!(own.map(|message| message.id().ordinal).collect::<Vec<_>>(), ORDINALS.map(|(_, ordinal)| ordinal));
     bridge.bridge.stop().await.unwrap();
 }
@@ -68,8 +68,8 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
 #[tokio::test]
 async fn a_framework_gets_its_own_spelling_back() {
     let route = inward("orders", "orders", "") + "unpack = \"nservicebus\"\n";
-    let site = Site::new("", &[("in", route)]);
-    let bridge = site.start().await;
+    let setup = Setup::new("", &[("in", route)]);
+    let bridge = setup.start().await;
     let id = MessageId { source: SOURCE.parse().unwrap(), ordinal: u32::MAX };
     let mut reply = message(r"OS:bridge01\private$\orders", 1);
     reply.properties.correlation_id = id.to_wire();
@@ -77,7 +77,7 @@ async fn a_framework_gets_its_own_spelling_back() {
     let header = format!(r"<HeaderInfo><Key>NServiceBus.CorrelationId</Key><Value>{SOURCE}\-1</Value></HeaderInfo>");
     reply.properties.extension = format!("<ArrayOfHeaderInfo>{header}</ArrayOfHeaderInfo>").into();
     send(bridge.address, &[reply, plain]).await;
-    let arrived = eventually("both", || Some(site.system.arrived()).filter(|arrived| arrived.len() == 2)).await;
+    let arrived = eventually("both", || Some(setup.system.arrived()).filter(|arrived| arrived.len() == 2)).await;
     let ids: Vec<_> = arrived.iter().map(|message| message.correlation_id.clone().unwrap()).collect();
     assert_eq!(ids, [format!(r"{SOURCE}\-1"), format!(r"{SOURCE}\4294967295")]);
     bridge.bridge.stop().await.unwrap();

@@ -6,29 +6,29 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, inward};
+use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::{SEQUENCE, Sender, final_body, order_body};
 
 use super::until;
 
 pub(crate) const QUEUE: &str = r"OS:bridge01\private$\orders";
 
-pub(crate) async fn site(process: &str, from: &str) -> (Site, Running) {
-    let site = Site::new(process, &[("in", inward("orders", "orders", from))]);
-    let running = site.start().await;
-    (site, running)
+pub(crate) async fn setup(process: &str, from: &str) -> (Setup, RunningBridge) {
+    let setup = Setup::new(process, &[("in", inward("orders", "orders", from))]);
+    let running = setup.start().await;
+    (setup, running)
 }
 
 /// The same, and a sender that has called it.
-pub(crate) async fn called(process: &str, from: &str) -> (Site, Running, Sender) {
-    let (site, bridge) = site(process, from).await;
+pub(crate) async fn called(process: &str, from: &str) -> (Setup, RunningBridge, Sender) {
+    let (setup, bridge) = setup(process, from).await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
-    (site, bridge, sender)
+    (setup, bridge, sender)
 }
 
-pub(crate) fn arrived(site: &Site) -> Vec<String> {
-    let messages = site.system.arrived();
+pub(crate) fn arrived(setup: &Setup) -> Vec<String> {
+    let messages = setup.system.arrived();
     messages.iter().map(|message| String::from_utf8(message.body.bytes().to_vec()).unwrap()).collect()
 }
 
@@ -42,11 +42,11 @@ pub(crate) fn read(numbers: impl IntoIterator<Item = u32>) -> Vec<(u32, MessageC
 
 #[tokio::test]
 async fn each_message_is_ordered_and_then_read() {
-    let (site, bridge, sender) = called("", "transactional = true").await;
+    let (setup, bridge, sender) = called("", "transactional = true").await;
     sender.send_numbers(1..=5).await;
     sender.wait_for_order(5).await;
     sender.wait_for_finals(&read(1..=5)).await;
-    assert_eq!(arrived(&site), numbers(1..=5));
+    assert_eq!(arrived(&setup), numbers(1..=5));
 
     // They were gathered: one for all, unless the disk took longer for one of them than the others are waited for.
     let orders = sender.order_acks();
@@ -61,11 +61,11 @@ async fn each_message_is_ordered_and_then_read() {
     for (ack, delivery) in [(order, DeliveryMode::Express), (&last, DeliveryMode::Recoverable)] {
         let QueueField::Direct(direct) = &ack.user.destination else { panic!("{:?}", ack.user.destination) };
         assert_eq!(direct.name.to_text(), r"TCP:127.0.0.1\PRIVATE$\order_queue$");
-        assert_eq!((ack.base.flags & 0x7, ack.id().source, &ack.delivery), (0, site.guid, &delivery));
+        assert_eq!((ack.base.flags & 0x7, ack.id().source, &ack.delivery), (0, setup.guid, &delivery));
         assert_eq!((ack.properties.body_type, ack.properties.correlation_id), (0, [0; 20]));
     }
 
-    let message = site.system.arrived().pop().unwrap();
+    let message = setup.system.arrived().pop().unwrap();
     let Some(Value::Table(transaction)) = message.headers.get("msmq-transaction") else { panic!("no such header") };
     assert_eq!(transaction.get("index"), Some(&Value::Int(7)));
     assert_eq!(transaction.get("first"), Some(&Value::Bool(true)));
@@ -75,7 +75,7 @@ async fn each_message_is_ordered_and_then_read() {
 
 #[tokio::test]
 async fn what_comes_again_is_acknowledged_again_and_not_delivered_again() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
     sender.send_numbers(1..=3).await;
     sender.wait_for_order(3).await;
     sender.disconnect();
@@ -84,7 +84,7 @@ async fn what_comes_again_is_acknowledged_again_and_not_delivered_again() {
     sender.send_numbers(1..=4).await;
     sender.wait_for_order(4).await;
     sender.wait_for_finals(&read(1..=4)).await;
-    assert_eq!(arrived(&site), numbers(1..=4));
+    assert_eq!(arrived(&setup), numbers(1..=4));
     let before = sender.ordered().len();
     sender.send_numbers(2..=2).await;
     until("another order acknowledgment", || sender.ordered().len() > before).await;
@@ -95,7 +95,7 @@ async fn what_comes_again_is_acknowledged_again_and_not_delivered_again() {
 
 #[tokio::test]
 async fn nothing_overtakes_a_message_that_is_missing() {
-    let (site, bridge, sender) = called("", "transactional = true").await;
+    let (setup, bridge, sender) = called("", "transactional = true").await;
     sender.send(&[sender.message(0, 1), sender.message(2, 3), sender.message(3, 4)]).await;
     sender.wait_for_order(1).await;
     sender.wait_for_finals(&read(1..=1)).await;
@@ -113,14 +113,14 @@ async fn nothing_overtakes_a_message_that_is_missing() {
     sender.send(&[sender.message(4, 7), next(0, 1)]).await;
     // What is left of the old one is of no use to anybody.
     sender.send(&[sender.message(7, 8), next(1, 2)]).await;
-    until("those of both", || arrived(&site) == numbers([1, 2, 3, 4, 7, 1, 2])).await;
+    until("those of both", || arrived(&setup) == numbers([1, 2, 3, 4, 7, 1, 2])).await;
     bridge.bridge.stop().await.unwrap();
 }
 
 /// A sender counts for each name that it sends to, and each machine for itself.
 #[tokio::test]
 async fn sequences_of_other_names_and_machines_are_their_own() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut first = Sender::new("win01", QUEUE);
     let mut second = Sender::new("win02", QUEUE);
     let mut other_name = Sender::new("win01", r"TCP:127.0.0.1\private$\Orders");
@@ -128,7 +128,7 @@ async fn sequences_of_other_names_and_machines_are_their_own() {
         sender.connect(bridge.address).await;
         sender.send_numbers(1..=2).await;
     }
-    until("all", || arrived(&site) == numbers([1, 2, 1, 2, 1, 2])).await;
+    until("all", || arrived(&setup) == numbers([1, 2, 1, 2, 1, 2])).await;
     second.wait_for_order(2).await;
     second.wait_for_finals(&read(1..=2)).await;
     bridge.bridge.stop().await.unwrap();
@@ -137,7 +137,7 @@ async fn sequences_of_other_names_and_machines_are_their_own() {
 /// On one session, too, by turns.
 #[tokio::test]
 async fn a_session_to_two_names_has_two_sequences() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", QUEUE);
     let other_name = Sender::new("win01", r"TCP:127.0.0.1\private$\Orders");
     sender.connect(bridge.address).await;
@@ -147,15 +147,15 @@ async fn a_session_to_two_names_has_two_sequences() {
         [sender.message(previous, number), other]
     });
     sender.send(&messages.concat()).await;
-    until("all", || arrived(&site) == numbers([1, 1, 2, 2])).await;
+    until("all", || arrived(&setup) == numbers([1, 1, 2, 2])).await;
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Each in the order of its sender, whatever priority a message names; and those without a transaction beside them.
 #[tokio::test]
 async fn a_queue_for_both_keeps_the_order_of_transactions() {
-    let (site, bridge, sender) = called("", "transactional = \"both\"").await;
-    site.system.disconnect("away");
+    let (setup, bridge, sender) = called("", "transactional = \"both\"").await;
+    setup.system.disconnect("away");
     let with_priority = |previous, number, priority| {
         let mut message: UserMessage = sender.message(previous, number);
         message.base.flags = priority;
@@ -164,8 +164,8 @@ async fn a_queue_for_both_keeps_the_order_of_transactions() {
     let mut plain = sender.message(0, 9);
     plain.delivery = DeliveryMode::Recoverable;
     sender.send(&[with_priority(0, 1, 1), with_priority(1, 2, 7), with_priority(2, 3, 0), plain]).await;
-    site.system.reconnect();
-    until("all four", || arrived(&site) == numbers([9, 1, 2, 3])).await;
+    setup.system.reconnect();
+    until("all four", || arrived(&setup) == numbers([9, 1, 2, 3])).await;
     sender.wait_for_finals(&read(1..=3)).await;
     bridge.bridge.stop().await.unwrap();
 }
@@ -173,15 +173,15 @@ async fn a_queue_for_both_keeps_the_order_of_transactions() {
 /// Whoever traces a message is told where it has come.
 #[tokio::test]
 async fn a_traced_message_is_reported() {
-    let (site, bridge) = site("", "transactional = \"both\"").await;
+    let (setup, bridge) = setup("", "transactional = \"both\"").await;
     let mut sender = Sender::new("win01", QUEUE);
     let mut reports = Machine::new("monitor");
     let queue = Guid::from_random([5; 16]);
     reports.switch_on().await;
-    site.know(&[&reports]);
-    site.know_queue(&reports, "reports", queue);
+    setup.know(&[&reports]);
+    setup.know_queue(&reports, "reports", queue);
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     sender.connect(bridge.address).await;
     let mut traced = sender.message(0, 1);
     traced.base.flags |= BaseHeader::TRACE;

@@ -3,7 +3,7 @@
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, QueueField, TransactionHeader, UserHeader, UserMessage};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{arrived, called, numbers, read, site};
+use super::acknowledged::{arrived, called, numbers, read, setup};
 
 /// A message that does not ask for final acknowledgments, unless by these flags.
 fn quiet(sender: &Sender, number: u32, flags: u32) -> UserMessage {
@@ -17,7 +17,7 @@ fn quiet(sender: &Sender, number: u32, flags: u32) -> UserMessage {
 /// Either kind of journaling at the source asks, too: what becomes of the copy there depends on it.
 #[tokio::test]
 async fn that_a_message_was_read_is_said_to_those_who_ask() {
-    let (site, bridge, sender) = called("", "transactional = true").await;
+    let (setup, bridge, sender) = called("", "transactional = true").await;
     let messages = [
         quiet(&sender, 1, 0),
         sender.message(1, 2),
@@ -30,7 +30,7 @@ async fn that_a_message_was_read_is_said_to_those_who_ask() {
     // One more that asks: whatever is said of the others has been said before.
     sender.send(&[sender.message(5, 6)]).await;
     sender.wait_for_finals(&read([2, 3, 4, 6])).await;
-    assert_eq!(arrived(&site), numbers(1..=6));
+    assert_eq!(arrived(&setup), numbers(1..=6));
     bridge.bridge.stop().await.unwrap();
 }
 
@@ -38,7 +38,7 @@ async fn that_a_message_was_read_is_said_to_those_who_ask() {
 /// used, for it has named the queue by one.
 #[tokio::test]
 async fn a_refusal_needs_no_asking_and_both_acknowledgments_go_to_one_queue() {
-    let (_site, bridge) = site("", "transactional = true").await;
+    let (_site, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", r"OS:bridge01\private$\nothing");
     sender.connect(bridge.address).await;
     sender.send(&[quiet(&sender, 1, 0)]).await;

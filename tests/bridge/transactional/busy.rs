@@ -11,23 +11,23 @@ const LAST: u32 = 600;
 
 #[tokio::test]
 async fn a_busy_sender_is_told_of_each_message() {
-    let (site, bridge, sender) = called("", "transactional = true").await;
+    let (setup, bridge, sender) = called("", "transactional = true").await;
     // So that many wait in the window.
-    site.system.confirm_after(Duration::from_millis(1));
+    setup.system.confirm_after(Duration::from_millis(1));
     sender.send_numbers(1..=LAST).await;
     sender.wait_for_order(LAST).await;
     sender.wait_for_finals(&read(1..=LAST)).await;
     until("nothing is left", || bridge.report().routes[0].queue_messages == 0).await;
     until("nothing is owed", || bridge.report().final_acks_owed == 0).await;
-    assert_eq!(arrived(&site), numbers(1..=LAST));
+    assert_eq!(arrived(&setup), numbers(1..=LAST));
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Its session is open, and it acknowledges nothing: the messages do not wait for it, and what it has to be told does.
 #[tokio::test]
 async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
-    site.system.confirm_after(Duration::from_millis(1));
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
+    setup.system.confirm_after(Duration::from_millis(1));
     // With these the session becomes the one for acknowledgments.
     sender.send_numbers(1..=10).await;
     sender.wait_for_finals(&read(1..=10)).await;
@@ -41,24 +41,24 @@ async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
     let owed = u64::from(LAST) - 10;
     until("they are owed", || bridge.report().final_acks_owed >= owed).await;
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     sender.disconnect();
     sender.machine.inbox.be_silent(false);
     sender.connect(bridge.address).await;
     sender.wait_for_finals(&read(1..=LAST)).await;
     until("nothing is owed", || bridge.report().final_acks_owed == 0).await;
-    assert_eq!(arrived(&site), numbers(1..=LAST), "each once");
+    assert_eq!(arrived(&setup), numbers(1..=LAST), "each once");
     bridge.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn each_sender_has_one_message_in_flight() {
-    let (site, bridge, first) = called("", "transactional = true").await;
+    let (setup, bridge, first) = called("", "transactional = true").await;
     let mut second = Sender::new("win02", QUEUE);
     second.connect(bridge.address).await;
-    site.system.confirm_after(Duration::from_hours(1));
+    setup.system.confirm_after(Duration::from_hours(1));
     first.send_numbers(1..=5).await;
     second.send_numbers(1..=5).await;
-    until("both have begun", || arrived(&site).len() >= 2).await;
-    assert_eq!(arrived(&site), numbers([1, 1]));
+    until("both have begun", || arrived(&setup).len() >= 2).await;
+    assert_eq!(arrived(&setup), numbers([1, 1]));
 }

@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
     AckRequest, BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserKind,
     UserMessage,
 };
-use test_support::setup::{Running, Site, inward};
+use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::{Sender, final_body};
 
 use super::acknowledged::QUEUE;
@@ -313,8 +313,8 @@ async fn hold_back(row: &Situation) {
 struct Scene {
     sender: Sender,
     sent: UserMessage,
-    running: Running,
-    _site: Site,
+    running: RunningBridge,
+    _site: Setup,
 }
 
 impl Scene {
@@ -322,21 +322,21 @@ impl Scene {
         let from = if row.from.contains("transactional") { "" } else { "transactional = \"both\"\n" };
         let process = format!("insecure_nacks = {insecure_nacks}\n{}", row.process);
         let text = inward("orders", "orders", &format!("{from}{}", row.from)) + row.rest + "\n";
-        let site = Site::new(&process, &[("in", text)]);
+        let setup = Setup::new(&process, &[("in", text)]);
         let mut sender = Sender::new("win01", QUEUE);
         sender.machine.switch_on().await;
-        site.know(&[&sender.machine]);
+        setup.know(&[&sender.machine]);
         let reports = Guid::from_random([5; 16]);
-        site.know_queue(&sender.machine, "reports", reports);
+        setup.know_queue(&sender.machine, "reports", reports);
         match &row.meanwhile {
             Meanwhile::Nothing => {}
             Meanwhile::Treated(treatment) => {
                 let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
-                site.system.treat(address, treatment.clone());
+                setup.system.treat(address, treatment.clone());
             }
-            Meanwhile::Expires | Meanwhile::Purged => site.system.disconnect("away"),
+            Meanwhile::Expires | Meanwhile::Purged => setup.system.disconnect("away"),
         }
-        let running = site.start().await;
+        let running = setup.start().await;
         sender.connect(running.address).await;
         let mut message = (row.message)(sender.message(0, 1));
         if !transactional {
@@ -353,15 +353,15 @@ impl Scene {
         match row.meanwhile {
             Meanwhile::Nothing | Meanwhile::Treated(_) => {}
             Meanwhile::Expires => {
-                site.set_forward(2 * 3600);
-                site.system.reconnect();
+                setup.set_forward(2 * 3600);
+                setup.system.reconnect();
             }
             Meanwhile::Purged => {
                 let mut purge = running.bridge.view().internal().begin_purge(r"private$\orders").unwrap();
                 while purge.step().await.unwrap() {}
             }
         }
-        Self { sender, sent: message, running, _site: site }
+        Self { sender, sent: message, running, _site: setup }
     }
 
     /// Each once: what a session has not acknowledged comes again.

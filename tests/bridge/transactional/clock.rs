@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
 use mqbridge::net::Clock;
-use test_support::setup::{Site, inward};
+use test_support::setup::{Setup, inward};
 use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{QUEUE, arrived, numbers, read};
@@ -18,9 +18,9 @@ const HOUR: u32 = 3600;
 struct WallClock(&'static AtomicI64);
 
 impl WallClock {
-    fn of(site: &mut Site) -> Self {
+    fn of(setup: &mut Setup) -> Self {
         let seconds = Box::leak(Box::new(AtomicI64::new(0)));
-        site.clock = Some(Clock::start().off_by(seconds));
+        setup.clock = Some(Clock::start().off_by(seconds));
         Self(seconds)
     }
 
@@ -30,27 +30,27 @@ impl WallClock {
     }
 }
 
-fn site() -> (Site, WallClock) {
-    let mut site = Site::new("", &[("in", inward("orders", "orders", "transactional = \"both\""))]);
-    let wall = WallClock::of(&mut site);
-    (site, wall)
+fn setup() -> (Setup, WallClock) {
+    let mut setup = Setup::new("", &[("in", inward("orders", "orders", "transactional = \"both\""))]);
+    let wall = WallClock::of(&mut setup);
+    (setup, wall)
 }
 
 #[tokio::test]
 async fn sequences_and_sessions_go_on() {
-    let (site, wall) = site();
-    let bridge = site.start().await;
+    let (setup, wall) = setup();
+    let bridge = setup.start().await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     // Forward, back by two days, and right again; each time with messages that wait and with some that come after it.
     for (first, days) in [(1, 1), (11, -1), (21, 0)] {
-        site.system.disconnect("away");
+        setup.system.disconnect("away");
         sender.send_numbers(first..=first + 4).await;
         wall.set(days);
         sender.send_numbers(first + 5..=first + 9).await;
-        site.system.reconnect();
+        setup.system.reconnect();
         sender.wait_for_order(first + 9).await;
-        until("all are forwarded", || arrived(&site) == numbers(1..=first + 9)).await;
+        until("all are forwarded", || arrived(&setup) == numbers(1..=first + 9)).await;
     }
     sender.wait_for_finals(&read(1..=30)).await;
     let sessions = bridge.report().sessions;
@@ -61,11 +61,11 @@ async fn sequences_and_sessions_go_on() {
     // Neither a clock that goes back while the bridge is down, nor one that goes forward, makes it forget its place.
     for (last, days) in [(32, -1), (34, 1)] {
         wall.set(days);
-        let bridge = site.start().await;
+        let bridge = setup.start().await;
         sender.connect(bridge.address).await;
         sender.send_numbers(last - 4..=last).await;
         sender.wait_for_order(last).await;
-        until("two more", || arrived(&site) == numbers(1..=last)).await;
+        until("two more", || arrived(&setup) == numbers(1..=last)).await;
         assert_eq!(bridge.report().routes[0].duplicates, 3);
         bridge.bridge.stop().await.unwrap();
     }
@@ -73,8 +73,8 @@ async fn sequences_and_sessions_go_on() {
 
 #[tokio::test]
 async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() {
-    let (site, wall) = site();
-    let bridge = site.start().await;
+    let (setup, wall) = setup();
+    let bridge = setup.start().await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     let for_an_hour = |number| {
@@ -82,11 +82,11 @@ async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() 
         message.user.time_to_be_received = HOUR;
         message
     };
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     sender.send(&[for_an_hour(1), sender.message(1, 2)]).await;
     wall.set(1);
     sender.send(&[for_an_hour(3)]).await;
-    site.system.reconnect();
+    setup.system.reconnect();
     let told = [
         (1, MessageClass::NACK_RECEIVE_TIMEOUT),
         (2, MessageClass::ACK_RECEIVE),
@@ -99,16 +99,16 @@ async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() 
     // A sender of tomorrow is as young as can be.
     wall.set(-1);
     sender.send(&[for_an_hour(4)]).await;
-    until("it is forwarded", || arrived(&site) == numbers([2, 4])).await;
-    let expiration = site.system.arrived().pop().unwrap().expiration.expect("an hour is left of it");
+    until("it is forwarded", || arrived(&setup) == numbers([2, 4])).await;
+    let expiration = setup.system.arrived().pop().unwrap().expiration.expect("an hour is left of it");
     assert!(expiration <= u64::from(HOUR) * 1000, "{expiration}");
     bridge.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_repeat_is_known_by_a_clock_that_was_set_back() {
-    let (site, wall) = site();
-    let bridge = site.start().await;
+    let (setup, wall) = setup();
+    let bridge = setup.start().await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     let mut plain = sender.message(0, 1);
@@ -116,7 +116,7 @@ async fn a_repeat_is_known_by_a_clock_that_was_set_back() {
     sender.send(std::slice::from_ref(&plain)).await;
     wall.set(-1);
     sender.send(&[plain]).await;
-    until("it is forwarded", || arrived(&site) == numbers([1])).await;
+    until("it is forwarded", || arrived(&setup) == numbers([1])).await;
     assert_eq!(bridge.report().routes[0].duplicates, 1);
     bridge.bridge.stop().await.unwrap();
 }

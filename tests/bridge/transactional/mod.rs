@@ -13,4 +13,4 @@ mod surviving;
 mod whereabouts;
 mod wrapping;
 
-use test_support::wait::{PATIENCE, eventually, until};
+use test_support::wait::{TIMEOUT, eventually, until};

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use mqbridge::bridge::ReloadInput;
 use mqbridge::mqqb::wire::Guid;
-use test_support::setup::{Running, Site};
+use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
+use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
 use super::until;
 
 /// As the process does when it reads its configuration anew.
-async fn rename(site: &Site, bridge: &Running, accept_as: &str) {
-    let path = site.path().join("mqbridge.toml");
+async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
+    let path = setup.path().join("mqbridge.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace("accept_as = []", accept_as)).unwrap();
     let (config, options) = mqbridge::config::Settings::load(&path, |_| None).unwrap().split();
@@ -25,7 +25,7 @@ async fn rename(site: &Site, bridge: &Running, accept_as: &str) {
 /// Told of a refusal, its sender would delete it. Once the name is known, the sender begins anew with what it has kept.
 #[tokio::test]
 async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours() {
-    let (site, bridge) = site("accept_as = []", "transactional = true").await;
+    let (setup, bridge) = setup("accept_as = []", "transactional = true").await;
     let mut sender = Sender::new("win01", r"OS:shop.corp.example\private$\orders");
     let known = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
@@ -38,36 +38,36 @@ async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours
     sender.send(&[routed, taken]).await;
     sender.wait_for_order(50).await;
     sender.wait_for_finals(&read(50..=50)).await;
-    assert_eq!((sender.ordered(), arrived(&site)), (vec![50], numbers([50])));
+    assert_eq!((sender.ordered(), arrived(&setup)), (vec![50], numbers([50])));
     let refused = bridge.bridge.view().report().rejected_without_route;
     assert_eq!(refused, 3);
 
-    rename(&site, &bridge, "accept_as = [\"shop.corp.example\"]").await;
+    rename(&setup, &bridge, "accept_as = [\"shop.corp.example\"]").await;
     until("the session ends", || bridge.report().sessions.is_empty()).await;
     sender.disconnect();
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
-    assert_eq!(arrived(&site), numbers([50, 1, 2]));
+    assert_eq!(arrived(&setup), numbers([50, 1, 2]));
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Windows knows itself by its full DNS name, too.
 #[tokio::test]
 async fn the_machine_is_known_with_any_domain_behind_its_name() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", r"OS:bridge01.corp.example\private$\orders");
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
-    assert_eq!(arrived(&site), numbers(1..=2));
+    assert_eq!(arrived(&setup), numbers(1..=2));
     bridge.bridge.stop().await.unwrap();
 }
 
 /// A bridge with a new state, or another one behind the same name: a sender has nothing older than what it begins with.
 #[tokio::test]
 async fn a_sender_goes_on_before_a_bridge_that_does_not_know_it() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
     sender.send(&[sender.message(100, 101), sender.message(101, 102), sender.message(103, 104)]).await;
     sender.wait_for_order(102).await;
     // Within a session a gap is one: 103 comes again.
@@ -77,11 +77,11 @@ async fn a_sender_goes_on_before_a_bridge_that_does_not_know_it() {
     sender.disconnect();
     sender.connect(bridge.address).await;
     sender.send(&[sender.message(103, 104), sender.message(109, 110), sender.message(110, 111)]).await;
-    assert_eq!(arrived(&site), numbers([101, 102, 103, 104]), "104 is a repeat, and has begun the session");
+    assert_eq!(arrived(&setup), numbers([101, 102, 103, 104]), "104 is a repeat, and has begun the session");
     sender.disconnect();
     sender.connect(bridge.address).await;
     sender.send(&[sender.message(109, 110), sender.message(110, 111)]).await;
     sender.wait_for_order(111).await;
-    until("the rest", || arrived(&site) == numbers([101, 102, 103, 104, 110, 111])).await;
+    until("the rest", || arrived(&setup) == numbers([101, 102, 103, 104, 110, 111])).await;
     bridge.bridge.stop().await.unwrap();
 }

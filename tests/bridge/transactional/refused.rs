@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
+use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
 use super::{eventually, until};
 
 /// Whether or not Windows would send the administration acknowledgment: final ones are never held back.
@@ -17,13 +17,13 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
         ("transactional = false", None, MessageClass::NACK_NOT_TRANSACTIONAL_Q),
         ("transactional = true", Some(r"OS:bridge01\private$\nothing"), MessageClass::NACK_BAD_DST_Q),
     ] {
-        let (site, bridge) = site("", from).await;
+        let (setup, bridge) = setup("", from).await;
         let mut sender = Sender::new("win01", spoil.unwrap_or(QUEUE));
         sender.connect(bridge.address).await;
         sender.send_numbers(1..=3).await;
         sender.wait_for_order(3).await;
         sender.wait_for_finals(&[(1, class), (2, class), (3, class)]).await;
-        assert_eq!(arrived(&site), numbers([]), "{from}");
+        assert_eq!(arrived(&setup), numbers([]), "{from}");
         // Sent again it is acknowledged again, and not refused again; but of names that no queue has nothing is kept.
         let before = sender.ordered().len();
         sender.send_numbers(1..=3).await;
@@ -38,7 +38,7 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
 /// Some of a session are examined, some are refused at once: each has its turn in the order in which it came.
 #[tokio::test]
 async fn a_refusal_does_not_overtake_what_is_examined() {
-    let (site, bridge, sender) =
+    let (setup, bridge, sender) =
         called("max_message = \"8 KiB\"", "transactional = true\nauthenticate = \"optional\"").await;
     let spoilt = |number: u32| {
         let mut message: UserMessage = sender.message(number - 1, number);
@@ -73,18 +73,18 @@ async fn a_refusal_does_not_overtake_what_is_examined() {
         })
         .collect();
     sender.wait_for_finals(&wanted).await;
-    assert_eq!(arrived(&site), numbers((1..=30).filter(|number| number % 3 == 2)));
+    assert_eq!(arrived(&setup), numbers((1..=30).filter(|number| number % 3 == 2)));
     bridge.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_message_without_a_transaction_is_refused_by_a_queue_that_wants_one() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.machine.switch_on().await;
-    site.know(&[&sender.machine]);
+    setup.know(&[&sender.machine]);
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     sender.connect(bridge.address).await;
     let mut plain = sender.message(0, 1);
     plain.delivery = DeliveryMode::Recoverable;
@@ -94,14 +94,14 @@ async fn a_message_without_a_transaction_is_refused_by_a_queue_that_wants_one() 
     sender.send(&[plain]).await;
     let answer = sender.machine.wait_for(1).await.remove(0);
     assert_eq!(answer.properties.class, MessageClass::NACK_NOT_TRANSACTIONAL_MSG);
-    assert_eq!(arrived(&site), numbers([]));
+    assert_eq!(arrived(&setup), numbers([]));
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Its sender gives up what came too late to reach its queue, and bridges the gap.
 #[tokio::test]
 async fn what_came_too_late_to_reach_its_queue_has_no_turn() {
-    let (site, bridge, sender) = called("", "transactional = true").await;
+    let (setup, bridge, sender) = called("", "transactional = true").await;
     let late = |mut message: UserMessage, reach: bool| {
         message.user.sent_time -= 100;
         if reach {
@@ -122,14 +122,14 @@ async fn what_came_too_late_to_reach_its_queue_has_no_turn() {
         (5, MessageClass::ACK_RECEIVE),
     ];
     sender.wait_for_finals(&wanted).await;
-    assert_eq!(arrived(&site), numbers([1, 3, 5]));
+    assert_eq!(arrived(&setup), numbers([1, 3, 5]));
     bridge.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
-    let (site, bridge, sender) = called("", "transactional = true\nquota = \"1 MiB\"\non_quota = \"refuse\"").await;
-    site.system.disconnect("away");
+    let (setup, bridge, sender) = called("", "transactional = true\nquota = \"1 MiB\"\non_quota = \"refuse\"").await;
+    setup.system.disconnect("away");
     let large = |previous, number| {
         let mut message: UserMessage = sender.message(previous, number);
         message.properties.set_body(Bytes::from(vec![b'x'; 700 << 10]), 8);
@@ -138,7 +138,7 @@ async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
     sender.send(&[large(0, 1), large(1, 2), sender.message(2, 3)]).await;
     sender.wait_for_order(3).await;
     sender.wait_for_finals(&[(2, MessageClass::NACK_Q_EXCEED_QUOTA)]).await;
-    site.system.reconnect();
+    setup.system.reconnect();
     let wanted =
         [(1, MessageClass::ACK_RECEIVE), (2, MessageClass::NACK_Q_EXCEED_QUOTA), (3, MessageClass::ACK_RECEIVE)];
     sender.wait_for_finals(&wanted).await;
@@ -148,8 +148,8 @@ async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
 /// A queue that holds takes nothing behind what it could not take, and all of it in order once there is room.
 #[tokio::test]
 async fn a_full_queue_that_holds_loses_no_turn() {
-    let (site, bridge, mut sender) = called("", "transactional = true\nquota = \"1 MiB\"").await;
-    site.system.disconnect("away");
+    let (setup, bridge, mut sender) = called("", "transactional = true\nquota = \"1 MiB\"").await;
+    setup.system.disconnect("away");
     let mut large = sender.message(0, 1);
     large.properties.set_body(Bytes::from(vec![b'x'; 700 << 10]), 8);
     sender.send(&[large.clone()]).await;
@@ -159,7 +159,7 @@ async fn a_full_queue_that_holds_loses_no_turn() {
     sender.throw(&sender.message(2, 3)).await;
     until("the session ends", || bridge.report().sessions.is_empty()).await;
     sender.disconnect();
-    site.system.reconnect();
+    setup.system.reconnect();
     until("room", || bridge.report().routes[0].queue_messages == 0).await;
     sender.connect(bridge.address).await;
     sender.send(&[large, second, sender.message(2, 3)]).await;
@@ -173,7 +173,7 @@ async fn a_full_queue_that_holds_loses_no_turn() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     const SHARE: usize = 500;
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut stranger = Sender::new("stranger", r"OS:bridge01\private$\nothing");
     stranger.connect(bridge.address).await;
     let forged = |number: usize| {
@@ -193,20 +193,20 @@ async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     let own = sender.machine.guid.to_string().to_uppercase();
     let outgoing = bridge.report().outgoing;
     assert_eq!(outgoing.iter().filter(|queue| !queue.destination.to_uppercase().contains(&own)).count(), SHARE);
-    assert_eq!(arrived(&site), numbers([1, 2]));
+    assert_eq!(arrived(&setup), numbers([1, 2]));
     bridge.bridge.stop().await.unwrap();
 }
 
 /// Acknowledgments for a machine go where its own messages came from, whatever others send in its name.
 #[tokio::test]
 async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let (machine, mut other) = (Sender::new("win01", QUEUE), Sender::new("other", QUEUE));
     other.connect(bridge.address).await;
     let mut message: UserMessage = other.message(0, 1);
     message.user.source_queue_manager = machine.machine.guid;
     other.send(&[message]).await;
-    until("it is forwarded", || arrived(&site).len() == 1).await;
+    until("it is forwarded", || arrived(&setup).len() == 1).await;
     let name = format!("PRIVATE={}", machine.machine.guid.to_string().to_uppercase());
     let reason = eventually("nobody knows where the machine is", || {
         let outgoing = bridge.report().outgoing.into_iter().find(|queue| queue.destination.starts_with(&name))?;
@@ -216,7 +216,7 @@ async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
     assert!(reason.contains("cannot find queue manager"), "{reason}");
     assert_eq!(other.finals(), []);
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     let reason = eventually("nor after a restart", || {
         let outgoing = bridge.report().outgoing.into_iter().find(|queue| queue.destination.starts_with(&name))?;
         outgoing.reason

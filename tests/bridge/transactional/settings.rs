@@ -11,7 +11,7 @@ use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueFiel
 use mqbridge::store::Store;
 use test_support::bridge;
 use test_support::machine::Machine;
-use test_support::setup::{Running, Site, inward};
+use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::Sender;
 use test_support::wait::pass;
 
@@ -19,8 +19,8 @@ use super::acknowledged::{arrived, numbers, read};
 use super::until;
 
 struct Scene {
-    site: Site,
-    running: Running,
+    setup: Setup,
+    running: RunningBridge,
     store: Store,
     sender: Sender,
 }
@@ -33,20 +33,20 @@ fn route(acknowledge: &str) -> String {
 
 impl Scene {
     async fn new(acknowledge: &str, known: &[&Machine]) -> Self {
-        let site = Site::new("", &[("orders", route(acknowledge))]);
-        site.know(known);
-        let store = bridge::store(site.path()).await;
-        let running = site.start_on(store.clone()).await;
+        let setup = Setup::new("", &[("orders", route(acknowledge))]);
+        setup.know(known);
+        let store = bridge::store(setup.path()).await;
+        let running = setup.start_on(store.clone()).await;
         until("it forwards", || running.report().routes[0].state == "forwarding").await;
         let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
         sender.connect(running.address).await;
-        Self { site, running, store, sender }
+        Self { setup, running, store, sender }
     }
 
     /// With so many messages that a silent broker has.
     async fn with_head(acknowledge: &str, messages: u32) -> Self {
         let scene = Self::new(acknowledge, &[]).await;
-        scene.site.system.block("no majority");
+        scene.setup.system.block("no majority");
         for number in 1..=messages {
             scene.sender.throw(&scene.sender.message(number - 1, number)).await;
         }
@@ -64,10 +64,10 @@ impl Scene {
     }
 
     async fn reload(&self, route: Option<String>) {
-        let file = self.site.path().join("routes/orders.toml");
+        let file = self.setup.path().join("routes/orders.toml");
         std::fs::write(file, route.unwrap_or_else(|| inward("other", "other", ""))).unwrap();
         let (config, options) =
-            mqbridge::config::Settings::load(&self.site.path().join("mqbridge.toml"), |_| None).unwrap().split();
+            mqbridge::config::Settings::load(&self.setup.path().join("mqbridge.toml"), |_| None).unwrap().split();
         let renewal =
             ReloadInput { config: &config, connectors: BTreeMap::new(), routes: BTreeSet::new(), directory: None };
         let refit = self.running.bridge.refit();
@@ -86,10 +86,10 @@ async fn rule_1_before_a_silent_broker_only_the_disk_lets_a_sender_go_on() {
             scene.sender.wait_for_order(64).await;
             assert_eq!(scene.store.heads(), []);
         }
-        scene.site.system.unblock();
+        scene.setup.system.unblock();
         scene.sender.wait_for_order(64).await;
         scene.sender.wait_for_finals(&read(1..=64)).await;
-        assert_eq!(arrived(&scene.site), numbers(1..=64), "{acknowledge}: each once");
+        assert_eq!(arrived(&scene.setup), numbers(1..=64), "{acknowledge}: each once");
     }
 }
 
@@ -101,19 +101,19 @@ async fn rule_2_the_order_acknowledgment_of_a_refused_message_waits_for_those_be
     scene.sender.throw(&expired).await;
     scene.sender.throw(&scene.sender.message(3, 4)).await;
     scene.assert_no_order_ack().await;
-    scene.site.system.unblock();
+    scene.setup.system.unblock();
     scene.sender.wait_for_order(4).await;
-    assert_eq!(arrived(&scene.site), numbers([1, 2, 4]));
+    assert_eq!(arrived(&scene.setup), numbers([1, 2, 4]));
     assert!(scene.sender.finals().contains(&(3, MessageClass::NACK_REACH_QUEUE_TIMEOUT)));
 }
 
 /// It has been with another bridge for an hour; and then it talks to both at once.
 #[tokio::test]
 async fn rule_4_a_sender_goes_on_where_it_is_and_a_later_gap_closes_its_session() {
-    let Scene { site, running, mut sender, .. } = Scene::new("confirmed", &[]).await;
+    let Scene { setup, running, mut sender, .. } = Scene::new("confirmed", &[]).await;
     sender.send_numbers(1..=2).await;
     sender.disconnect();
-    site.set_forward(3600);
+    setup.set_forward(3600);
     sender.connect(running.address).await;
     sender.send_numbers(501..=502).await;
     sender.throw(&sender.message(600, 601)).await;
@@ -121,10 +121,10 @@ async fn rule_4_a_sender_goes_on_where_it_is_and_a_later_gap_closes_its_session(
     sender.connect(running.address).await;
     sender.send_numbers(601..=700).await;
     sender.wait_for_order(700).await;
-    assert_eq!(arrived(&site), numbers([1, 2, 501, 502].into_iter().chain(601..=700)));
+    assert_eq!(arrived(&setup), numbers([1, 2, 501, 502].into_iter().chain(601..=700)));
     let is_marked =
         |it: &connector_api::Message| it.headers.get("msmq-redelivered") == Some(&connector_api::Value::Bool(true));
-    let marks: Vec<_> = site.system.arrived().iter().map(is_marked).collect();
+    let marks: Vec<_> = setup.system.arrived().iter().map(is_marked).collect();
     assert_eq!(marks, [vec![true; 4 + 64], vec![false; 36]].concat(), "the first window of each session");
 }
 
@@ -136,7 +136,7 @@ async fn rule_9_an_operator_gets_no_message_whose_publish_is_open() {
     let mut moving = scene.running.bridge.view().internal().begin_move(order).unwrap();
     let broker = async {
         scene.assert_no_order_ack().await;
-        scene.site.system.drop_connections("restarted");
+        scene.setup.system.drop_connections("restarted");
     };
     tokio::join!(broker, async {
         while moving.tally().messages < 10 {
@@ -144,17 +144,17 @@ async fn rule_9_an_operator_gets_no_message_whose_publish_is_open() {
         }
     });
     drop(moving);
-    scene.site.system.unblock();
+    scene.setup.system.unblock();
     scene.sender.wait_for_order(64).await;
-    assert_eq!(arrived(&scene.site), numbers(11..=64));
+    assert_eq!(arrived(&scene.setup), numbers(11..=64));
     assert_eq!(scene.store.depth(scene.store.find(r"private$\orders;later").unwrap()).messages, 10);
 }
 
 #[tokio::test]
 async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
-    let site = Site::new("", &["a", "b", "healthy"].map(|name| (name, route("confirmed").replace("orders", name))));
-    let store = bridge::store(site.path()).await;
-    let running = site.start_on(store.clone()).await;
+    let setup = Setup::new("", &["a", "b", "healthy"].map(|name| (name, route("confirmed").replace("orders", name))));
+    let store = bridge::store(setup.path()).await;
+    let running = setup.start_on(store.clone()).await;
     let connect = async |queue: &str, machine: u32| {
         let mut sender = Sender::new(&format!("{queue}{machine}"), &format!(r"OS:bridge01\private$\{queue}"));
         sender.connect(running.address).await;
@@ -162,7 +162,7 @@ async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
     };
     let mut stuck = Vec::new();
     for queue in ["a", "b"] {
-        site.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, PublishResponse::Nack);
+        setup.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, PublishResponse::Nack);
         // A session holds at most 8 MiB.
         for machine in 0..6 {
             let sender = connect(queue, machine).await;
@@ -176,8 +176,8 @@ async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
     }
     until("the memory is full", || store.heads().iter().map(|head| head.messages).sum::<usize>() == 22).await;
     let healthy = connect("healthy", 0).await;
-    tokio::time::timeout(super::PATIENCE, healthy.send_numbers(1..=200)).await.expect("the healthy route flows");
-    assert_eq!(arrived(&site), numbers(1..=200));
+    tokio::time::timeout(super::TIMEOUT, healthy.send_numbers(1..=200)).await.expect("the healthy route flows");
+    assert_eq!(arrived(&setup), numbers(1..=200));
 }
 
 #[tokio::test]
@@ -210,16 +210,16 @@ async fn a_full_head_is_written_when_its_route_is_changed_or_removed() {
         scene.reload(next).await;
         scene.sender.send_numbers(65..=last).await;
         scene.sender.wait_for_order(last).await;
-        scene.site.system.unblock();
+        scene.setup.system.unblock();
         scene.sender.wait_for_finals(&read(1..=last)).await;
-        assert_eq!(arrived(&scene.site), numbers(1..=last));
+        assert_eq!(arrived(&scene.setup), numbers(1..=last));
     }
 }
 
 #[tokio::test]
 async fn before_a_slow_broker_messages_are_written_at_once() {
     let scene = Scene::new("safe", &[]).await;
-    scene.site.system.block("slow");
+    scene.setup.system.block("slow");
     scene.sender.send_numbers(1..=320).await;
     let sending = scene.sender.send_numbers(321..=640);
     let in_head = until("a message is without a row", || !scene.store.heads().is_empty());

@@ -3,21 +3,21 @@
 use mqbridge::mqqb::wire::{FormatName, QueueField};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{QUEUE, arrived, called, numbers, read, site};
+use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
 use super::{eventually, until};
 
 #[tokio::test]
 async fn a_sequence_goes_on_after_a_crash() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
     sender.send_numbers(1..=3).await;
-    until("three", || arrived(&site).len() == 3).await;
+    until("three", || arrived(&setup).len() == 3).await;
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     sender.connect(bridge.address).await;
     // The order acknowledgment was lost with the process: all is sent again, and one more.
     sender.send_numbers(1..=4).await;
     sender.wait_for_order(4).await;
-    until("four", || arrived(&site).len() >= 4).await;
+    until("four", || arrived(&setup).len() >= 4).await;
     let mut finals: Vec<_> = eventually("four final ones", || {
         let finals = sender.finals();
         (finals.len() >= 4).then_some(finals)
@@ -27,7 +27,7 @@ async fn a_sequence_goes_on_after_a_crash() {
     // A confirm that had come before the crash may not have been on disk: then it is published again, and told again.
     finals.dedup();
     assert_eq!(finals, read(1..=4));
-    let mut published = arrived(&site);
+    let mut published = arrived(&setup);
     published.sort();
     published.dedup();
     assert_eq!(published, numbers(1..=4));
@@ -37,16 +37,16 @@ async fn a_sequence_goes_on_after_a_crash() {
 /// Acknowledgments that are owed wait on disk for their machine: for a session that it opens itself.
 #[tokio::test]
 async fn final_acknowledgments_wait_for_their_sender() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
-    site.system.disconnect("away");
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
+    setup.system.disconnect("away");
     sender.send_numbers(1..=3).await;
     sender.wait_for_order(3).await;
     sender.disconnect();
-    site.system.reconnect();
+    setup.system.reconnect();
     // The order acknowledgment too, when its session had not acknowledged it.
     until("they are owed", || bridge.report().final_acks_owed >= 3).await;
     bridge.crash().await;
-    let bridge = site.start().await;
+    let bridge = setup.start().await;
     assert!(bridge.report().final_acks_owed >= 3);
     assert_eq!(sender.finals(), []);
     sender.connect(bridge.address).await;
@@ -58,16 +58,16 @@ async fn final_acknowledgments_wait_for_their_sender() {
 /// ... or for one to its port, where the directory has that.
 #[tokio::test]
 async fn a_sender_that_does_not_call_is_called() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", QUEUE);
-    site.know(&[&sender.machine]);
+    setup.know(&[&sender.machine]);
     bridge.crash().await;
-    let bridge = site.start().await;
-    site.system.disconnect("away");
+    let bridge = setup.start().await;
+    setup.system.disconnect("away");
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     sender.disconnect();
-    site.system.reconnect();
+    setup.system.reconnect();
     sender.machine.switch_on().await;
     sender.wait_for_finals(&read(1..=2)).await;
     sender.wait_for_order(2).await;
@@ -77,11 +77,11 @@ async fn a_sender_that_does_not_call_is_called() {
 /// A session under a name with an identifier is answered under one.
 #[tokio::test]
 async fn a_name_that_is_not_direct_is_answered_by_the_machine_s_identifier() {
-    let (site, bridge, sender) = called("", "transactional = true\nprivate_id = 7").await;
+    let (setup, bridge, sender) = called("", "transactional = true\nprivate_id = 7").await;
     let mut message = sender.message(0, 1);
-    let name: FormatName = format!("PRIVATE={}\\00000007", site.guid).parse().unwrap();
-    message.user.destination = QueueField::naming(&name, site.guid).unwrap();
-    message.user.queue_manager_address = site.guid;
+    let name: FormatName = format!("PRIVATE={}\\00000007", setup.guid).parse().unwrap();
+    message.user.destination = QueueField::naming(&name, setup.guid).unwrap();
+    message.user.queue_manager_address = setup.guid;
     sender.send(&[message]).await;
     sender.wait_for_order(1).await;
     sender.wait_for_finals(&read(1..=1)).await;

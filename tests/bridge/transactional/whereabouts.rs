@@ -4,19 +4,19 @@ use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
 use test_support::relay::relay;
-use test_support::setup::{Running, Site};
+use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{QUEUE, called, read, site};
+use super::acknowledged::{QUEUE, called, read, setup};
 use super::until;
 
 /// The directory knows only an address where nobody answers.
 #[tokio::test]
 async fn acknowledgments_go_over_the_session_of_their_sender_whatever_its_address() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.machine.address.set_ip([127, 0, 0, 9].into());
-    let bridge = knowing(&site, bridge, &sender).await;
+    let bridge = knowing(&setup, bridge, &sender).await;
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=3).await;
     sender.wait_for_order(3).await;
@@ -24,10 +24,10 @@ async fn acknowledgments_go_over_the_session_of_their_sender_whatever_its_addres
     bridge.bridge.stop().await.unwrap();
 }
 
-async fn knowing(site: &Site, bridge: Running, sender: &Sender) -> Running {
-    site.know(&[&sender.machine]);
+async fn knowing(setup: &Setup, bridge: RunningBridge, sender: &Sender) -> RunningBridge {
+    setup.know(&[&sender.machine]);
     bridge.crash().await;
-    site.start().await
+    setup.start().await
 }
 
 /// Somebody from elsewhere with the identifier of `sender`, who has sent something.
@@ -48,17 +48,17 @@ async fn speak(sender: &Sender, number: u32) {
 /// Whom the directory has at the address of its session, gets what is its own, whatever others say and when.
 #[tokio::test]
 async fn a_stranger_gets_no_acknowledgments_of_a_machine_that_the_directory_knows() {
-    let (site, bridge) = site("", "transactional = true").await;
+    let (setup, bridge) = setup("", "transactional = true").await;
     let mut sender = Sender::new("win01", QUEUE);
-    let bridge = knowing(&site, bridge, &sender).await;
+    let bridge = knowing(&setup, bridge, &sender).await;
     let impostor = impostor(&sender, bridge.address).await;
     sender.connect(bridge.address).await;
-    site.system.disconnect("away");
+    setup.system.disconnect("away");
     sender.send_numbers(1..=3).await;
     speak(&impostor, 2).await;
     sender.wait_for_order(3).await;
     speak(&impostor, 3).await;
-    site.system.reconnect();
+    setup.system.reconnect();
     sender.wait_for_finals(&read(1..=3)).await;
     assert_eq!(impostor.machine.inbox.messages().len(), 0);
     bridge.bridge.stop().await.unwrap();
@@ -67,14 +67,14 @@ async fn a_stranger_gets_no_acknowledgments_of_a_machine_that_the_directory_know
 /// Of one that no directory has he gets what falls due while it is away, and no more once it has sent something itself.
 #[tokio::test]
 async fn a_machine_that_is_back_gets_its_acknowledgments_again() {
-    let (site, bridge, mut sender) = called("", "transactional = true").await;
-    site.system.disconnect("away");
+    let (setup, bridge, mut sender) = called("", "transactional = true").await;
+    setup.system.disconnect("away");
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
     sender.disconnect();
     until("it is away", || bridge.report().sessions.is_empty()).await;
     let impostor = impostor(&sender, bridge.address).await;
-    site.system.reconnect();
+    setup.system.reconnect();
     impostor.wait_for_finals(&read(1..=2)).await;
     sender.connect(bridge.address).await;
     sender.send_numbers(3..=5).await;

@@ -5,7 +5,7 @@ use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageId};
 use mqbridge::net::{Clock, dial};
 use test_support::transactional_sender::Sender;
 
-use super::acknowledged::{QUEUE, site};
+use super::acknowledged::{QUEUE, setup};
 use super::until;
 
 /// Enough that both counters wrap twice: each message counts, and those that are recoverable count again.
@@ -13,10 +13,10 @@ const MESSAGES: u32 = 140_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_session_outlives_its_counters() {
-    let (_site, bridge) = site("", "transactional = false").await;
+    let (_site, bridge) = setup("", "transactional = false").await;
     let sender = Sender::new("win01", QUEUE);
     let settings = SessionSettings::new(sender.machine.guid);
-    let mut dialed = dial(Clock::start(), &[bridge.address], Guid::NULL, settings, super::PATIENCE).await.unwrap();
+    let mut dialed = dial(Clock::start(), &[bridge.address], Guid::NULL, settings, super::TIMEOUT).await.unwrap();
     let (mut sent, mut acknowledged) = (0, 0);
     while acknowledged < MESSAGES {
         while sent < MESSAGES && dialed.window_left() > 0 {
@@ -26,7 +26,7 @@ async fn one_session_outlives_its_counters() {
             dialed.send(SendToken(u64::from(sent)), message.to_packet().unwrap(), message.is_recoverable()).unwrap();
             sent += 1;
         }
-        let news = tokio::time::timeout(super::PATIENCE, dialed.acknowledged()).await.unwrap().unwrap();
+        let news = tokio::time::timeout(super::TIMEOUT, dialed.acknowledged()).await.unwrap().unwrap();
         acknowledged += u32::try_from(news.len()).unwrap();
     }
     until("all are confirmed", || bridge.report().routes[0].confirmed_messages == u64::from(MESSAGES)).await;

@@ -1,7 +1,7 @@
 //! Foreign computers in the domain: registered with their own keys, and served under the GUIDs that the domain chose.
 
 use mqbridge::directory::published::read_public_keys;
-use test_support::process::{Bridge, mqbridge, until};
+use test_support::process::{BridgeProcess, mqbridge, until};
 use test_support::vectors::key;
 use testkit::Domain;
 
@@ -46,12 +46,12 @@ fn assert_registered(domain: &Domain, machine: &Machine, name: &str) {
     }
 }
 
-fn start(machine: &Machine) -> Bridge {
-    Bridge::start(&machine.path("mqbridge.toml"))
+fn start(machine: &Machine) -> BridgeProcess {
+    BridgeProcess::start(&machine.path("mqbridge.toml"))
 }
 
 /// Whether the bridge answers a handshake for the computer's GUID. The queue number is that of no queue.
-fn answers_for(domain: &Domain, bridge: &Bridge, manager: &str) -> bool {
+fn answers_for(domain: &Domain, bridge: &BridgeProcess, manager: &str) -> bool {
     let to = format!(r"PRIVATE={}\ffff", object_guid(domain, manager));
     mqbridge(&["send", "--to", &to, "--host", &bridge.address.to_string()]).output().unwrap().status.success()
 }

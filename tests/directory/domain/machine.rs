@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{Bridge, mqbridge, until};
+use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::Domain;
 
 /// A bridge with a directory of its own.
@@ -97,8 +97,9 @@ impl Machine {
     }
 
     /// Runs the bridge itself, and waits until it answers.
-    pub(crate) fn start(&self) -> Bridge {
-        let running = Bridge::spawn(mqbridge(&["run", "--config", self.path("mqbridge.toml").to_str().unwrap()]));
+    pub(crate) fn start(&self) -> BridgeProcess {
+        let running =
+            BridgeProcess::spawn(mqbridge(&["run", "--config", self.path("mqbridge.toml").to_str().unwrap()]));
         until("it answers", || self.run(&["status"]).code == Some(0));
         running
     }

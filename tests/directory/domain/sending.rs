@@ -19,9 +19,9 @@ use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{
     Certificate, Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
 };
-use test_support::bridge::{self, Running};
+use test_support::bridge::{self, RunningBridge};
 use test_support::vectors::{key, message};
-use test_support::wait::{PATIENCE, until};
+use test_support::wait::{TIMEOUT, until};
 use testkit::{Domain, PrivateDomain, require};
 
 use super::machine::{Machine, fixture, object_guid, value};
@@ -58,12 +58,12 @@ impl Sender {
         self
     }
 
-    /// A message to the site's queue, signed and then encrypted for its machine.
-    fn message(&self, site: &Site, ordinal: u32) -> UserMessage {
+    /// A message to the setup's queue, signed and then encrypted for its machine.
+    fn message(&self, setup: &Setup, ordinal: u32) -> UserMessage {
         let mut message = message(SECRET);
         message.user.message_id = ordinal;
-        message.user.destination = QueueField::Public(site.queue);
-        message.user.queue_manager_address = site.guid;
+        message.user.destination = QueueField::Public(setup.queue);
+        message.user.queue_manager_address = setup.guid;
         message.security.as_mut().unwrap().sender_id = SecurityItem::new(self.sid.as_wire().clone());
         let key = key("user-a-2048");
         let hash = HashAlgorithm::Sha256;
@@ -81,7 +81,7 @@ fn user_dn(name: &str) -> String {
 }
 
 /// A bridge that is registered in the domain, with one public queue for members of a group, but not for one user.
-struct Site {
+struct Setup {
     _machine: Machine,
     bridge: Bridge,
     address: SocketAddr,
@@ -90,7 +90,7 @@ struct Site {
     system: MemorySystem,
 }
 
-impl Site {
+impl Setup {
     /// With a queue to which `allowed` may send, unless it is `denied`.
     async fn start(domain: &Domain, name: &str, allowed: &[u8], denied: Option<&Sid>) -> Self {
         // It asks as an ordinary user.
@@ -131,7 +131,7 @@ impl Site {
             clock,
             ..bridge::parts(&home, &system, bridge::store(&home).await)
         };
-        let Running { bridge, address } = bridge::start(parts).await;
+        let RunningBridge { bridge, address } = bridge::start(parts).await;
         // The bridge takes over what senders find in the domain.
         let name = format!("PUBLIC={queue:X}");
         until(&name, || bridge.view().report().routes[0].format_names.contains(&name)).await;
@@ -191,23 +191,23 @@ async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else
     // Bob's certificate is registered, but for somebody else.
     let bob = bob.register(&domain, "e2e-other");
     let group = nested_groups(&domain, "e2e", &["e2e-alice", "e2e-bob", "e2e-denied"]);
-    let site = Site::start(&domain, "bre2e", &group, Some(&denied.sid)).await;
+    let setup = Setup::start(&domain, "bre2e", &group, Some(&denied.sid)).await;
 
-    site.send(&[alice.message(&site, 1)]).await.unwrap();
-    let arrived = site.arrived(1).await;
+    setup.send(&[alice.message(&setup, 1)]).await.unwrap();
+    let arrived = setup.arrived(1).await;
     assert_eq!(arrived[0].body, Body::Clear(Bytes::from_static(SECRET)));
     assert_eq!(arrived[0].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
     assert_eq!(arrived[0].headers.get("msmq-sender-id"), Some(&Value::Text(alice.sid.to_string())));
-    assert_eq!(site.refused(), 0);
+    assert_eq!(setup.refused(), 0);
 
     // What is refused is acknowledged all the same.
     for (number, sender) in [(2, &bob), (3, &denied), (4, &outsider)] {
-        site.send(&[sender.message(&site, number)]).await.unwrap();
-        assert_eq!(site.refused(), u64::from(number) - 1, "message {number}");
+        setup.send(&[sender.message(&setup, number)]).await.unwrap();
+        assert_eq!(setup.refused(), u64::from(number) - 1, "message {number}");
     }
-    site.send(&[alice.message(&site, 5)]).await.unwrap();
-    assert_eq!(site.arrived(2).await.len(), 2);
-    site.bridge.stop().await.unwrap();
+    setup.send(&[alice.message(&setup, 5)]).await.unwrap();
+    assert_eq!(setup.arrived(2).await.len(), 2);
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,24 +217,24 @@ async fn while_the_domain_is_away_messages_stay_with_their_senders() {
     let domain = controller.domain();
     let alice = Sender::new(domain, "alice").register(domain, "alice");
     let group = nested_groups(domain, "clerks", &["alice"]);
-    let site = Site::start(domain, "braway", &group, None).await;
+    let setup = Setup::start(domain, "braway", &group, None).await;
 
     controller.kill().unwrap();
-    let sent = [alice.message(&site, 1)];
+    let sent = [alice.message(&setup, 1)];
     // The session is held, or closed: either way nothing is acknowledged.
-    let outcome = tokio::time::timeout(Duration::from_secs(3), site.send(&sent)).await;
+    let outcome = tokio::time::timeout(Duration::from_secs(3), setup.send(&sent)).await;
     assert!(!matches!(outcome, Ok(Ok(()))), "acknowledged without a directory");
-    assert_eq!((site.system.arrived().len(), site.refused()), (0, 0));
+    assert_eq!((setup.system.arrived().len(), setup.refused()), (0, 0));
 
     controller.start().unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while !matches!(tokio::time::timeout(Duration::from_secs(15), site.send(&sent)).await, Ok(Ok(()))) {
-        assert!(Instant::now() < deadline, "not acknowledged in {PATIENCE:?}");
+    let deadline = Instant::now() + TIMEOUT;
+    while !matches!(tokio::time::timeout(Duration::from_secs(15), setup.send(&sent)).await, Ok(Ok(()))) {
+        assert!(Instant::now() < deadline, "not acknowledged in {TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    let arrived = site.arrived(1).await;
+    let arrived = setup.arrived(1).await;
     assert_eq!(arrived.len(), 1);
     assert_eq!(arrived[0].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
-    assert_eq!(site.refused(), 0);
-    site.bridge.stop().await.unwrap();
+    assert_eq!(setup.refused(), 0);
+    setup.bridge.stop().await.unwrap();
 }

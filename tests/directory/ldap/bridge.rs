@@ -14,14 +14,14 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
-use test_support::bridge::{self, Running};
+use test_support::bridge::{self, RunningBridge};
 use test_support::wait::until;
 
 use super::ber::entry;
 use super::server::{Answer, FakeServer};
 use super::world::{alice, but, domain, senders};
 
-pub(crate) struct Site {
+pub(crate) struct Setup {
     pub(crate) system: MemoryBroker,
     pub(crate) bridge: Bridge,
     address: SocketAddr,
@@ -30,7 +30,7 @@ pub(crate) struct Site {
     home: tempfile::TempDir,
 }
 
-impl Site {
+impl Setup {
     /// The bridge is WIN01, and its public queue is in the domain.
     pub(crate) async fn start(server: &FakeServer) -> Self {
         Self::with_routes(server, &[]).await
@@ -53,7 +53,7 @@ impl Site {
             directory: Some(Arc::new(cache.clone())),
             ..bridge::parts(home.path(), &system, bridge::store(home.path()).await)
         };
-        let Running { bridge, address } = bridge::start(parts).await;
+        let RunningBridge { bridge, address } = bridge::start(parts).await;
         Self { system, bridge, address, behind, cache, home }
     }
 
@@ -153,13 +153,13 @@ async fn a_user_with_damaged_certificates_holds_nobody_up() {
         (search.wants("mSMQSignCertificates") && is_asked_for)
             .then(|| Answer::Entries(vec![super::world::user(DN, &sid, &[1])]))
     }));
-    let site = Site::start(&server).await;
+    let setup = Setup::start(&server).await;
     // Unsigned she is who she says she is, as far as the list of the queue goes: certificates are not asked for.
-    site.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
-    assert_eq!(site.taken().await, 2);
-    let report = site.bridge.view().report();
+    setup.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
+    assert_eq!(setup.taken().await, 2);
+    let report = setup.bridge.view().report();
     assert_eq!(report.routes.iter().map(|route| route.rejected_messages).collect::<Vec<_>>(), [1]);
-    site.bridge.stop().await.unwrap();
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,37 +167,37 @@ async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_
     let server = FakeServer::new(domain);
     server.set_down(true);
     // The domain need not be there when the bridge starts.
-    let site = Site::start(&server).await;
+    let setup = Setup::start(&server).await;
     for number in 1..=3 {
-        assert!(site.send(number, &alice()).await.is_err(), "it was decided");
+        assert!(setup.send(number, &alice()).await.is_err(), "it was decided");
     }
-    assert_eq!(site.taken().await, 0);
-    let figures = || site.bridge.view().figures().directory.unwrap();
+    assert_eq!(setup.taken().await, 0);
+    let figures = || setup.bridge.view().figures().directory.unwrap();
     assert!(!figures().is_up);
     server.set_down(false);
-    site.forget().await;
+    setup.forget().await;
     // By her group, which the queue's descriptor names. It is the same message as before.
-    site.send(1, &alice()).await.unwrap();
-    assert_eq!(site.taken().await, 1);
+    setup.send(1, &alice()).await.unwrap();
+    assert_eq!(setup.taken().await, 1);
     // Nobody knows this one: refused, which the sender takes for an answer.
     let stranger: Sid = "S-1-5-21-1-2-3-9999".parse().unwrap();
-    site.send(4, &stranger).await.unwrap();
-    assert_eq!(site.taken().await, 1);
+    setup.send(4, &stranger).await.unwrap();
+    assert_eq!(setup.taken().await, 1);
     // Everything about both is known now.
     let searches = server.searches();
     let alice = alice();
     let both: Vec<_> = (10..30).flat_map(|number| [(number, &alice), (number + 100, &stranger)]).collect();
-    site.send_all(&both).await.unwrap();
-    assert_eq!((site.taken().await, server.searches()), (21, searches));
+    setup.send_all(&both).await.unwrap();
+    assert_eq!((setup.taken().await, server.searches()), (21, searches));
     // Another list there is another list here, as soon as it is asked for anew.
     let other = super::world::descriptor(&stranger);
     server.say(but(move |search| {
         search.is_about("mSMQQueue").then(|| Answer::Entries(vec![super::world::queue(&other)]))
     }));
-    site.forget().await;
-    site.send(200, &alice).await.unwrap();
-    assert_eq!(site.taken().await, 21);
-    site.send(201, &stranger).await.unwrap();
-    assert_eq!(site.taken().await, 22);
-    site.bridge.stop().await.unwrap();
+    setup.forget().await;
+    setup.send(200, &alice).await.unwrap();
+    assert_eq!(setup.taken().await, 21);
+    setup.send(201, &stranger).await.unwrap();
+    assert_eq!(setup.taken().await, 22);
+    setup.bridge.stop().await.unwrap();
 }

@@ -5,16 +5,16 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use test_support::json_docs;
-use test_support::process::{Bridge, mqbridge};
+use test_support::process::{BridgeProcess, mqbridge};
 
 use super::server::{Answer, FakeServer};
 use super::world::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
 
-pub(crate) struct Site(pub(crate) tempfile::TempDir);
+pub(crate) struct Setup(pub(crate) tempfile::TempDir);
 
-impl Site {
+impl Setup {
     pub(crate) fn new(server: &FakeServer, password: &str) -> Self {
-        let site = Self(tempfile::tempdir().unwrap());
+        let setup = Self(tempfile::tempdir().unwrap());
         let text = format!(
             "[queue_manager]\nname = \"WIN01\"\nstate_dir = \"state\"\n[directory]\nkind = \"ldap\"\nuris = [\"{}\"]\n\
              base_dn = \"{BASE}\"\nbind_dn = \"{BIND_DN}\"\nbind_password_file = \"password\"\ntls.ca_file = \"{}\"\n\
@@ -22,24 +22,24 @@ impl Site {
             server.uri(),
             pki().path("root").display()
         );
-        site.write("mqbridge.toml", &text);
-        site.write("password", password);
-        fs::set_permissions(site.0.path().join("password"), fs::Permissions::from_mode(0o600)).unwrap();
-        fs::create_dir(site.0.path().join("routes")).unwrap();
-        site.write(
+        setup.write("mqbridge.toml", &text);
+        setup.write("password", password);
+        fs::set_permissions(setup.0.path().join("password"), fs::Permissions::from_mode(0o600)).unwrap();
+        fs::create_dir(setup.0.path().join("routes")).unwrap();
+        setup.write(
             "routes/orders.toml",
             "[from]\nqueue = 'orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n",
         );
-        site
+        setup
     }
 
-    pub(crate) fn start(&self) -> Bridge {
+    pub(crate) fn start(&self) -> BridgeProcess {
         let main = fs::read_to_string(self.0.path().join("mqbridge.toml")).unwrap();
         let main = main.replace("state_dir", "listen = [\"127.0.0.1:0\"]\nping = []\nstate_dir");
         self.write("mqbridge.toml", &(main + "[log]\nformat = \"json\"\n"));
         let mut command = mqbridge(&["run", "--config", "mqbridge.toml"]);
         command.current_dir(self.0.path());
-        Bridge::follow(command)
+        BridgeProcess::follow(command)
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) {
@@ -75,22 +75,22 @@ pub(crate) fn counted() -> FakeServer {
 #[test]
 fn check_and_show_say_what_is_there() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    let (code, text) = site.run(&["directory", "check"]);
+    let setup = Setup::new(&server, PASSWORD);
+    let (code, text) = setup.run(&["directory", "check"]);
     let line = format!("{BASE} at {}: 2 users with certificates, 2 machines, 2 queues\n", server.uri());
     assert_eq!((code, text), (0, line.clone()));
-    let (code, text) = site.run(&["directory", "show"]);
+    let (code, text) = setup.run(&["directory", "show"]);
     assert_eq!(code, 0, "{text}");
     assert!(text.starts_with(&line) && text.contains("machine WIN01 c778ca24-7c5a-4060-80c0-aeee428d53ae"), "{text}");
     assert!(text.contains(r"queue WIN01\orders") && text.contains("aes 2048 bits"), "{text}");
     assert!(text.contains("  may send: S-1-5-21-1-2-3-1201 (CORP\\orders-senders)\n"), "{text}");
-    let (code, text) = site.run(&["directory", "show", "--json"]);
+    let (code, text) = setup.run(&["directory", "show", "--json"]);
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!((code, &json["machine"]["name"], &json["queues"]), (0, &"WIN01".into(), &2.into()));
-    let (code, text) = site.run(&["check"]);
+    let (code, text) = setup.run(&["check"]);
     assert_eq!(code, 0, "{text}");
     assert!(text.contains(&format!("knows users and machines from {BASE} at {}", server.uri())), "{text}");
-    let (code, text) = site.run(&["directory", "add-cert", "S-1-5-21-1-2-3-4", "x.der"]);
+    let (code, text) = setup.run(&["directory", "add-cert", "S-1-5-21-1-2-3-4", "x.der"]);
     assert!(code == 78 && text.contains("kind = \"ldap\""), "{text}");
 }
 
@@ -98,16 +98,16 @@ fn check_and_show_say_what_is_there() {
 #[test]
 fn what_is_said_in_json_is_what_the_document_says() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
+    let setup = Setup::new(&server, PASSWORD);
     let json = |arguments: &[&str], expected: i32| -> serde_json::Value {
-        let (code, out, err) = site.run_apart(&[arguments, &["--json"]].concat());
+        let (code, out, err) = setup.run_apart(&[arguments, &["--json"]].concat());
         assert_eq!(code, expected, "{arguments:?}: {err}");
         serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {out}"))
     };
     json_docs::compare("directory check", "Active Directory", &json(&["directory", "check"], 0));
     json_docs::compare("directory show", "Active Directory", &json(&["directory", "show"], 0));
     // Nothing is registered: another one has the object.
-    assert_eq!(site.run(&["init"]).0, 0);
+    assert_eq!(setup.run(&["init"]).0, 0);
     let registered = json(&["directory", "register", "--apply"], 1);
     json_docs::compare("directory register", "", &registered);
     assert_eq!(registered["done"], false);
@@ -120,11 +120,11 @@ fn what_is_said_in_json_is_what_the_document_says() {
 #[test]
 fn check_says_what_keeps_the_directory_from_being_of_use() {
     let server = counted();
-    let site = Site::new(&server, "wrong");
-    let (code, text) = site.run(&["directory", "check"]);
+    let setup = Setup::new(&server, "wrong");
+    let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 1 && text.contains("wrong name or password") && text.contains(&server.uri().to_string()), "{text}");
-    site.write("password", "");
-    let (code, text) = site.run(&["check"]);
+    setup.write("password", "");
+    let (code, text) = setup.run(&["check"]);
     assert!(code == 78 && text.contains("directory.bind_password_file") && text.contains("is empty"), "{text}");
     // Somebody else's base.
     server.say(but(|search| {
@@ -134,8 +134,8 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
             Some(Answer::Entries(search_of_domain(search)))
         }
     }));
-    site.write("password", PASSWORD);
-    let (code, text) = site.run(&["directory", "check"]);
+    setup.write("password", PASSWORD);
+    let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 1 && text.contains(&format!("base_dn {BASE} does not exist: the server returned")), "{text}");
     assert!(text.contains("noSuchObject"), "{text}");
     // Nobody has registered this queue manager.
@@ -145,7 +145,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
                 .then(|| Answer::Entries(vec![super::ber::entry(BASE, &[])]))
         })
     }));
-    let (code, text) = site.run(&["directory", "check"]);
+    let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 0 && text.contains("is not registered"), "{text}");
     server.say(domain);
 }
@@ -153,8 +153,8 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
 #[test]
 fn a_bridge_runs_with_it_and_forgets_by_sighup() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    let mut bridge = site.start();
+    let setup = Setup::new(&server, PASSWORD);
+    let mut bridge = setup.start();
     bridge.signal("HUP");
     bridge.wait_for_event("directory_reloaded");
     bridge.signal("TERM");

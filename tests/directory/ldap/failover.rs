@@ -6,7 +6,7 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
-use test_support::wait::{PATIENCE, pass};
+use test_support::wait::{TIMEOUT, pass};
 
 use super::server::{Answer, FakeServer, directory};
 use super::world::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
@@ -33,7 +33,7 @@ async fn the_second_server_answers_for_the_first_and_the_first_is_taken_back() {
     first.set_down(false);
     // What SIGHUP does makes it due.
     directory.forget().await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while (first.logins() != 2 || first.searches() <= 7) && Instant::now() < deadline {
         assert!(is_found(&directory).await);
     }
@@ -66,7 +66,7 @@ async fn a_first_server_that_is_back_and_refuses_the_login_is_tried_once_in_five
         pass(Duration::from_secs(61)).await;
         // The second one answers all the time; the first one is tried in the background.
         assert!(is_found(&directory).await);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while first.answered_logins() < logins && Instant::now() < deadline {
             assert!(is_found(&directory).await);
         }

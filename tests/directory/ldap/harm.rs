@@ -30,7 +30,9 @@ fn message(operation: &[u8]) -> Vec<u8> {
 }
 
 fn to_login(answer: Vec<u8>) -> impl Fn(&Asked) -> Answer + Send + Sync {
-    move |asked| if matches!(asked, Asked::Login { .. }) { Answer::Raw(answer.clone()) } else { domain(asked) }
+    move |asked| {
+        if matches!(asked, Asked::Login { .. }) { Answer::Raw(answer.clone()) } else { domain(asked) }
+    }
 }
 
 fn to_search(answer: Vec<u8>) -> impl Fn(&Asked) -> Answer + Send + Sync {

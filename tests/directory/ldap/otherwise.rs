@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use mqbridge::directory::ldap::Account;
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{Bridge, mqbridge, until};
+use test_support::process::{BridgeProcess, mqbridge, until};
 
 use super::ber::entry;
-use super::commands::{Site, counted};
+use super::commands::{Setup, counted};
 use super::server::{Answer, FakeServer, Searched};
 use super::world::{BASE, PASSWORD, WIN01_DN, alice, but, descriptor, orders, queue_that_takes, senders, win01};
 
-impl Site {
+impl Setup {
     fn route(&self, name: &str, from: &str) {
         let text = format!("[from]\n{from}\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n");
         self.write(&format!("routes/{name}.toml"), &text);
@@ -27,9 +27,9 @@ impl Site {
 }
 
 /// The part of the answer of `check --online` that is about the directory.
-fn online(site: &Site) -> String {
+fn online(setup: &Setup) -> String {
     // There is no broker, which is no matter here.
-    let (_, text) = site.run(&["check", "--online"]);
+    let (_, text) = setup.run(&["check", "--online"]);
     let lines = text.lines().filter(|line| !line.contains("connector rabbit"));
     lines.flat_map(|line| [line, "\n"]).collect()
 }
@@ -37,15 +37,15 @@ fn online(site: &Site) -> String {
 #[test]
 fn check_online_compares_guids_and_looks_for_the_queues() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    site.route("orders", "queue = 'orders'");
-    site.route("nothing", "queue = 'nothing'");
-    site.route("private", "queue = 'private$\\other'");
+    let setup = Setup::new(&server, PASSWORD);
+    setup.route("orders", "queue = 'orders'");
+    setup.route("nothing", "queue = 'nothing'");
+    setup.route("private", "queue = 'private$\\other'");
     // Nobody knows the identifiers of a bridge before its first start.
-    let text = online(&site);
+    let text = online(&setup);
     assert!(!text.contains("PUBLIC=") && text.contains(r"has no queue WIN01\nothing"), "{text}");
-    assert_eq!(site.run(&["init"]).0, 0);
-    let text = online(&site);
+    assert_eq!(setup.run(&["init"]).0, 0);
+    let text = online(&setup);
     let remedy = format!("write guid = \"{}\" into [from] of the route", orders());
     let known = format!(r"the directory has queue WIN01\orders as PUBLIC={}", orders());
     // Without one in the route the queue goes by that of the domain.
@@ -54,19 +54,19 @@ fn check_online_compares_guids_and_looks_for_the_queues() {
     assert!(text.contains(&format!("mqbridge init --id {}", win01())), "{text}");
     assert!(text.contains("2 warnings") && !text.contains("routes/private.toml"), "{text}");
     // Programs are told the same.
-    let (_, text) = site.run(&["check", "--online", "--json"]);
+    let (_, text) = setup.run(&["check", "--online", "--json"]);
     let (begin, end) = (text.find("{\n").unwrap(), text.rfind("\n}").unwrap() + 2);
     let shown: serde_json::Value = serde_json::from_str(&text[begin..end]).unwrap();
     assert_eq!((&shown["warnings"], shown["problems"].as_array().unwrap().len()), (&2.into(), 2), "{text}");
     let keys = shown["problems"].as_array().unwrap().iter().map(|problem| problem["key"].as_str().unwrap());
     assert_eq!(keys.collect::<Vec<_>>(), ["queue_manager", "from.queue"]);
     // A given one that is wrong, and what the remedies say.
-    site.route("orders", "queue = 'orders'\nguid = '11111111-2222-4333-8444-555555555555'");
-    let text = online(&site);
+    setup.route("orders", "queue = 'orders'\nguid = '11111111-2222-4333-8444-555555555555'");
+    let text = online(&setup);
     assert!(text.contains("routes/orders.toml: warning") && text.contains(&known) && text.contains(&remedy), "{text}");
-    site.route("orders", &format!("queue = 'orders'\nguid = '{}'", orders()));
-    assert_eq!(site.run(&["init", "--id", &win01().to_string()]).0, 0);
-    let text = online(&site);
+    setup.route("orders", &format!("queue = 'orders'\nguid = '{}'", orders()));
+    assert_eq!(setup.run(&["init", "--id", &win01().to_string()]).0, 0);
+    let text = online(&setup);
     assert!(text.contains("1 warning\n") && text.contains("routes/nothing.toml"), "{text}");
 }
 
@@ -81,7 +81,7 @@ fn check_online_lists_what_the_domain_will_refuse() {
         let is_survey = search.base == BASE && (search.wants("objectClass") || search.wants("1.1"));
         is_survey.then(|| Answer::Entries(vec![entry(BASE, &[])]))
     }));
-    let site = Site::new(&server, PASSWORD);
+    let setup = Setup::new(&server, PASSWORD);
     for (authenticate, privacy, from, expected) in [
         ("FALSE", "1", "", &[][..]),
         ("TRUE", "2", "authenticate = \"required\"\nprivacy = \"required\"", &[]),
@@ -97,8 +97,8 @@ fn check_online_lists_what_the_domain_will_refuse() {
         ("TRUE", "2", "in_directory = false", &[]),
     ] {
         *object.lock().unwrap() = queue_that_takes(&descriptor(&senders()), authenticate, privacy);
-        site.route("orders", &format!("queue = 'orders'\n{from}"));
-        let text = online(&site);
+        setup.route("orders", &format!("queue = 'orders'\n{from}"));
+        let text = online(&setup);
         assert!(expected.iter().all(|part| text.contains(part)), "{from} {text}");
         assert_eq!(text.contains("routes/orders.toml: warning"), !expected.is_empty(), "{from} {text}");
     }
@@ -107,9 +107,9 @@ fn check_online_lists_what_the_domain_will_refuse() {
 #[test]
 fn explaining_a_public_name_asks_the_domain_whose_it_is() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    assert_eq!(site.run(&["init"]).0, 0);
-    let explain = || site.run(&["route", "explain", &format!("PUBLIC={}", orders())]).1;
+    let setup = Setup::new(&server, PASSWORD);
+    assert_eq!(setup.run(&["init"]).0, 0);
+    let explain = || setup.run(&["route", "explain", &format!("PUBLIC={}", orders())]).1;
     let text = explain();
     assert!(text.contains("route orders") && text.contains(&format!("PUBLIC={:X}", orders())), "{text}");
     server.set_down(true);
@@ -121,29 +121,29 @@ fn explaining_a_public_name_asks_the_domain_whose_it_is() {
 #[test]
 fn explaining_knows_the_public_names_that_the_bridge_remembers() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    assert_eq!(site.run(&["init"]).0, 0);
+    let setup = Setup::new(&server, PASSWORD);
+    assert_eq!(setup.run(&["init"]).0, 0);
     let name = format!("PUBLIC={:X}", orders());
-    let bridge = site.start();
-    until("the bridge has learnt the GUID", || site.run(&["status", "--json"]).1.contains(&name));
+    let bridge = setup.start();
+    until("the bridge has learnt the GUID", || setup.run(&["status", "--json"]).1.contains(&name));
     assert!(bridge.stop().success());
     server.set_down(true);
     let assert_known = || {
-        let (_, text) = site.run(&["route", "explain", &name]);
+        let (_, text) = setup.run(&["route", "explain", &name]);
         assert!(text.starts_with(&format!("{name}: accepted\n")) && text.contains("route orders"), "{text}");
         // Its access list can't be read.
         assert!(text.contains("stays with its sender") && !text.contains("note: "), "{text}");
     };
     assert_known();
     let mut command = mqbridge(&["run", "--config", "mqbridge.toml"]);
-    command.current_dir(site.0.path());
-    let bridge = Bridge::follow(command);
+    command.current_dir(setup.0.path());
+    let bridge = BridgeProcess::follow(command);
     assert_known();
 
     // The bridge holds messages for a queue whose object has vanished.
     server.set_down(false);
     server.say(but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new()))));
-    let (code, text) = site.run(&["route", "explain", "orders"]);
+    let (code, text) = setup.run(&["route", "explain", "orders"]);
     assert!(code == 1 && text.contains("was visible before and is now missing"), "{text}");
     assert!(bridge.stop().success());
 }
@@ -156,24 +156,24 @@ fn verify_accepts_the_full_name_without_accept_as() {
         let found = if search.is_about(WIN01_DN) { vec![entry(WIN01_DN, computer)] } else { Vec::new() };
         Some(Answer::Entries(found))
     }));
-    let site = Site::new(&server, PASSWORD);
-    assert_eq!(site.run(&["init"]).0, 0);
-    let (_, text) = site.run(&["directory", "verify", "--computer-dn", WIN01_DN]);
+    let setup = Setup::new(&server, PASSWORD);
+    assert_eq!(setup.run(&["init"]).0, 0);
+    let (_, text) = setup.run(&["directory", "verify", "--computer-dn", WIN01_DN]);
     assert!(text.contains("ok  find the bridge's address: by the name win01.corp.example"), "{text}");
 }
 
 #[test]
 fn ldif_is_printed_with_a_warning_when_the_site_cannot_be_looked_up() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    assert_eq!(site.run(&["init"]).0, 0);
+    let setup = Setup::new(&server, PASSWORD);
+    assert_eq!(setup.run(&["init"]).0, 0);
     server.set_down(true);
-    let (code, text) = site.run(&["directory", "register", "--ldif"]);
+    let (code, text) = setup.run(&["directory", "register", "--ldif"]);
     assert!(code == 0 && text.contains("objectClass: mSMQConfiguration"), "{text}");
     assert!(text.contains("# INCOMPLETE") && text.contains("warning: the queue manager is in no site"), "{text}");
-    let (code, text) = site.run(&["directory", "register", "--ldif", "--site", &win01().to_string()]);
+    let (code, text) = setup.run(&["directory", "register", "--ldif", "--site", &win01().to_string()]);
     assert!(code == 0 && text.contains("\nmSMQSites:: ") && !text.contains("warning"), "{text}");
-    let (code, text) = site.run(&["directory", "register", "--ldif", "--site", "Berlin"]);
+    let (code, text) = setup.run(&["directory", "register", "--ldif", "--site", "Berlin"]);
     assert!(code == 1 && !text.contains("objectClass"), "{text}");
 }
 
@@ -215,10 +215,10 @@ fn check_online_warns_of_senders_who_are_no_group() {
             wants.then(|| Answer::Entries(vec![entry(BASE, &[])])).filter(|_| !search.is_about("sAMAccountName"))
         })
     }));
-    let site = Site::new(&server, PASSWORD);
+    let setup = Setup::new(&server, PASSWORD);
     let of = |sender: &str| {
-        site.route("orders", &format!("queue = 'private$\\orders'\nsenders = ['{sender}']"));
-        online(&site)
+        setup.route("orders", &format!("queue = 'private$\\orders'\nsenders = ['{sender}']"));
+        online(&setup)
     };
     for good in ["orders-senders", "S-1-5-21-1-2-3-4"] {
         let text = of(good);
@@ -250,18 +250,18 @@ async fn an_account_is_found_by_both_of_its_names() {
 #[test]
 fn check_online_tries_each_server() {
     let (first, second) = (counted(), counted());
-    let site = Site::new(&first, PASSWORD);
-    site.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
+    let setup = Setup::new(&first, PASSWORD);
+    setup.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
     let good = |server: &FakeServer| format!("directory server {}: connected and logged in", server.uri());
     let bad = |server: &FakeServer| format!("mqbridge: warning: directory server {}: ", server.uri());
-    let text = online(&site);
+    let text = online(&setup);
     assert!(text.contains(&good(&first)) && text.contains(&good(&second)), "{text}");
     first.set_down(true);
-    let text = online(&site);
+    let text = online(&setup);
     assert!(text.contains(&bad(&first)) && text.contains(&good(&second)), "{text}");
     assert!(text.contains("2 queues") && !text.contains("is unavailable"), "{text}");
     second.set_down(true);
-    let text = online(&site);
+    let text = online(&setup);
     assert!(text.contains(&bad(&second)) && text.contains("mqbridge: the directory is unavailable"), "{text}");
 }
 
@@ -269,10 +269,10 @@ fn check_online_tries_each_server() {
 #[test]
 fn registering_tries_a_refused_login_at_no_other_server() {
     let (first, second) = (counted(), counted());
-    let site = Site::new(&first, "a wrong one");
-    site.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
-    assert_eq!(site.run(&["init"]).0, 0);
-    let (code, text) = site.run(&["directory", "register", "--apply"]);
+    let setup = Setup::new(&first, "a wrong one");
+    setup.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
+    assert_eq!(setup.run(&["init"]).0, 0);
+    let (code, text) = setup.run(&["directory", "register", "--apply"]);
     assert!(code == 1 && text.contains("invalidCredentials"), "{code}: {text}");
     assert_eq!((first.logins(), second.logins()), (1, 0));
 }
@@ -280,10 +280,10 @@ fn registering_tries_a_refused_login_at_no_other_server() {
 #[test]
 fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    site.route("orders", "queue = 'orders'\nignore_expiry = true\nguid = '11111111-2222-4333-8444-555555555555'");
-    site.route("nothing", "queue = 'nothing'\nignore_expiry = true");
-    let running = site.start();
+    let setup = Setup::new(&server, PASSWORD);
+    setup.route("orders", "queue = 'orders'\nignore_expiry = true\nguid = '11111111-2222-4333-8444-555555555555'");
+    setup.route("nothing", "queue = 'nothing'\nignore_expiry = true");
+    let running = setup.start();
     let address = running.address.to_string();
     let port = address.rsplit_once(':').unwrap().1.to_owned();
     running.wait_for_words("guid_differs", &["--id", &win01().to_string()]);
@@ -295,7 +295,7 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
     let send = |to: &str| {
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", to, "--body", "x"];
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-        assert!(command.args(body).current_dir(site.0.path()).output().unwrap().status.success());
+        assert!(command.args(body).current_dir(setup.0.path()).output().unwrap().status.success());
     };
     send(&format!("PUBLIC={}", orders()));
     let words = [r"the directory lists it as WIN01\\orders: set guid", "in [from] of its route"];
@@ -325,9 +325,9 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
 #[test]
 fn a_queue_that_goes_from_the_domain_is_said_again() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    site.route("orders", &format!("queue = 'orders'\nignore_expiry = true\nguid = '{}'", orders()));
-    let running = site.start();
+    let setup = Setup::new(&server, PASSWORD);
+    setup.route("orders", &format!("queue = 'orders'\nignore_expiry = true\nguid = '{}'", orders()));
+    let running = setup.start();
     let address = running.address.to_string();
     let port = address.rsplit_once(':').unwrap().1.to_owned();
     running.wait_for_event("guid_differs");
@@ -342,13 +342,13 @@ fn a_queue_that_goes_from_the_domain_is_said_again() {
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", r"DIRECT=OS:WIN01\orders", "--body", "x"];
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
         // Once it was there the list is not done without.
-        assert_eq!(command.args(body).current_dir(site.0.path()).output().unwrap().status.success(), is_there);
+        assert_eq!(command.args(body).current_dir(setup.0.path()).output().unwrap().status.success(), is_there);
         // The answer to the sender is later than the line, and this one's line is behind it.
         number += 1;
         let last = Guid::derived(Guid::NULL, &format!("nobody's {number}")).to_string().to_uppercase();
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", &format!("PUBLIC={last}"), "--body", "x"];
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-        command.args(body).current_dir(site.0.path()).output().unwrap();
+        command.args(body).current_dir(setup.0.path()).output().unwrap();
         running.wait_for_words("message_refused", &[&last]);
         assert_eq!(running.count("queue_not_in_directory"), times, "{:#?}", running.log());
     };
@@ -362,11 +362,11 @@ fn a_queue_that_goes_from_the_domain_is_said_again() {
 fn status_says_whether_the_domain_can_be_asked() {
     let server = counted();
     server.set_down(true);
-    let site = Site::new(&server, PASSWORD);
-    let running = site.start();
+    let setup = Setup::new(&server, PASSWORD);
+    let running = setup.start();
     running.wait_for_event("directory_unreachable");
     let object = || {
-        let (code, text) = site.run(&["status", "--json"]);
+        let (code, text) = setup.run(&["status", "--json"]);
         assert_eq!(code, 0, "{text}");
         let status: serde_json::Value = serde_json::from_str(&text).unwrap();
         // What is held for the directory fails no route.
@@ -377,7 +377,7 @@ fn status_says_whether_the_domain_can_be_asked() {
     assert_eq!((&down["kind"], &down["state"]), (&"ldap".into(), &"unreachable".into()), "{down}");
     assert!(down["reason"].as_str().unwrap().contains(&server.uri().to_string()), "{down}");
     assert!(down["unreachable_for_s"].is_u64() && down["cache"]["queues_by_path"]["lookups"].is_u64(), "{down}");
-    let (_, text) = site.run(&["status"]);
+    let (_, text) = setup.run(&["status"]);
     assert!(text.contains("\ndirectory ldap: unreachable for ") && text.contains("stay with their senders"), "{text}");
     // And then it can.
     server.set_down(false);
@@ -386,24 +386,24 @@ fn status_says_whether_the_domain_can_be_asked() {
     let port = running.address.port().to_string();
     let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", r"DIRECT=OS:WIN01\orders", "--body", "x"];
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-    assert!(command.args(body).current_dir(site.0.path()).output().unwrap().status.success());
+    assert!(command.args(body).current_dir(setup.0.path()).output().unwrap().status.success());
     let up = object();
     assert_eq!((&up["state"], &up["reason"]), (&"reachable".into(), &serde_json::Value::Null), "{up}");
     assert_eq!(up["server"], server.uri().to_string());
-    let (_, text) = site.run(&["status"]);
+    let (_, text) = setup.run(&["status"]);
     assert!(text.contains(&format!("directory ldap: reachable, {}; ", server.uri())), "{text}");
 }
 
 #[test]
 fn a_refusal_by_the_domain_s_list_names_what_there_is_in_a_domain() {
     let server = counted();
-    let site = Site::new(&server, PASSWORD);
-    site.route("orders", "queue = 'orders'\nignore_expiry = true");
-    let running = site.start();
+    let setup = Setup::new(&server, PASSWORD);
+    setup.route("orders", "queue = 'orders'\nignore_expiry = true");
+    let running = setup.start();
     let port = running.address.port().to_string();
     let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", r"DIRECT=OS:WIN01\orders", "--body", "x"];
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-    assert!(command.args(body).current_dir(site.0.path()).output().unwrap().status.success());
+    assert!(command.args(body).current_dir(setup.0.path()).output().unwrap().status.success());
     let refused = running.wait_for_words("message_refused", &["access-denied"]);
     let reason = refused["reason"].as_str().unwrap();
     assert!(reason.starts_with("the security descriptor of the queue's object in the directory: "), "{reason}");

@@ -12,7 +12,7 @@ use test_support::machine::Machine;
 use testkit::skip;
 
 use super::ber::entry;
-use super::bridge::Site;
+use super::bridge::Setup;
 use super::server::{Answer, FakeServer, Searched};
 use super::world::{BASE, but, descriptor, key, senders};
 
@@ -82,10 +82,10 @@ async fn what_is_sent_finds_its_machine_and_the_key_in_the_domain() {
         ("private", route(1, &names[1], "")),
         ("sealed", route(2, &names[0], "[security]\nencrypt = \"aes256\"\n")),
     ];
-    let site = Site::with_routes(&server, &routes).await;
+    let setup = Setup::with_routes(&server, &routes).await;
     for number in 0..3 {
         let address = Address { exchange: String::new(), routing_key: format!("out{number}") };
-        site.system.put(format!("out{number}"), Incoming::new(address, Bytes::from(format!("body {number}"))));
+        setup.system.put(format!("out{number}"), Incoming::new(address, Bytes::from(format!("body {number}"))));
     }
     let mut arrived = machine.wait_for(3).await;
     // Each queue has a courier of its own.
@@ -96,5 +96,5 @@ async fn what_is_sent_finds_its_machine_and_the_key_in_the_domain() {
     let destinations: Vec<_> = arrived.iter().map(|message| message.destination().unwrap().to_string()).collect();
     let expected = [&names[0], &names[1], &names[0]].map(|name| name.to_uppercase());
     assert_eq!(destinations.iter().map(|name| name.to_uppercase()).collect::<Vec<_>>(), expected);
-    site.bridge.stop().await.unwrap();
+    setup.bridge.stop().await.unwrap();
 }

@@ -8,7 +8,7 @@ use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 
-use super::bridge::{Site, message, message_to, route};
+use super::bridge::{Setup, message, message_to, route};
 use super::server::{Answer, Asked, FakeServer};
 use super::world::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
 
@@ -17,9 +17,9 @@ fn public(guid: Guid, number: u32) -> UserMessage {
 }
 
 /// Sends until it is accepted or refused: the bridge asks the domain in the background.
-async fn send_in_the_end(site: &Site, message: &UserMessage) {
+async fn send_in_the_end(setup: &Setup, message: &UserMessage) {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
-    while site.send_messages(std::slice::from_ref(message)).await.is_err() {
+    while setup.send_messages(std::slice::from_ref(message)).await.is_err() {
         assert!(std::time::Instant::now() < deadline, "still held");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -30,96 +30,96 @@ fn without_object() -> impl Fn(&Asked) -> Answer + Send + Sync {
     but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new())))
 }
 
-fn refused(site: &Site) -> u64 {
-    site.bridge.view().report().routes[0].rejected_messages
+fn refused(setup: &Setup) -> u64 {
+    setup.bridge.view().report().routes[0].rejected_messages
 }
 
-fn names(site: &Site) -> String {
-    site.bridge.view().report().routes[0].format_names.join(" ")
+fn names(setup: &Setup) -> String {
+    setup.bridge.view().report().routes[0].format_names.join(" ")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
     let server = FakeServer::new(domain);
     server.set_down(true);
-    let site = Site::start(&server).await;
+    let setup = Setup::start(&server).await;
     let (ours, stranger) = (public(orders(), 1), public(Guid::derived(Guid::NULL, "nobody's"), 2));
     for message in [&ours, &stranger] {
-        assert!(site.send_messages(std::slice::from_ref(message)).await.is_err(), "it was decided");
+        assert!(setup.send_messages(std::slice::from_ref(message)).await.is_err(), "it was decided");
     }
     server.set_down(false);
-    site.forget().await;
-    send_in_the_end(&site, &ours).await;
-    assert_eq!(site.taken().await, 1);
+    setup.forget().await;
+    send_in_the_end(&setup, &ours).await;
+    assert_eq!(setup.taken().await, 1);
     let public = format!("PUBLIC={:X}", orders());
-    assert!(names(&site).contains(&public), "{}", names(&site));
+    assert!(names(&setup).contains(&public), "{}", names(&setup));
     // The one by which senders have known it until now, too.
     let before = Guid::derived(super::world::win01(), "orders");
-    site.send_messages(&[message_to(&format!("PUBLIC={before}"), 3, &alice()), stranger]).await.unwrap();
-    assert_eq!(site.taken().await, 2);
+    setup.send_messages(&[message_to(&format!("PUBLIC={before}"), 3, &alice()), stranger]).await.unwrap();
+    assert_eq!(setup.taken().await, 2);
 
     // It is in the state: the bridge starts while the domain is away. Only who may send would be asked there.
     server.set_down(true);
-    let site = site.restart(&server, "in_directory = false").await;
-    assert!(names(&site).contains(&public), "{}", names(&site));
-    site.send_messages(&[self::public(orders(), 4)]).await.unwrap();
-    assert_eq!(site.taken().await, 3);
+    let setup = setup.restart(&server, "in_directory = false").await;
+    assert!(names(&setup).contains(&public), "{}", names(&setup));
+    setup.send_messages(&[self::public(orders(), 4)]).await.unwrap();
+    assert_eq!(setup.taken().await, 3);
     // The route's own wins.
     let own = Guid::derived(Guid::NULL, "the route's");
-    let site = site.restart(&server, &format!("in_directory = false\nguid = \"{own}\"")).await;
-    assert!(names(&site).contains(&format!("PUBLIC={own:X}")), "{}", names(&site));
-    site.bridge.stop().await.unwrap();
+    let setup = setup.restart(&server, &format!("in_directory = false\nguid = \"{own}\"")).await;
+    assert!(names(&setup).contains(&format!("PUBLIC={own:X}")), "{}", names(&setup));
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_the_domain_shows_no_more_is_open_to_nobody() {
     let server = FakeServer::new(domain);
-    let site = Site::start(&server).await;
-    site.send(1, &alice()).await.unwrap();
-    assert_eq!(site.taken().await, 1);
+    let setup = Setup::start(&server).await;
+    setup.send(1, &alice()).await.unwrap();
+    assert_eq!(setup.taken().await, 1);
     server.say(without_object());
-    let site = site.restart(&server, "").await;
+    let setup = setup.restart(&server, "").await;
     let stranger: Sid = "S-1-5-21-1-2-3-9999".parse().unwrap();
-    assert!(site.send(2, &stranger).await.is_err(), "it was decided");
-    assert_eq!(site.taken().await, 1);
+    assert!(setup.send(2, &stranger).await.is_err(), "it was decided");
+    assert_eq!(setup.taken().await, 1);
     // It was deleted for good.
-    let site = site.restart(&server, "in_directory = false").await;
-    site.send(2, &stranger).await.unwrap();
-    assert_eq!(site.taken().await, 2);
+    let setup = setup.restart(&server, "in_directory = false").await;
+    setup.send(2, &stranger).await.unwrap();
+    assert_eq!(setup.taken().await, 2);
     // And here again: nothing was sent meanwhile.
     server.say(domain);
-    let site = site.restart(&server, "").await;
-    site.send(3, &stranger).await.unwrap();
-    site.send(4, &alice()).await.unwrap();
-    assert_eq!((site.taken().await, refused(&site)), (3, 1));
-    site.bridge.stop().await.unwrap();
+    let setup = setup.restart(&server, "").await;
+    setup.send(3, &stranger).await.unwrap();
+    setup.send(4, &alice()).await.unwrap();
+    assert_eq!((setup.taken().await, refused(&setup)), (3, 1));
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_the_domain_never_had_is_open_to_whom_the_route_lets_in() {
     let server = FakeServer::new(without_object());
-    let site = Site::start(&server).await;
-    site.send(1, &alice()).await.unwrap();
-    assert_eq!(site.taken().await, 1);
-    site.bridge.stop().await.unwrap();
+    let setup = Setup::start(&server).await;
+    setup.send(1, &alice()).await.unwrap();
+    assert_eq!(setup.taken().await, 1);
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stricter_of_route_and_object_counts() {
     let server = FakeServer::new(domain);
-    let site = Site::start(&server).await;
+    let setup = Setup::start(&server).await;
     for (number, (authenticate, privacy, is_taken)) in
         (1..).zip([("TRUE", "1", false), ("FALSE", "2", false), ("FALSE", "0", true), ("FALSE", "1", true)])
     {
         let object = queue_that_takes(&descriptor(&senders()), authenticate, privacy);
         server.say(but(move |search| search.is_about("mSMQQueue").then(|| Answer::Entries(vec![object.clone()]))));
-        site.forget().await;
-        let before = (site.taken().await, refused(&site));
-        site.send_messages(&[message(number, &alice())]).await.unwrap();
+        setup.forget().await;
+        let before = (setup.taken().await, refused(&setup));
+        setup.send_messages(&[message(number, &alice())]).await.unwrap();
         let after = if is_taken { (before.0 + 1, before.1) } else { (before.0, before.1 + 1) };
-        assert_eq!((site.taken().await, refused(&site)), after, "{authenticate} {privacy}");
+        assert_eq!((setup.taken().await, refused(&setup)), after, "{authenticate} {privacy}");
     }
-    site.bridge.stop().await.unwrap();
+    setup.bridge.stop().await.unwrap();
 }
 
 /// Alice is known to the bridge, and registers a certificate then.
@@ -135,8 +135,8 @@ async fn a_certificate_counts_as_soon_as_it_is_registered() {
             Answer::Entries(vec![user(ALICE_DN, &alice(), &certificates)])
         })
     }));
-    let site = Site::start(&server).await;
-    site.send(1, &alice()).await.unwrap();
+    let setup = Setup::start(&server).await;
+    setup.send(1, &alice()).await.unwrap();
     let file = format!("{}/tests/fixtures/vectors/keys/user-a-2048.pem", env!("CARGO_MANIFEST_DIR"));
     let key = PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
     let certificate = Certificate::internal(&key, "CORP", "alice", 1_700_000_000, 365, &mut rand::rng()).unwrap();
@@ -146,10 +146,10 @@ async fn a_certificate_counts_as_soon_as_it_is_registered() {
     signer.sign(&mut signed, SignatureVersion::V2, &mut rand::rng()).unwrap();
     registered.lock().unwrap().push(certificate.der().clone());
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    site.send_messages(&[signed]).await.unwrap();
-    assert_eq!((site.taken().await, refused(&site)), (2, 0));
-    assert_eq!(site.system.arrived()[1].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
-    site.bridge.stop().await.unwrap();
+    setup.send_messages(&[signed]).await.unwrap();
+    assert_eq!((setup.taken().await, refused(&setup)), (2, 0));
+    assert_eq!(setup.system.arrived()[1].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
+    setup.bridge.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,9 +163,9 @@ async fn senders_are_called_as_windows_calls_them() {
         ("alice", false),
     ]) {
         let routes = [("orders", route(&format!("senders = ['{name}']")))];
-        let site = Site::with_routes(&server, &routes).await;
-        site.send(number, &alice()).await.unwrap();
-        assert_eq!((site.taken().await, refused(&site)), (usize::from(is_taken), u64::from(!is_taken)), "{name}");
-        site.bridge.stop().await.unwrap();
+        let setup = Setup::with_routes(&server, &routes).await;
+        setup.send(number, &alice()).await.unwrap();
+        assert_eq!((setup.taken().await, refused(&setup)), (usize::from(is_taken), u64::from(!is_taken)), "{name}");
+        setup.bridge.stop().await.unwrap();
     }
 }

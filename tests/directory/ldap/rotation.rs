@@ -8,16 +8,16 @@ use mqbridge::directory::Directory as _;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::net::Clock;
 use test_support::process::{mqbridge, until};
-use test_support::projected_volume::Projected;
+use test_support::projected_volume::ProjectedVolume;
 
-use super::commands::{Site, counted};
+use super::commands::{Setup, counted};
 use super::server::FakeServer;
 use super::world::{PASSWORD, alice, config, domain, pki};
 
 #[tokio::test]
 async fn the_previous_password_is_used_while_the_file_is_unusable() {
     let (server, folder) = (FakeServer::new(domain), tempfile::tempdir().unwrap());
-    let mut secret = Projected::at(folder.path());
+    let mut secret = ProjectedVolume::at(folder.path());
     secret.publish(&[("password", PASSWORD)]);
     let mut config = config(vec![server.uri()], &pki().path("root"));
     config.password = PasswordSource::File(folder.path().join("password"));
@@ -37,12 +37,12 @@ async fn the_previous_password_is_used_while_the_file_is_unusable() {
 #[test]
 fn a_refused_login_is_repeated_only_with_a_new_password() {
     let server = counted();
-    let site = Site::new(&server, "");
-    let mut secret = Projected::at(&site.0.path().join("secret"));
+    let setup = Setup::new(&server, "");
+    let mut secret = ProjectedVolume::at(&setup.0.path().join("secret"));
     secret.publish(&[("password", "old-s3cret")]);
-    fs::remove_file(site.0.path().join("password")).unwrap();
-    symlink("secret/password", site.0.path().join("password")).unwrap();
-    let mut bridge = site.start();
+    fs::remove_file(setup.0.path().join("password")).unwrap();
+    symlink("secret/password", setup.0.path().join("password")).unwrap();
+    let mut bridge = setup.start();
     bridge.wait_for_event("directory_unreachable");
     let port = bridge.address.port().to_string();
     let is_accepted = || {

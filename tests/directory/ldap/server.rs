@@ -303,21 +303,21 @@ fn tls(certificate: &str) -> Arc<ServerConfig> {
 
 /// The authority's, and what it issues.
 pub(crate) fn issue(pki: &Pki) {
-    use test_support::pki::{AUTHORITY, LEAF, Request};
-    let server = Request {
+    use test_support::pki::{AUTHORITY, CertificateRequest, LEAF};
+    let server = CertificateRequest {
         subject: "127.0.0.1",
         extensions: "basicConstraints=CA:FALSE\nkeyUsage=digitalSignature\nextendedKeyUsage=serverAuth\n\
                      subjectAltName=IP:127.0.0.1,DNS:localhost",
         ..LEAF
     };
-    let other = Request {
+    let other = CertificateRequest {
         extensions: "basicConstraints=CA:FALSE\nextendedKeyUsage=serverAuth\nsubjectAltName=DNS:dc9.corp.example",
         ..LEAF
     };
     pki.issue("root", &AUTHORITY, None);
-    pki.issue("stranger", &Request { subject: "stranger", key: "qm-local-4096", ..AUTHORITY }, None);
+    pki.issue("stranger", &CertificateRequest { subject: "stranger", key: "qm-local-4096", ..AUTHORITY }, None);
     let root = Some(("root", AUTHORITY.key));
     pki.issue("server", &server, root);
-    pki.issue("expired", &Request { until: 2021, ..server }, root);
+    pki.issue("expired", &CertificateRequest { until: 2021, ..server }, root);
     pki.issue("other", &other, root);
 }

@@ -9,7 +9,7 @@ use test_support::process::{eventually, return_route, until};
 use test_support::sender::{deliver, message, source};
 use testkit::{ProtonBroker, Proxy};
 
-use super::{WINDOWS_QUEUE, assert_command, route_to, site};
+use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
 use crate::machine::Machine;
 use crate::round_trip::{assert_same, assorted, full};
 
@@ -27,9 +27,9 @@ fn accepted(broker: &ProtonBroker, count: usize) -> Vec<Value> {
 fn a_message_comes_back_as_it_went_behind_one_that_is_malformed() {
     let broker = broker_with(&json!({ "queue": "q", "put": ["005375b0ffffffff"] }));
     let (there, back) = (route_to("orders", "q", "", ""), return_route("q", WINDOWS_QUEUE, "", ""));
-    let site = site(&broker.uri(), "", &[("there", &there), ("back", &back)]);
-    let machine = Machine::known_to(&site, "win01");
-    let (bridge, sent) = (site.start(), assorted());
+    let setup = setup(&broker.uri(), "", &[("there", &there), ("back", &back)]);
+    let machine = Machine::known_to(&setup, "win01");
+    let (bridge, sent) = (setup.start(), assorted());
     deliver(bridge.address, &sent);
     assert_same(&sent, machine.wait_for(sent.len()));
     assert_eq!(bridge.wait_for_event("delivery_unreadable")["queue"], "q");
@@ -42,11 +42,11 @@ fn the_habits_of_service_bus_cost_no_message_and_no_failure() {
     let to = "group_id = '{sender_machine}'\n[on_failure]\nrefused = 'exchange:refused'";
     let route = route_to("orders", "q", "acknowledge = 'confirmed'", to);
     let uri = format!("amqp://127.0.0.1:{}", broker.port());
-    let site = site(&uri, "user = 'guest'\npassword_file = 'key'", &[("orders", &route)]);
-    fs::write(site.path().join("key"), "\u{FEFF}guest\r\n").unwrap();
-    fs::set_permissions(site.path().join("key"), fs::Permissions::from_mode(0o600)).unwrap();
-    assert_command(&site, &["check", "--online"], true, &["connected and logged in"]);
-    let bridge = site.start();
+    let setup = setup(&uri, "user = 'guest'\npassword_file = 'key'", &[("orders", &route)]);
+    fs::write(setup.path().join("key"), "\u{FEFF}guest\r\n").unwrap();
+    fs::set_permissions(setup.path().join("key"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert_command(&setup, &["check", "--online"], true, &["connected and logged in"]);
+    let bridge = setup.start();
     let mut sent = full(1, 10, DeliveryMode::Recoverable);
     sent.user.time_to_be_received = 3600;
     deliver(bridge.address, std::slice::from_ref(&sent));
@@ -79,8 +79,8 @@ fn nothing_is_lost_when_the_broker_is_killed_and_frozen_under_load() {
     let queue = json!({ "queue": "q" });
     let broker = broker_with(&queue);
     let proxy = Proxy::to(broker.port()).unwrap();
-    let site = site(&proxy.uri(), "heartbeat = '1s'", &[("orders", &route_to("orders", "q", "", ""))]);
-    let bridge = site.start();
+    let setup = setup(&proxy.uri(), "heartbeat = '1s'", &[("orders", &route_to("orders", "q", "", ""))]);
+    let bridge = setup.start();
     let (address, sent) = (bridge.address, (1..=3000).map(|ordinal| message("orders", ordinal)).collect::<Vec<_>>());
     let has_message = |index: usize| {
         let id = sent[index].id().to_string();

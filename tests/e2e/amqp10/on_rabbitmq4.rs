@@ -1,11 +1,11 @@
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::wire::{DeliveryMode, WideText};
-use test_support::process::{Site, return_route, route};
+use test_support::process::{Setup, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
-use super::{WINDOWS_QUEUE, assert_command, route_to, site};
+use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::machine::Machine;
 use crate::round_trip::{assert_same, assorted, full};
@@ -14,13 +14,13 @@ use crate::round_trip::{assert_same, assorted, full};
 fn a_reader_of_0_9_1_sees_the_same_message() {
     let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("same"), runtime());
     let application = runtime.block_on(Application::declare(&uri, &name));
-    let newer = site(&uri, "", &[("orders", &route_to("orders", &format!("/exchanges/{name}/a.{{label}}"), "", ""))]);
-    let older = Site::new(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
+    let newer = setup(&uri, "", &[("orders", &route_to("orders", &format!("/exchanges/{name}/a.{{label}}"), "", ""))]);
+    let older = Setup::new(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
     assert_command(&newer, &["check", "--online"], true, &["connected and logged in"]);
     let mut sent = [full(4, 100, DeliveryMode::Recoverable), full(8, 0, DeliveryMode::Express)];
     sent[0].properties.label = Some(WideText::from_text(&format!("50% a/b+c?{}", "ü".repeat(100))));
-    let [newer, older] = [newer, older].map(|site| {
-        let bridge = site.start();
+    let [newer, older] = [newer, older].map(|setup| {
+        let bridge = setup.start();
         deliver(bridge.address, &sent);
         let mut received = runtime.block_on(application.receive(sent.len()));
         received.sort_by_key(Received::ordinal);
@@ -54,9 +54,9 @@ fn a_message_comes_back_as_it_went_by_either_protocol() {
             _ => route_to("orders", &format!("/queues/{queue}"), "", ""),
         };
         let back = return_route(&queue, WINDOWS_QUEUE, "", "").replace("rabbit", back);
-        let site = site(&uri, &older, &[("there", &there), ("back", &back)]);
-        let machine = Machine::known_to(&site, "win01");
-        let (bridge, sent) = (site.start(), assorted());
+        let setup = setup(&uri, &older, &[("there", &there), ("back", &back)]);
+        let machine = Machine::known_to(&setup, "win01");
+        let (bridge, sent) = (setup.start(), assorted());
         deliver(bridge.address, &sent);
         assert_same(&sent, machine.wait_for(sent.len()));
     }
@@ -67,9 +67,9 @@ fn an_unroutable_message_of_a_confirmed_route_goes_to_the_exchange() {
     let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("refused"), runtime());
     let application = runtime.block_on(Application::declare(&uri, &name));
     let aside = format!("[on_failure]\nrefused = 'exchange:{name}'");
-    let site = site(&uri, "", &[("orders", &route_to("orders", "nowhere", "acknowledge = 'confirmed'", &aside))]);
-    assert_command(&site, &["check", "--online"], false, &["can't send to \"/queues/nowhere\"", "amqp:not-found"]);
-    let bridge = site.start();
+    let setup = setup(&uri, "", &[("orders", &route_to("orders", "nowhere", "acknowledge = 'confirmed'", &aside))]);
+    assert_command(&setup, &["check", "--online"], false, &["can't send to \"/queues/nowhere\"", "amqp:not-found"]);
+    let bridge = setup.start();
     deliver(bridge.address, &[message("orders", 1)]);
     let refused = runtime.block_on(application.receive(1)).remove(0);
     assert_eq!(refused.0.routing_key.as_str(), "orders");
@@ -85,8 +85,8 @@ fn reply_to_of_a_0_9_1_publisher_finds_the_route_to_that_queue() {
         publisher.publish(&queue, BasicProperties::default().with_reply_to("a/b".into()), b"?").await;
     });
     let (answers, back) = (route_to("answers", "/queues/a%2Fb", "", ""), return_route(&queue, WINDOWS_QUEUE, "", ""));
-    let site = site(&uri, "", &[("answers", &answers), ("back", &back)]);
-    let machine = Machine::known_to(&site, "win01");
-    let _bridge = site.start();
+    let setup = setup(&uri, "", &[("answers", &answers), ("back", &back)]);
+    let machine = Machine::known_to(&setup, "win01");
+    let _bridge = setup.start();
     assert_eq!(machine.wait_for(1)[0].response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\answers");
 }

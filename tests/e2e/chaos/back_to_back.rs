@@ -10,7 +10,7 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use test_support::process::{Bridge, RETURNING, Site, mqbridge, return_route, route, status};
+use test_support::process::{BridgeProcess, RETURNING, Setup, mqbridge, return_route, route, status};
 use test_support::sender::runtime;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
@@ -55,7 +55,7 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
     // One program for each way, which also waits for each confirm.
     let pace = Duration::from_micros(u64::from(number("MQBRIDGE_CHAOS_PACE_US", 25_000)) / 20);
     let world = World::new();
-    let mut bridges = world.sites.each_ref().map(|site| Some(site.start()));
+    let mut bridges = world.sites.each_ref().map(|setup| Some(setup.start()));
     let began = Instant::now();
     let feeders = [0, 1].map(|from| Feeder::start(world.broker.uri(), &world.sources[from], from, messages, pace));
 
@@ -83,7 +83,7 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
         let received = runtime().block_on(world.receive_all(1 - from, messages));
         judge(&received, from, messages, &fed[from])
     });
-    assert!(bridges.into_iter().flatten().map(Bridge::stop).all(|status| status.success()));
+    assert!(bridges.into_iter().flatten().map(BridgeProcess::stop).all(|status| status.success()));
     eprintln!("{}", table(&happened, messages, &fed, &repeats, took));
 }
 
@@ -94,7 +94,7 @@ struct World {
     to_broker: [Proxy; 2],
     /// To each bridge, from the other.
     to_bridge: [Proxy; 2],
-    sites: [Site; 2],
+    sites: [Setup; 2],
     /// What each bridge takes from, and publishes to.
     sources: [String; 2],
     sinks: [String; 2],
@@ -126,7 +126,7 @@ impl World {
             let here = route("in", &sinks[own], "in", "transactional = true", "");
             let address = format!("127.0.0.1:{}", ports.port(own as u16));
             let routes: [(&str, &str); 2] = [("there", &there), ("here", &here)];
-            Site::called(NAMES[own], &address, &to_broker[own].uri(), RETURNING, &routes)
+            Setup::called(NAMES[own], &address, &to_broker[own].uri(), RETURNING, &routes)
         });
         let world = Self { broker, to_broker, to_bridge, sites, sources, sinks, _ports: ports };
         let guids = world.sites.each_ref().map(identity);
@@ -137,7 +137,7 @@ impl World {
         world
     }
 
-    fn kill(&self, victims: &[usize], bridges: &mut [Option<Bridge>; 2]) {
+    fn kill(&self, victims: &[usize], bridges: &mut [Option<BridgeProcess>; 2]) {
         for victim in victims {
             bridges[*victim].take().unwrap().kill();
         }
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    fn strike(&self, fault: Fault, pause: Duration, bridges: &mut [Option<Bridge>; 2]) {
+    fn strike(&self, fault: Fault, pause: Duration, bridges: &mut [Option<BridgeProcess>; 2]) {
         let heal = |proxies: &[Proxy; 2]| proxies.iter().for_each(|proxy| proxy.heal().unwrap());
         match fault {
             Fault::BridgeKilled(victim) => self.kill(&[victim], bridges),
@@ -207,8 +207,8 @@ impl World {
     fn outstanding(&self) -> Vec<String> {
         let mut left = Vec::new();
         let depths = self.depths();
-        for (number, site) in self.sites.iter().enumerate() {
-            let report = status(site);
+        for (number, setup) in self.sites.iter().enumerate() {
+            let report = status(setup);
             let mut note = |what: &str, value: &Value| {
                 if value.as_u64().expect("a number") != 0 {
                     left.push(format!("{} at {}: {what}", value, NAMES[number]));
@@ -245,9 +245,9 @@ impl World {
 }
 
 /// Makes the identity of a bridge, by which the other knows it.
-fn identity(site: &Site) -> Guid {
-    std::fs::write(site.path().join("directory.toml"), "").unwrap();
-    let config = site.config();
+fn identity(setup: &Setup) -> Guid {
+    std::fs::write(setup.path().join("directory.toml"), "").unwrap();
+    let config = setup.config();
     let config = config.to_str().unwrap();
     assert!(mqbridge(&["init", "--config", config]).output().unwrap().status.success());
     let shown = mqbridge(&["id", "--json", "--config", config]).output().unwrap();

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::process::{Bridge, RETURNING, route, until};
+use test_support::process::{BridgeProcess, RETURNING, route, until};
 use testkit::PortBlock;
 
 use super::senders::Senders;
@@ -19,7 +19,7 @@ use crate::broker::unique;
 pub(super) const SHARED_NAME: &str = "orders";
 
 pub(super) struct Host {
-    bridge: Option<Bridge>,
+    bridge: Option<BridgeProcess>,
     pub(super) program: PathBuf,
     /// Names the present state directory. It is the routing key, so each message shows which state it came from.
     life: String,
@@ -102,7 +102,7 @@ format = "json"
     }
 
     pub(super) fn start(&mut self) {
-        let bridge = Bridge::spawn(self.command(&["run"]));
+        let bridge = BridgeProcess::spawn(self.command(&["run"]));
         let first = bridge.wait_for(|line| line["event"] == "listening" || line["not_json"].is_string());
         assert_eq!(first["event"], "listening", "{:?}", bridge.log());
         self.bridge = Some(bridge);

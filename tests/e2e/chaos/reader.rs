@@ -4,7 +4,7 @@
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 
 /// A class and a method of AMQP 0-9-1.
 type Method = [u8; 4];
@@ -29,7 +29,7 @@ pub(super) struct Reader(BufReader<TcpStream>);
 impl Reader {
     pub(super) fn of(port: u16, queue: &str) -> Self {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(b"AMQP\0\0\x09\x01").unwrap();
         let mut reader = Self(BufReader::with_capacity(1 << 18, stream));
         reader.frame();

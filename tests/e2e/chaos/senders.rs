@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mqbridge::net::Listener;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use testkit::PortBlock;
 use tokio::runtime::Runtime;
 
@@ -95,11 +95,11 @@ impl Senders {
     /// Looks often, so that a fault can follow at once. Progress extends the timeout: a transactional backlog takes one confirm
     /// for each message.
     pub(super) fn wait_until(&self, is_so: impl Fn() -> bool) {
-        let (mut deadline, mut best) = (Instant::now() + PATIENCE, 0);
+        let (mut deadline, mut best) = (Instant::now() + TIMEOUT, 0);
         while !is_so() {
             let progress = self.acknowledged() + self.sum(|told| told.finals.len() as u32);
             if progress > best {
-                (deadline, best) = (Instant::now() + PATIENCE, progress);
+                (deadline, best) = (Instant::now() + TIMEOUT, progress);
             }
             assert!(Instant::now() < deadline, "the senders are stuck: {:#?}", self.summary());
             std::thread::sleep(Duration::from_millis(2));

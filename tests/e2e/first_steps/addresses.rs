@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use test_support::process::{NO_BROKER, Site, mqbridge, return_route, route};
+use test_support::process::{NO_BROKER, Setup, mqbridge, return_route, route};
 use testkit::{PortBlock, SharedBroker};
 
 use super::declare::declaring;
@@ -13,40 +13,40 @@ const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 const SLOW_RETRY: &str = "retry_interval = \"10m\"\nretry_interval_max = \"10m\"";
 
 /// What is sent to `private$\in` goes through the broker to `destination`.
-fn site(name: &str, process: &str, destination: &str) -> Site {
+fn setup(name: &str, process: &str, destination: &str) -> Setup {
     let queue = format!("{name}-{}", std::process::id());
     let routes = [route("in", "", &queue, "", ""), return_route(&queue, destination, "", "")].map(|it| declaring(&it));
-    Site::new(&SharedBroker::uri().unwrap(), process, &[("in", &routes[0]), ("out", &routes[1])])
+    Setup::new(&SharedBroker::uri().unwrap(), process, &[("in", &routes[0]), ("out", &routes[1])])
 }
 
-fn set_addresses(site: &Site, lines: &str) {
-    let text = fs::read_to_string(site.config()).unwrap();
+fn set_addresses(setup: &Setup, lines: &str) {
+    let text = fs::read_to_string(setup.config()).unwrap();
     let rest = text.split("[addresses]").next().unwrap();
-    fs::write(site.config(), format!("{rest}[addresses]\n{lines}\n")).unwrap();
+    fs::write(setup.config(), format!("{rest}[addresses]\n{lines}\n")).unwrap();
 }
 
 #[test]
 fn a_reload_redirects_waiting_messages_and_an_open_session() {
-    let (site, ports) = (site("addresses", SLOW_RETRY, r"DIRECT=OS:Win01\private$\q"), PortBlock::claim().unwrap());
+    let (setup, ports) = (setup("addresses", SLOW_RETRY, r"DIRECT=OS:Win01\private$\q"), PortBlock::claim().unwrap());
     let [closed, first, second] = [0, 1, 2].map(|offset| ports.port(offset));
     let (mut at_first, mut at_second) = (receiver(first), receiver(second));
-    set_addresses(&site, &format!("win01 = '127.0.0.1:{closed}'"));
-    let bridge = site.start();
+    set_addresses(&setup, &format!("win01 = '127.0.0.1:{closed}'"));
+    let bridge = setup.start();
     send(bridge.address.port(), "in", "has-waited");
     bridge.wait_for_event("outgoing_failing");
 
-    set_addresses(&site, &format!("WIN01 = ['127.0.0.1:{closed}', '127.0.0.1:{first}']"));
-    assert!(!operate(&site, &["reload"]).contains("restart"));
+    set_addresses(&setup, &format!("WIN01 = ['127.0.0.1:{closed}', '127.0.0.1:{first}']"));
+    assert!(!operate(&setup, &["reload"]).contains("restart"));
     at_first.wait_for("has-waited");
 
-    set_addresses(&site, &format!("win01 = '127.0.0.1:{second}'"));
-    operate(&site, &["reload"]);
+    set_addresses(&setup, &format!("win01 = '127.0.0.1:{second}'"));
+    operate(&setup, &["reload"]);
     send(bridge.address.port(), "in", "has-moved");
     at_second.wait_for("has-moved");
     assert!(!at_first.text().contains("has-moved"));
 
-    assert!(operate(&site, &["check"]).contains(&format!("  connects to win01 at 127.0.0.1:{second}\n")));
-    let explained = operate(&site, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
+    assert!(operate(&setup, &["check"]).contains(&format!("  connects to win01 at 127.0.0.1:{second}\n")));
+    let explained = operate(&setup, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
     assert!(
         explained.contains("[addresses] lists") && explained.contains(&format!("at 127.0.0.1:{second}")),
         "{explained}"
@@ -56,23 +56,23 @@ fn a_reload_redirects_waiting_messages_and_an_open_session() {
 #[test]
 fn an_entry_overrides_the_address_in_the_directory() {
     let process = format!("{SLOW_RETRY}\n[directory]\nkind = 'file'");
-    let (site, ports) =
-        (site("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
-    site.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
+    let (setup, ports) =
+        (setup("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
+    setup.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
     let address = format!("127.0.0.1:{}", ports.port(1));
     let mut machine = Terminal::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
     machine.wait_for("listening");
-    let bridge = site.start();
+    let bridge = setup.start();
     send(bridge.address.port(), "in", "by-guid");
     bridge.wait_for_event("outgoing_failing");
-    set_addresses(&site, &format!("win01 = '{address}'"));
-    operate(&site, &["reload"]);
+    set_addresses(&setup, &format!("win01 = '{address}'"));
+    operate(&setup, &["reload"]);
     machine.wait_for("by-guid");
 }
 
 #[test]
 fn a_wrong_entry_is_named_with_its_remedy() {
-    let site = Site::new(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
+    let setup = Setup::new(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
     for (lines, expected) in [
         ("win01 = '10.1.2.3:0'", "addresses.win01: \"10.1.2.3:0\" is not a valid address"),
         ("win01 = 1802", "a string or a list of strings is expected, not an integer"),
@@ -82,11 +82,11 @@ fn a_wrong_entry_is_named_with_its_remedy() {
         ("bridge01 = '10.1.2.3'", "is a name of this bridge"),
         ("win01 = '10.1.2.3'\nWIN01 = '10.1.2.4'", "is listed twice"),
     ] {
-        set_addresses(&site, lines);
-        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(site.config()));
+        set_addresses(&setup, lines);
+        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains(expected) && said.contains("\n1 error"), "{lines}: {said}");
     }
-    set_addresses(&site, "win01 = '10.1.2.3'");
-    let problems = mqbridge::config::load(&site.config(), |_| None).unwrap_err().to_string();
+    set_addresses(&setup, "win01 = '10.1.2.3'");
+    let problems = mqbridge::config::load(&setup.config(), |_| None).unwrap_err().to_string();
     assert!(problems.contains("addresses: this program can't apply"), "{problems}");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use lapin::options::{BasicGetOptions, BasicRejectOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
-use test_support::process::{NO_BROKER, Site, eventually, mqbridge, return_route, route, status, until};
+use test_support::process::{NO_BROKER, Setup, eventually, mqbridge, return_route, route, status, until};
 use testkit::{BrokerOptions, PrivateBroker, Release};
 
 use super::terminal::{finish, operate, send};
@@ -55,10 +55,10 @@ fn creates_and_repairs(release: Release) {
     let on_failure = "[on_failure]\nrefused = 'exchange:refused'\nunroutable = 'drop'";
     let orders = declaring(&route("orders", "shop", "{queue}.{label}", "", on_failure));
     let replies = declaring(&return_route("replies", MACHINE, "", ""));
-    let sites = [(); 3].map(|()| Site::new(&broker.uri(), "", &[("orders", &orders), ("replies", &replies)]));
+    let sites = [(); 3].map(|()| Setup::new(&broker.uri(), "", &[("orders", &orders), ("replies", &replies)]));
 
     // Three bridges start before their broker.
-    let bridges = sites.each_ref().map(Site::start);
+    let bridges = sites.each_ref().map(Setup::start);
     let port = bridges[0].address.port();
     send(port, "orders", "with.dots");
     broker.start().unwrap();
@@ -142,31 +142,31 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     let before = objects();
     let [old, fresh] = ["old", "fresh"].map(|name| declaring(&route(name, name, "key", "", "")));
     let back = declaring(&return_route("back", MACHINE, "", ""));
-    let site = Site::new(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
-    let checked = operate(&site, &["check", "--online"]);
+    let setup = Setup::new(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
+    let checked = operate(&setup, &["check", "--online"]);
     let line =
         r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
     assert!(checked.contains(line), "{checked}");
     assert_eq!(objects(), before);
 
     broker.rabbitmqctl(&["set_permissions", "guest", "^$", ".*", ".*"]).unwrap();
-    let bridge = site.start();
+    let bridge = setup.start();
     send(bridge.address.port(), "fresh", "");
     send(bridge.address.port(), "old", "");
     assert_eq!(reject_next(&broker, "old", false), "key");
     let failed = bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "fresh");
     assert!(failed["reason"].as_str().unwrap().contains("configure, write and read permissions"), "{failed}");
-    assert!(status(&site).to_string().contains(r#"route fresh: queue \"fresh.dead\" can't be created"#));
+    assert!(status(&setup).to_string().contains(r#"route fresh: queue \"fresh.dead\" can't be created"#));
     assert_eq!(objects(), before);
 
     broker.rabbitmqctl(&["set_permissions", "guest", ".*", ".*", ".*"]).unwrap();
     assert_eq!(reject_next(&broker, "fresh", false), "key");
-    until("the problem is gone", || !status(&site).to_string().contains("can't be created"));
+    until("the problem is gone", || !status(&setup).to_string().contains("can't be created"));
     assert!(bridge.stop().success());
 
     // A user who may only publish can't bind, and uses the binding that exists.
     broker.rabbitmqctl(&["set_permissions", "guest", "^$", "^old$", "^$"]).unwrap();
-    let bridge = site.start();
+    let bridge = setup.start();
     send(bridge.address.port(), "old", "");
     bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "old");
     until("the message is in its queue", || {
@@ -187,11 +187,11 @@ fn check_refuses_what_can_not_be_declared() {
         (declaring(&return_route("amq.q", MACHINE, "", "")), "are reserved"),
         (format!("{plain}declare = true"), "move this line to the top of the file"),
     ] {
-        let site = Site::new(NO_BROKER, amqp10, &[("it", &text)]);
-        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(site.config()));
+        let setup = Setup::new(NO_BROKER, amqp10, &[("it", &text)]);
+        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains("declare: ") && said.contains(expected), "{text}: {said}");
     }
-    let site = Site::new(NO_BROKER, "", &[("it", &declaring(&plain))]);
-    let warnings = mqbridge::config::load(&site.config(), |_| None).unwrap().warnings;
+    let setup = Setup::new(NO_BROKER, "", &[("it", &declaring(&plain))]);
+    let warnings = mqbridge::config::load(&setup.config(), |_| None).unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.text.contains("this program creates nothing")), "{warnings:?}");
 }

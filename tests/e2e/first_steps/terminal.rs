@@ -5,7 +5,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::NamedTempFile;
-use test_support::process::{PATIENCE, Site, mqbridge};
+use test_support::process::{Setup, TIMEOUT, mqbridge};
 
 /// A command in a terminal of its own. It is killed when this is dropped.
 pub(crate) struct Terminal {
@@ -54,12 +54,12 @@ impl Terminal {
     }
 
     fn wait_until<T>(&mut self, what: &str, mut look: impl FnMut(&mut Self) -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(found) = look(self) {
                 return found;
             }
-            assert!(Instant::now() < deadline, "not in {PATIENCE:?}: {what}\n{}", self.text());
+            assert!(Instant::now() < deadline, "not in {TIMEOUT:?}: {what}\n{}", self.text());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -78,9 +78,9 @@ pub(crate) fn finish(command: &mut Command) -> (i32, String) {
     (terminal.wait().code().unwrap(), terminal.text())
 }
 
-/// Runs a command with the site's configuration; it must succeed.
-pub(crate) fn operate(site: &Site, arguments: &[&str]) -> String {
-    let (code, text) = finish(mqbridge(arguments).arg("--config").arg(site.config()));
+/// Runs a command with the setup's configuration; it must succeed.
+pub(crate) fn operate(setup: &Setup, arguments: &[&str]) -> String {
+    let (code, text) = finish(mqbridge(arguments).arg("--config").arg(setup.config()));
     assert_eq!(code, 0, "{arguments:?}: {text}");
     text
 }

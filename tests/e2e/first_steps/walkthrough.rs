@@ -29,7 +29,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::shell;
 use testkit::{PortBlock, PrivateBroker};
 
@@ -143,7 +143,7 @@ impl Reader {
     }
 
     fn expect(&mut self, block: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let of_block: String = self.last_block.iter().map(|(_, output)| output.as_str()).collect();
             let of_terminals = self.terminals.iter().map(|(_, terminal)| terminal.text());

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use mqbridge::mqqb::wire::{UserMessage, WideText};
 use serde_json::json;
-use test_support::process::{PATIENCE, Site, mqbridge, route, until};
+use test_support::process::{Setup, TIMEOUT, mqbridge, route, until};
 use test_support::sender::{deliver, message};
 use testkit::{PortBlock, ProtonBroker, SharedBroker};
 
@@ -14,7 +14,7 @@ const SECRET: &str = "Salary";
 const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];
 
 struct Served {
-    site: Site,
+    setup: Setup,
     address: SocketAddr,
     _ports: PortBlock,
 }
@@ -23,12 +23,12 @@ impl Served {
     fn new(uri: &str, routes: &[(&str, &str)]) -> Self {
         let ports = PortBlock::claim().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
-        Self { site: Site::new(uri, &format!("[http]\nlisten = \"{address}\""), routes), address, _ports: ports }
+        Self { setup: Setup::new(uri, &format!("[http]\nlisten = \"{address}\""), routes), address, _ports: ports }
     }
 
     fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
@@ -47,7 +47,8 @@ impl Served {
     }
 
     fn command(&self, arguments: &[&str]) -> String {
-        String::from_utf8(mqbridge(arguments).arg("--config").arg(self.site.config()).output().unwrap().stdout).unwrap()
+        String::from_utf8(mqbridge(arguments).arg("--config").arg(self.setup.config()).output().unwrap().stdout)
+            .unwrap()
     }
 }
 
@@ -64,7 +65,7 @@ fn reasons_show_the_template_and_not_the_label() {
     let stuck = route("stuck", "", "orders.{label}", "", "");
     let routes = [("stuck", &*stuck), ("aside", &aside("orders.{label}")), ("bodies", &converting)];
     let served = Served::new(&SharedBroker::uri().unwrap(), &routes);
-    let bridge = served.site.start();
+    let bridge = served.setup.start();
     let mut xml = message("bodies", 3);
     xml.properties.set_body(format!("<?xml version='1.0' encoding='{SECRET}'?><a/>").into(), 0);
     deliver(bridge.address, &[labelled("stuck", 1), labelled("aside", 2), xml]);
@@ -77,8 +78,8 @@ fn reasons_show_the_template_and_not_the_label() {
     assert!(bridge.stop().success());
 
     // The stored reason outlives the template.
-    fs::write(served.site.path().join("routes/aside.toml"), aside("fixed")).unwrap();
-    let _bridge = served.site.start();
+    fs::write(served.setup.path().join("routes/aside.toml"), aside("fixed")).unwrap();
+    let _bridge = served.setup.start();
     served.wait_for("/set-aside.json", r#"routing key \"…\""#);
 }
 
@@ -91,9 +92,9 @@ mod on_proton {
         broker.order(&json!({ "queue": "q" })).unwrap();
         let route = "[from]\nqueue = 'private$\\stuck'\n[to]\nconnector = 'rabbit'\naddress = 'orders.{label}'\n";
         let served = Served::new(&broker.uri(), &[("stuck", route)]);
-        let text = fs::read_to_string(served.site.config()).unwrap();
-        fs::write(served.site.config(), text.replace("amqp091", "amqp10")).unwrap();
-        let bridge = served.site.start();
+        let text = fs::read_to_string(served.setup.config()).unwrap();
+        fs::write(served.setup.config(), text.replace("amqp091", "amqp10")).unwrap();
+        let bridge = served.setup.start();
         deliver(bridge.address, &[labelled("stuck", 1)]);
         served.wait_for("/status.json", "amqp:not-found");
         until("status has the address", || served.command(&["status"]).contains(SECRET));

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
-use test_support::process::{Bridge, PATIENCE, Site, eventually, mqbridge, route};
+use test_support::process::{BridgeProcess, Setup, TIMEOUT, eventually, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::{PortBlock, SharedBroker};
 
@@ -15,8 +15,8 @@ use crate::broker::{Application, unique};
 
 /// A bridge with the routes `orders`, behind which there is a queue, and `aside`, behind which there is none.
 struct Running {
-    site: Site,
-    bridge: Bridge,
+    setup: Setup,
+    bridge: BridgeProcess,
     http: String,
     /// Of which one is that of `http`: it is still this bridge's when it is started again.
     _ports: PortBlock,
@@ -28,14 +28,14 @@ fn start(http: &str) -> Running {
     let exchange = unique("page");
     let application = runtime().block_on(Application::declare(&uri, &exchange));
     let aside = route("aside", "", &unique("nowhere"), "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
-    let config = std::fs::read_to_string(site.config()).unwrap();
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
-    std::fs::write(site.config(), format!("{config}\n[http]\nlisten = \"{address}\"\n{http}\n")).unwrap();
-    let bridge = site.start();
+    std::fs::write(setup.config(), format!("{config}\n[http]\nlisten = \"{address}\"\n{http}\n")).unwrap();
+    let bridge = setup.start();
     bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
-    Running { site, bridge, http: address, _ports: ports, _application: application }
+    Running { setup, bridge, http: address, _ports: ports, _application: application }
 }
 
 /// A message that the broker has no queue for, with a label that would be more than a label in a careless page.
@@ -99,12 +99,12 @@ fn it_shows_what_happens() {
     assert_eq!(browser.complaints(), [""; 0], "its policy lets it do all it does");
 
     // The bridge goes, and the page says so; it is back, and the page goes on.
-    let Running { site, bridge, _ports, _application, .. } = running;
+    let Running { setup, bridge, _ports, _application, .. } = running;
     bridge.kill();
     wait(&mut browser, "!document.getElementById('stale').hidden");
     assert!(text(&mut browser, "#stale").starts_with("No answer from the bridge since "));
     assert!(browser.evaluate("document.title").unwrap().as_str().unwrap().contains("no answer"));
-    let _bridge = site.start();
+    let _bridge = setup.start();
     wait(&mut browser, "document.getElementById('stale').hidden");
     wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
 }
@@ -120,7 +120,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
 
-    let output = mqbridge(&["status", "--config", running.site.config().to_str().unwrap()]).output().unwrap();
+    let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
     let command = output.split_once("\n\nbridge01 (").unwrap().0.replace("problem: ", "").replace("\n  -> ", " → ");
     // The two were asked at different times.
@@ -212,7 +212,7 @@ fn no_byte_of_a_message_leaves_without_the_switch() {
 
 fn request_of(address: &str, request: &str, host: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();

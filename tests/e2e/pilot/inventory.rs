@@ -2,7 +2,7 @@
 
 use mqbridge::config::{self, Accepts, Authenticate, Privacy, Senders};
 use serde_json::json;
-use test_support::process::{NO_BROKER, RETURNING, Site, mqbridge};
+use test_support::process::{NO_BROKER, RETURNING, Setup, mqbridge};
 
 use super::message::USER;
 use super::powershell::{PowerShell, error, value};
@@ -26,15 +26,15 @@ fn the_inventory_becomes_routes_with_the_settings_of_the_queues() {
     });
     assert!(code == 0 && said.contains("Queues: 2, outgoing queues: 1, problems: 2."), "{said}");
 
-    let site = Site::new(NO_BROKER, RETURNING, &[]);
+    let setup = Setup::new(NO_BROKER, RETURNING, &[]);
     let mut import = mqbridge(&["route", "import", "--into"]);
-    let output = import.arg(site.path().join("routes")).arg(shell.file("inventory.json")).output().unwrap();
+    let output = import.arg(setup.path().join("routes")).arg(shell.file("inventory.json")).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success(), "{said}");
     for expected in [r"win02\private$\audit", r"private$\secret", "0xC00E0025", "17 messages"] {
         assert!(said.contains(expected), "{expected}: {said}");
     }
-    let routes = config::load(&site.config(), |_| None).unwrap().routes;
+    let routes = config::load(&setup.config(), |_| None).unwrap().routes;
     let (orders, prices) = (&routes[0].from, &routes[1].from);
     assert_eq!(orders.queue, r"private$\aufträge".parse().unwrap());
     assert_eq!(orders.accepts, Accepts::Transactional);

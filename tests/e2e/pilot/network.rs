@@ -13,7 +13,7 @@ use mqbridge::net::{
     Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
     SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
@@ -39,10 +39,10 @@ impl Network {
         let (switch, stop) = StopSwitch::new();
         let (clock, sessions, session) =
             (Clock::start(), Sessions::new(SessionLimits::new(100)), SessionSettings::new(own));
-        let settings = LinkSettings { session, max_packet: MAX_PACKET_SIZE, slow_sender_timeout: PATIENCE };
-        let reception: Arc<dyn SessionHandler> = Arc::new(Desk(arrived));
+        let settings = LinkSettings { session, max_packet: MAX_PACKET_SIZE, slow_sender_timeout: TIMEOUT };
+        let reception: Arc<dyn SessionHandler> = Arc::new(TestHandler(arrived));
         runtime.spawn(listener.run(clock, settings, Arc::clone(&reception), sessions.clone(), stop.clone()));
-        let schedule = RetrySchedule { first: RETRY, longest: RETRY, connect: PATIENCE };
+        let schedule = RetrySchedule { first: RETRY, longest: RETRY, connect: TIMEOUT };
         let parts =
             SessionPoolConfig { clock, settings, reception, sessions, schedule, most: 100, ping_port: None, stop };
         runtime.spawn(deliver(SessionPool::new(parts), peer, to_send));
@@ -84,9 +84,9 @@ async fn deliver(lanes: SessionPool, peer: SocketAddr, mut to_send: mpsc::Unboun
 }
 
 #[derive(Clone)]
-struct Desk(std::sync::mpsc::Sender<UserMessage>);
+struct TestHandler(std::sync::mpsc::Sender<UserMessage>);
 
-impl SessionHandler for Desk {
+impl SessionHandler for TestHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
@@ -96,7 +96,7 @@ impl SessionHandler for Desk {
     }
 }
 
-impl MessageHandler for Desk {
+impl MessageHandler for TestHandler {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         self.0.send(*arrival.message).unwrap();
         verdict.stored();

@@ -9,7 +9,7 @@ use std::sync::Once;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use test_support::process::{PATIENCE, eventually};
+use test_support::process::{TIMEOUT, eventually};
 
 pub(super) struct PowerShell {
     program: PathBuf,
@@ -72,7 +72,7 @@ impl PowerShell {
         });
         if let Some(mut connection) = connection {
             connection.set_nodelay(true).unwrap();
-            connection.set_read_timeout(Some(PATIENCE)).unwrap();
+            connection.set_read_timeout(Some(TIMEOUT)).unwrap();
             while let Some(call) = read_part(&mut connection) {
                 let body = read_part(&mut connection).unwrap();
                 let (fields, body) = windows(&serde_json::from_slice(&call).unwrap(), body);

@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use serde_json::{Value, json};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 
 use super::fault::Fault;
 use super::message;
@@ -165,7 +165,7 @@ impl QueueManager {
             if is_hopeless || !wait {
                 return error("IOTimeout");
             }
-            let arrived = self.network.incoming.recv_timeout(PATIENCE);
+            let arrived = self.network.incoming.recv_timeout(TIMEOUT);
             let arrived = arrived.unwrap_or_else(|_| panic!("no answer in the row {:?}", self.sent.last().map(row)));
             match arrived.kind() {
                 UserKind::Message => self.take(arrived),

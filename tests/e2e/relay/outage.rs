@@ -2,7 +2,7 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use test_support::process::{RETURNING, Site, eventually, return_route};
+use test_support::process::{RETURNING, Setup, eventually, return_route};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
@@ -16,8 +16,8 @@ fn a_route_without_room_stops_consuming_so_that_no_delivery_can_time_out() {
     let look = || runtime().block_on(declare(&uri, &queue, "x-delivery-limit", AMQPValue::LongInt(3)));
     look();
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "settle_after = \"1s\"", "quota = \"1 MiB\"");
-    let site = Site::called("bridge01", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
-    let mut machine = Machine::known_to(&site, "win01");
+    let setup = Setup::called("bridge01", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
+    let mut machine = Machine::known_to(&setup, "win01");
     machine.switch_off();
     runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;
@@ -25,7 +25,7 @@ fn a_route_without_room_stops_consuming_so_that_no_delivery_can_time_out() {
             publisher.publish(&queue, BasicProperties::default().with_delivery_mode(2), &vec![number; 300 << 10]).await;
         }
     });
-    let bridge = site.start();
+    let bridge = setup.start();
     eventually("three are back, and nobody consumes", || {
         Some(look()).filter(|queue| (queue.message_count(), queue.consumer_count()) == (3, 0))
     });

@@ -6,7 +6,7 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
-use test_support::process::{Bridge, RETURNING, Site, eventually, return_route, status};
+use test_support::process::{BridgeProcess, RETURNING, Setup, eventually, return_route, status};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
@@ -26,26 +26,26 @@ fn the_standby_is_healthy_and_quiet_and_takes_over_in_order_from_a_bridge_that_i
 
 #[test]
 fn a_bridge_that_is_stopped_sends_what_it_had_taken_when_it_is_back() {
-    let mut arrived = take_over(|active, site| {
+    let mut arrived = take_over(|active, setup| {
         assert!(active.stop().success());
-        Some(site.start())
+        Some(setup.start())
     });
     arrived.sort_unstable();
     assert!(arrived.into_iter().eq(0..MESSAGES));
 }
 
 /// The messages in the order in which each came first. `end` may start the active bridge again.
-fn take_over(end: fn(Bridge, &Site) -> Option<Bridge>) -> Vec<u32> {
+fn take_over(end: fn(BridgeProcess, &Setup) -> Option<BridgeProcess>) -> Vec<u32> {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("standby"));
     runtime().block_on(declare(&uri, &queue, "x-single-active-consumer", AMQPValue::Boolean(true)));
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "prefetch = 50\nsettle_after = \"25m\"", "");
     let process = format!("shutdown_timeout = \"1s\"\n{RETURNING}");
-    let sites = ["first", "second"].map(|name| Site::called(name, "127.0.0.1:0", &uri, &process, &[("back", &back)]));
+    let sites = ["first", "second"].map(|name| Setup::called(name, "127.0.0.1:0", &uri, &process, &[("back", &back)]));
     let mut machine = Machine::known_to(&sites[0], "win01");
     machine.introduce_to(&sites[1]);
     machine.take_no_more_than(100);
-    let [active, standby] = sites.each_ref().map(|site| {
-        let bridge = site.start();
+    let [active, standby] = sites.each_ref().map(|setup| {
+        let bridge = setup.start();
         bridge.wait_for_event("route_forwarding");
         bridge
     });

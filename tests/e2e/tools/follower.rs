@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use serde_json::Value;
-use test_support::process::{PATIENCE, eventually, mqbridge};
+use test_support::process::{TIMEOUT, eventually, mqbridge};
 
 pub(crate) struct Follower {
     pub(crate) child: Child,
@@ -55,7 +55,7 @@ impl Follower {
 
     /// Waits for the next line on standard error.
     pub(crate) fn next_notice(&self) -> String {
-        self.notices.recv_timeout(PATIENCE).unwrap()
+        self.notices.recv_timeout(TIMEOUT).unwrap()
     }
 
     pub(crate) fn receive(more: &[&str]) -> Self {

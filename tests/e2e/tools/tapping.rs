@@ -4,15 +4,15 @@ use base64ct::{Base64, Encoding};
 use lapin::BasicProperties;
 use serde_json::{Value, json};
 use test_support::json_docs;
-use test_support::process::{NO_BROKER, RETURNING, Site, return_route, route, status, until};
+use test_support::process::{NO_BROKER, RETURNING, Setup, return_route, route, status, until};
 use test_support::sender::{runtime, source};
 use testkit::SharedBroker;
 
 use super::follower::{Follower, ORDERS, done, key_file, run, send, signer};
 use crate::broker::{Application, Publisher, unique};
 
-fn command(site: &Site, words: &[&str]) -> Vec<String> {
-    let config = ["--config", site.config().to_str().unwrap()].map(str::to_owned);
+fn command(setup: &Setup, words: &[&str]) -> Vec<String> {
+    let config = ["--config", setup.config().to_str().unwrap()].map(str::to_owned);
     words.iter().map(ToString::to_string).chain(config).collect()
 }
 
@@ -20,14 +20,14 @@ fn words(command: &[String]) -> Vec<&str> {
     command.iter().map(String::as_str).collect()
 }
 
-fn unread_tap(site: &Site, more: &[&str]) -> Follower {
-    let tap = Follower::unread(&words(&command(site, &[&["tap"], more].concat())));
+fn unread_tap(setup: &Setup, more: &[&str]) -> Follower {
+    let tap = Follower::unread(&words(&command(setup, &[&["tap"], more].concat())));
     assert!(tap.greeting.starts_with("tapping "), "{}", tap.greeting);
     tap
 }
 
-fn tap(site: &Site, more: &[&str]) -> Follower {
-    let mut tap = unread_tap(site, more);
+fn tap(setup: &Setup, more: &[&str]) -> Follower {
+    let mut tap = unread_tap(setup, more);
     tap.read();
     tap
 }
@@ -42,13 +42,14 @@ fn messages_to_rabbitmq_are_shown_as_they_are_published() {
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
     let application = runtime.block_on(Application::declare(&uri, &sink));
     let transparent = route("sealed", &sink, "s", "", "[security]\nmode = \"transparent\"");
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &sink, "{label}", "", "")), ("sealed", &transparent)]);
-    let bridge = site.start();
-    let id = site.path().join("id.txt");
-    std::fs::write(&id, done(&words(&command(&site, &["id"])))).unwrap();
+    let setup =
+        Setup::new(&uri, "", &[("orders", &route("orders", &sink, "{label}", "", "")), ("sealed", &transparent)]);
+    let bridge = setup.start();
+    let id = setup.path().join("id.txt");
+    std::fs::write(&id, done(&words(&command(&setup, &["id"])))).unwrap();
     let (encrypt, signer) = (format!("aes256,{}", id.display()), signer());
-    let with_bodies = tap(&site, &["--body", "--json", "--count", "4"]);
-    let (plain, one_route) = (tap(&site, &["--count", "4"]), tap(&site, &["sealed", "--json", "--count", "1"]));
+    let with_bodies = tap(&setup, &["--body", "--json", "--count", "4"]);
+    let (plain, one_route) = (tap(&setup, &["--count", "4"]), tap(&setup, &["sealed", "--json", "--count", "1"]));
 
     let mut published = Vec::new();
     for (to, more) in [(ORDERS, &["--sign", &signer, "--label", "a \u{1b}[2J"][..]), (SEALED, &[])] {
@@ -98,14 +99,14 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
     let receiver = Follower::receive(&["--json", "--count", "3", "--key", &key, "--id", &source().to_string()]);
     let secured = "delivery = \"transactional\"\n[security]\nsign = true\nencrypt = \"aes256\"";
     let replies = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", secured);
-    let site = Site::new(&uri, RETURNING, &[("replies", &replies)]);
-    site.know("win01", source(), receiver.address());
+    let setup = Setup::new(&uri, RETURNING, &[("replies", &replies)]);
+    setup.know("win01", source(), receiver.address());
     let public = mqbridge::security::PrivateKey::from_file(&std::fs::read(&key).unwrap()).unwrap().public().to_pem();
-    std::fs::write(site.path().join("win01.pub"), public.unwrap()).unwrap();
-    let directory = site.path().join("directory.toml");
+    std::fs::write(setup.path().join("win01.pub"), public.unwrap()).unwrap();
+    let directory = setup.path().join("directory.toml");
     std::fs::write(&directory, std::fs::read_to_string(&directory).unwrap() + "key_files = [\"win01.pub\"]\n").unwrap();
-    let _bridge = site.start();
-    let tap = tap(&site, &["replies", "--body", "--json", "--count", "4"]);
+    let _bridge = setup.start();
+    let tap = tap(&setup, &["replies", "--body", "--json", "--count", "4"]);
 
     let mut headers = lapin::types::FieldTable::default();
     headers.insert("msmq-body-type".into(), lapin::types::AMQPValue::LongString("none".into()));
@@ -123,7 +124,7 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
         assert_eq!(received["signature_check"]["genuine"], true);
     }
     until("the bridge has the order and final acknowledgments", || {
-        status(&site)["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
+        status(&setup)["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
     });
 }
 
@@ -132,12 +133,12 @@ fn a_slow_reader_is_told_what_it_lost_and_holds_nothing_up() {
     const SENT: usize = 200;
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
     let application = runtime.block_on(Application::declare(&uri, &sink));
-    let site = Site::new(&uri, "", &[("orders", &route("orders", &sink, "x", "", ""))]);
-    let bridge = site.start();
-    let (mut slow, _never_read) = (unread_tap(&site, &["--body", "--json"]), unread_tap(&site, &["--body"]));
+    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &sink, "x", "", ""))]);
+    let bridge = setup.start();
+    let (mut slow, _never_read) = (unread_tap(&setup, &["--body", "--json"]), unread_tap(&setup, &["--body"]));
     send(bridge.address, ORDERS, &["--count", &SENT.to_string(), "--body", &"x".repeat(70_000)]);
     assert_eq!(runtime.block_on(application.receive(SENT)).len(), SENT);
-    assert_eq!(status(&site)["routes"][0]["name"], "orders");
+    assert_eq!(status(&setup)["routes"][0]["name"], "orders");
 
     slow.read();
     let mut lost = 0;
@@ -158,19 +159,19 @@ fn a_slow_reader_is_told_what_it_lost_and_holds_nothing_up() {
 #[test]
 fn a_tap_outlives_reloads_and_ends_with_the_bridge() {
     let transactional = |name: &str| route(name, "x", "x", "transactional = true", "");
-    let site = Site::new(NO_BROKER, "", &[("orders", &transactional("orders")), ("later", &transactional("later"))]);
-    let absent = run(&words(&command(&site, &["tap"])), b"");
+    let setup = Setup::new(NO_BROKER, "", &[("orders", &transactional("orders")), ("later", &transactional("later"))]);
+    let absent = run(&words(&command(&setup, &["tap"])), b"");
     assert!(absent.code == Some(1) && absent.err.contains("no bridge answers"), "{absent:?}");
-    let bridge = site.start();
-    let unknown = run(&words(&command(&site, &["tap", "ordres"])), b"");
+    let bridge = setup.start();
+    let unknown = run(&words(&command(&setup, &["tap", "ordres"])), b"");
     assert!(unknown.code == Some(1) && unknown.err.contains("\"ordres\"; it has: later, orders"), "{unknown:?}");
 
-    let (endless, counting) = (tap(&site, &["orders"]), tap(&site, &["orders", "--count", "2"]));
-    std::fs::remove_file(site.path().join("routes/orders.toml")).unwrap();
-    done(&words(&command(&site, &["reload"])));
+    let (endless, counting) = (tap(&setup, &["orders"]), tap(&setup, &["orders", "--count", "2"]));
+    std::fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
+    done(&words(&command(&setup, &["reload"])));
     assert!(endless.next_notice().contains("a reload has removed route orders"));
-    std::fs::write(site.path().join("routes/orders.toml"), transactional("orders")).unwrap();
-    done(&words(&command(&site, &["reload"])));
+    std::fs::write(setup.path().join("routes/orders.toml"), transactional("orders")).unwrap();
+    done(&words(&command(&setup, &["reload"])));
     send(bridge.address, ORDERS, &[]);
     assert!(bridge.stop().success());
     let (endless, counting) = (endless.wait(), counting.wait());
@@ -178,8 +179,8 @@ fn a_tap_outlives_reloads_and_ends_with_the_bridge() {
     assert!(endless.out.contains(" orders refused message_id="), "{}", endless.out);
     assert!(counting.code == Some(1) && counting.err.contains("stopped after 1 of 2 messages"), "{counting:?}");
 
-    let bridge = site.start();
-    let cut_off = tap(&site, &[]);
+    let bridge = setup.start();
+    let cut_off = tap(&setup, &[]);
     bridge.kill();
     let cut_off = cut_off.wait();
     assert!(cut_off.code == Some(1) && cut_off.err.contains("connection to the bridge has ended"), "{cut_off:?}");

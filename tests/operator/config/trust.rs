@@ -3,7 +3,7 @@
 use std::fs;
 
 use mqbridge::config::Summary;
-use test_support::pki::{AUTHORITY, Pki, Request};
+use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
 
 use super::{Files, MAIN, NOTHING, route_from, wrong_in_route};
 
@@ -23,7 +23,7 @@ fn authorities_that_are_trusted_have_to_be_some() {
     let pki = Pki::new();
     pki.adopt("ca-2048");
     pki.issue("root", &AUTHORITY, None);
-    pki.issue("between", &Request { subject: "between", ..AUTHORITY }, Some(("root", "qm-local-2048")));
+    pki.issue("between", &CertificateRequest { subject: "between", ..AUTHORITY }, Some(("root", "qm-local-2048")));
     let ca = pki.pem("ca-2048");
     write("ca.pem", &vector("ca-2048.der"));
     write("more.pem", &ca);

@@ -6,23 +6,23 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use mqbridge::directory::digest;
 
 use super::commands::{configured, run};
-use super::{ALICE, KEY_PEM, ORDERS, Site, WIN01, certificate};
+use super::{ALICE, KEY_PEM, ORDERS, Setup, WIN01, certificate};
 
-fn text(site: &Site) -> String {
-    fs::read_to_string(site.file()).unwrap()
+fn text(setup: &Setup) -> String {
+    fs::read_to_string(setup.file()).unwrap()
 }
 
-/// As run, with file names of the site.
-fn add(site: &Site, arguments: &[&str]) -> (i32, String, String) {
+/// As run, with file names of the setup.
+fn add(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
     let named: Vec<String> = arguments
         .iter()
         .map(|argument| match argument.strip_prefix('@') {
-            Some(file) => site.dir.path().join(file).to_str().unwrap().to_owned(),
+            Some(file) => setup.dir.path().join(file).to_str().unwrap().to_owned(),
             None => (*argument).to_owned(),
         })
         .collect();
     let named: Vec<&str> = named.iter().map(String::as_str).collect();
-    run(site, &[&["directory"], &named[..]].concat())
+    run(setup, &[&["directory"], &named[..]].concat())
 }
 
 const BOB: &str = "S-1-5-21-1-2-3-1105";
@@ -32,35 +32,35 @@ const OTHER: &str = "6a7b8c9d-1234-4060-80c0-000000000002";
 #[test]
 fn a_certificate_comes_to_its_user_and_nothing_else_is_changed() {
     let before = format!("# Ours.\n{}\n{WIN01}# The end.\n", ALICE.replace("sid", "# whoami /user\nsid"));
-    let site = configured(&before);
-    site.write("certs.der", certificate("second"));
-    fs::set_permissions(site.file(), fs::Permissions::from_mode(0o640)).unwrap();
-    let inode = fs::metadata(site.file()).unwrap().ino();
-    let (code, out, err) = add(&site, &["add-cert", "corp\\ALICE", "@certs.der"]);
+    let setup = configured(&before);
+    setup.write("certs.der", certificate("second"));
+    fs::set_permissions(setup.file(), fs::Permissions::from_mode(0o640)).unwrap();
+    let inode = fs::metadata(setup.file()).unwrap().ino();
+    let (code, out, err) = add(&setup, &["add-cert", "corp\\ALICE", "@certs.der"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert!(out.contains("certificate of S-1-5-21-1-2-3-1104") && out.contains("mqbridge reload"), "{out}");
-    assert_eq!(text(&site), before.replace("[\"alice.der\"]", "[\"alice.der\", \"certs.der\"]"));
-    let metadata = fs::metadata(site.file()).unwrap();
+    assert_eq!(text(&setup), before.replace("[\"alice.der\"]", "[\"alice.der\", \"certs.der\"]"));
+    let metadata = fs::metadata(setup.file()).unwrap();
     assert_eq!(metadata.permissions().mode() & 0o7777, 0o640);
     assert!(metadata.ino() != inode, "it was replaced, not written over");
-    assert!(site.read().user_by_certificate(digest(&certificate("second"))).is_some());
+    assert!(setup.read().user_by_certificate(digest(&certificate("second"))).is_some());
 
     // Somebody new, at the end; and one who has none yet.
-    let before = text(&site) + &format!("[[user]]\nsid = \"{BOB}\" # of the office\nname = 'CORP\\bob'\n");
-    site.write("directory.toml", &before);
-    let (code, _, err) = add(&site, &["add-cert", BOB, "@bob2.der"]);
+    let before = text(&setup) + &format!("[[user]]\nsid = \"{BOB}\" # of the office\nname = 'CORP\\bob'\n");
+    setup.write("directory.toml", &before);
+    let (code, _, err) = add(&setup, &["add-cert", BOB, "@bob2.der"]);
     assert!(code == 1 && err.contains("bob2.der does not exist"), "{err}");
-    site.write("bob2.der", certificate("bob2"));
-    assert_eq!(add(&site, &["add-cert", BOB, "@bob2.der"]).0, 0);
-    assert_eq!(text(&site), format!("{before}certificates = [\"bob2.der\"]\n"));
-    let before = text(&site);
-    site.write("carol.der", certificate("carol"));
+    setup.write("bob2.der", certificate("bob2"));
+    assert_eq!(add(&setup, &["add-cert", BOB, "@bob2.der"]).0, 0);
+    assert_eq!(text(&setup), format!("{before}certificates = [\"bob2.der\"]\n"));
+    let before = text(&setup);
+    setup.write("carol.der", certificate("carol"));
     let carol = ["add-cert", "S-1-5-21-1-2-3-1106", "@carol.der", "--name", "CORP\\${carol}", "--groups", "a,b c"];
-    assert_eq!(add(&site, &carol).0, 0);
+    assert_eq!(add(&setup, &carol).0, 0);
     let entry = "\n[[user]]\nsid = \"S-1-5-21-1-2-3-1106\"\nname = 'CORP\\$${carol}'\ngroups = [\"a\", \"b c\"]\n\
                  certificates = [\"carol.der\"]\n";
-    assert_eq!(text(&site), before + entry);
-    assert_eq!(site.read().users()[2].name, "CORP\\${carol}");
+    assert_eq!(text(&setup), before + entry);
+    assert_eq!(setup.read().users()[2].name, "CORP\\${carol}");
 }
 
 #[test]
@@ -75,29 +75,29 @@ fn lists_are_continued_as_they_were_begun() {
         (user(""), user(" , certificates = [\"new.der\"]")),
         (user(", certificates = [ \"alice.der\" ]"), user(", certificates = [ \"alice.der\", \"new.der\" ]")),
     ] {
-        let site = configured(&before);
-        site.write("new.der", certificate("new"));
+        let setup = configured(&before);
+        setup.write("new.der", certificate("new"));
         let who = if before.contains(BOB) { BOB } else { "a" };
-        let (code, _, err) = add(&site, &["add-cert", who, "@new.der"]);
+        let (code, _, err) = add(&setup, &["add-cert", who, "@new.der"]);
         assert_eq!((code, err.as_str()), (0, ""), "{before}");
-        assert_eq!(text(&site), after);
+        assert_eq!(text(&setup), after);
     }
     // And where the whole file is one line.
-    let site = configured(&user(""));
-    site.write("new.der", certificate("new"));
-    let (code, _, err) = add(&site, &["add-cert", "S-1-5-21-1-2-3-1104", "@new.der", "--name", "a"]);
+    let setup = configured(&user(""));
+    setup.write("new.der", certificate("new"));
+    let (code, _, err) = add(&setup, &["add-cert", "S-1-5-21-1-2-3-1104", "@new.der", "--name", "a"]);
     assert_eq!((code, err.as_str()), (0, ""));
-    assert_eq!(site.read().users().len(), 2);
+    assert_eq!(setup.read().users().len(), 2);
 }
 
 #[test]
 fn a_machine_is_added_with_all_that_is_said_of_it() {
     let shipped = fs::read_to_string("config/directory.toml").unwrap();
     for before in [shipped.as_str(), &format!("{ALICE}{WIN01}{ORDERS}"), &format!("{ALICE}# no line end"), ""] {
-        let site = configured(before);
-        fs::create_dir(site.dir.path().join("keys")).unwrap();
-        site.write("keys/win02.pem", KEY_PEM);
-        site.write("win02.der", certificate("win02"));
+        let setup = configured(before);
+        fs::create_dir(setup.dir.path().join("keys")).unwrap();
+        setup.write("keys/win02.pem", KEY_PEM);
+        setup.write("win02.der", certificate("win02"));
         let arguments = [
             "add-machine",
             GUID,
@@ -112,64 +112,64 @@ fn a_machine_is_added_with_all_that_is_said_of_it() {
             "--certificate",
             "@win02.der",
         ];
-        let (code, out, err) = add(&site, &arguments);
+        let (code, out, err) = add(&setup, &arguments);
         assert_eq!((code, err.as_str()), (0, ""), "{before}");
         assert!(out.contains(&format!("added machine win02 ({GUID}) to ")) && out.contains("mqbridge reload"), "{out}");
         let entry = format!(
             "[[machine]]\nguid = \"{GUID}\"\nname = \"win02\"\naddresses = [\"10.1.2.4:1802\", \"win02.corp.example\"]\n\
              key_files = [\"keys/win02.pem\"]\ncertificates = [\"win02.der\"]\n"
         );
-        assert!(text(&site).starts_with(before) && text(&site).ends_with(&entry), "{}", text(&site));
-        let snapshot = site.read();
+        assert!(text(&setup).starts_with(before) && text(&setup).ends_with(&entry), "{}", text(&setup));
+        let snapshot = setup.read();
         assert_eq!(snapshot.machine_by_name("WIN02").unwrap().keys.named().count(), 3);
         // Not twice, neither by the one nor by the other.
         for (guid, name) in [(GUID, "win03"), ("6a7b8c9d-1234-4060-80c0-000000000001", "WIN02")] {
-            let (code, _, err) = add(&site, &["add-machine", guid, "--name", name]);
+            let (code, _, err) = add(&setup, &["add-machine", guid, "--name", name]);
             assert!(code == 1 && err.contains(&format!("machine win02 ({GUID}) already exists")), "{err}");
         }
     }
-    let site = configured("");
+    let setup = configured("");
     let keys = ["--key-file", "base=@", "--key-file", "@key.blob"];
-    let base = format!("base={}", site.dir.path().join("key.pem").display());
+    let base = format!("base={}", setup.dir.path().join("key.pem").display());
     let mixed = ["add-machine", GUID, "--name", "w", keys[0], &base, keys[2], keys[3]];
-    let (code, _, err) = add(&site, &mixed);
+    let (code, _, err) = add(&setup, &mixed);
     assert!(code == 1 && err.contains("one per provider: base=FILE"), "{err}");
-    assert_eq!(add(&site, &["add-machine", GUID, "--name", "w", "--key-file", &base]).0, 0);
-    assert!(text(&site).ends_with("key_files = { base = \"key.pem\" }\n"), "{}", text(&site));
+    assert_eq!(add(&setup, &["add-machine", GUID, "--name", "w", "--key-file", &base]).0, 0);
+    assert!(text(&setup).ends_with("key_files = { base = \"key.pem\" }\n"), "{}", text(&setup));
 }
 
 /// A link stays a link, and what it leads to is replaced; paths are beside the link, as the reader has them.
 #[test]
 fn a_link_is_followed() {
-    let site = configured(ALICE);
-    fs::create_dir(site.dir.path().join("kept")).unwrap();
-    fs::rename(site.file(), site.dir.path().join("kept/real.toml")).unwrap();
-    std::os::unix::fs::symlink("kept/real.toml", site.file()).unwrap();
-    let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w", "--key-file", "@key.pem"]);
+    let setup = configured(ALICE);
+    fs::create_dir(setup.dir.path().join("kept")).unwrap();
+    fs::rename(setup.file(), setup.dir.path().join("kept/real.toml")).unwrap();
+    std::os::unix::fs::symlink("kept/real.toml", setup.file()).unwrap();
+    let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w", "--key-file", "@key.pem"]);
     assert_eq!((code, err.as_str()), (0, ""));
-    assert!(fs::symlink_metadata(site.file()).unwrap().is_symlink());
-    assert!(text(&site).contains("key_files = [\"key.pem\"]"), "{}", text(&site));
-    assert_eq!(fs::read_dir(site.dir.path().join("kept")).unwrap().count(), 1, "nothing is left beside it");
+    assert!(fs::symlink_metadata(setup.file()).unwrap().is_symlink());
+    assert!(text(&setup).contains("key_files = [\"key.pem\"]"), "{}", text(&setup));
+    assert_eq!(fs::read_dir(setup.dir.path().join("kept")).unwrap().count(), 1, "nothing is left beside it");
 }
 
 #[test]
 fn what_is_faulty_or_would_be_is_not_written() {
     let faulty = format!("{ALICE}[[machine]]\nname = \"x y\"\n");
-    let site = configured(&faulty);
-    site.write("new.der", certificate("new"));
+    let setup = configured(&faulty);
+    setup.write("new.der", certificate("new"));
     for arguments in [
         &["add-cert", "S-1-5-21-1-2-3-1104", "@new.der"][..],
         &["add-machine", GUID, "--name", "win02", "--key-file", "@key.pem"],
     ] {
-        let (code, _, err) = add(&site, arguments);
+        let (code, _, err) = add(&setup, arguments);
         assert_eq!(code, 78, "{err}");
         assert!(err.contains("machine.guid: is missing") && err.contains("has errors, and was not changed"), "{err}");
-        assert_eq!(text(&site), faulty);
+        assert_eq!(text(&setup), faulty);
     }
     let right = format!("{ALICE}{WIN01}[[user]]\nsid = \"{BOB}\"\nname = 'corp\\Alice'\n");
-    let site = configured(&right);
-    site.write("new.der", certificate("new"));
-    site.write("secret.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
+    let setup = configured(&right);
+    setup.write("new.der", certificate("new"));
+    setup.write("secret.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
     for (arguments, why) in [
         (&["add-cert", BOB, "@alice.der"][..], "alice.der is already registered for CORP\\alice (S-1-5-21-1-2-3-1104)"),
         (&["add-cert", BOB, "@key.pem"], "key.pem is not a certificate"),
@@ -190,79 +190,79 @@ fn what_is_faulty_or_would_be_is_not_written() {
         (&["add-machine", GUID, "--name", "w", "--key-file", "@secret.pem"], "holds a private key"),
         (&["add-machine", GUID, "--name", "w", "--certificate", "@absent.der"], "absent.der does not exist"),
     ] {
-        let (code, _, err) = add(&site, arguments);
+        let (code, _, err) = add(&setup, arguments);
         assert_eq!(code, 1, "{arguments:?}: {err}");
         assert!(err.contains(why), "{arguments:?}: {err}");
-        assert_eq!(text(&site), right, "{arguments:?}");
+        assert_eq!(text(&setup), right, "{arguments:?}");
     }
-    let names = fs::read_dir(site.dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(setup.dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert!(!names.into_iter().any(|name| name.starts_with('.')), "nothing is left beside it");
 }
 
 #[test]
 fn the_first_entry_makes_the_file() {
-    let site = configured("");
-    fs::remove_file(site.file()).unwrap();
-    let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w x"]);
-    assert!(code == 1 && err.contains("is not a valid computer name") && !site.file().exists(), "{err}");
-    let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w"]);
+    let setup = configured("");
+    fs::remove_file(setup.file()).unwrap();
+    let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w x"]);
+    assert!(code == 1 && err.contains("is not a valid computer name") && !setup.file().exists(), "{err}");
+    let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w"]);
     assert_eq!((code, err.as_str()), (0, ""));
-    assert_eq!(text(&site), format!("[[machine]]\nguid = \"{GUID}\"\nname = \"w\"\n"));
-    assert_eq!(fs::metadata(site.file()).unwrap().permissions().mode() & 0o7777, 0o644);
-    assert_eq!(run(&site, &["check"]).0, 0);
+    assert_eq!(text(&setup), format!("[[machine]]\nguid = \"{GUID}\"\nname = \"w\"\n"));
+    assert_eq!(fs::metadata(setup.file()).unwrap().permissions().mode() & 0o7777, 0o644);
+    assert_eq!(run(&setup, &["check"]).0, 0);
     // A link that leads nowhere is somebody's mistake.
-    fs::remove_file(site.file()).unwrap();
-    std::os::unix::fs::symlink("absent.toml", site.file()).unwrap();
-    let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w"]);
+    fs::remove_file(setup.file()).unwrap();
+    std::os::unix::fs::symlink("absent.toml", setup.file()).unwrap();
+    let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w"]);
     assert!(code == 78 && err.contains("directory.toml: does not exist"), "{err}");
 }
 
 #[test]
 fn a_machine_gets_a_further_certificate() {
     let before = format!("{ALICE}[[machine]]\nguid = \"{GUID}\"\nname = \"first\"\n{WIN01}");
-    let site = configured(&before);
-    site.write("second.der", certificate("second"));
-    let (code, out, err) = add(&site, &["add-cert", "WIN01", "@second.der"]);
+    let setup = configured(&before);
+    setup.write("second.der", certificate("second"));
+    let (code, out, err) = add(&setup, &["add-cert", "WIN01", "@second.der"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert!(out.contains("certificate of machine c778ca24-7c5a-4060-80c0-aeee428d53ae"), "{out}");
-    assert_eq!(text(&site), before.replace("[\"bob.pem\"]", "[\"bob.pem\", \"second.der\"]"));
-    let (code, _, err) = add(&site, &["add-cert", GUID, "@second.der"]);
+    assert_eq!(text(&setup), before.replace("[\"bob.pem\"]", "[\"bob.pem\", \"second.der\"]"));
+    let (code, _, err) = add(&setup, &["add-cert", GUID, "@second.der"]);
     assert!(code == 1 && err.contains("is already registered for machine win01 (c778ca24"), "{err}");
-    site.write("third.der", certificate("third"));
-    assert_eq!(add(&site, &["add-cert", GUID, "@third.der"]).0, 0);
-    assert_eq!(site.read().machine_by_name("first").unwrap().certificates.len(), 1);
-    let (code, _, err) = add(&site, &["add-cert", "win09", "@alice.der"]);
+    setup.write("third.der", certificate("third"));
+    assert_eq!(add(&setup, &["add-cert", GUID, "@third.der"]).0, 0);
+    assert_eq!(setup.read().machine_by_name("first").unwrap().certificates.len(), 1);
+    let (code, _, err) = add(&setup, &["add-cert", "win09", "@alice.der"]);
     assert!(code == 1 && err.contains("alice.der is already registered for CORP\\alice"), "{err}");
-    site.write("fourth.der", certificate("fourth"));
-    let (code, _, err) = add(&site, &["add-cert", "win09", "@fourth.der"]);
+    setup.write("fourth.der", certificate("fourth"));
+    let (code, _, err) = add(&setup, &["add-cert", "win09", "@fourth.der"]);
     assert!(code == 1 && err.contains("win09 is neither a user nor a machine in"), "{err}");
 }
 
 /// What could never verify or encrypt anything.
 #[test]
 fn certificates_and_keys_of_no_use_are_named() {
-    let site = configured(ALICE);
+    let setup = configured(ALICE);
     let vectors = std::path::Path::new("tests/fixtures/vectors/keys");
-    site.write("ec.der", fs::read(vectors.join("user-a-p256-external.der")).unwrap());
+    setup.write("ec.der", fs::read(vectors.join("user-a-p256-external.der")).unwrap());
     let short =
         mqbridge::security::PrivateKey::from_pem(&fs::read_to_string(vectors.join("qm-local-512.pem")).unwrap());
-    site.write("short.pem", short.unwrap().public().to_pem().unwrap());
+    setup.write("short.pem", short.unwrap().public().to_pem().unwrap());
     for arguments in
         [&["add-cert", "corp\\alice", "@ec.der"][..], &["add-machine", GUID, "--name", "w", "--certificate", "@ec.der"]]
     {
-        let (code, _, err) = add(&site, arguments);
+        let (code, _, err) = add(&setup, arguments);
         assert!(code == 1 && err.contains("ec.der cannot be used: the certificate's key is not an RSA key"), "{err}");
     }
-    assert_eq!(text(&site), ALICE);
-    let (code, _, err) = add(&site, &["add-machine", GUID, "--name", "w", "--key-file", "@short.pem"]);
+    assert_eq!(text(&setup), ALICE);
+    let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w", "--key-file", "@short.pem"]);
     let expected = "warning: machine.key_files: the key in \"short.pem\" has 512 bits; it is not used for enhanced and aes, where the minimum is 1024";
     assert!(code == 0 && err.contains(expected), "{err}");
-    let base = format!("base={}", site.dir.path().join("short.pem").display());
-    let (code, _, err) = add(&site, &["add-machine", OTHER, "--name", "v", "--key-file", &base]);
+    let base = format!("base={}", setup.dir.path().join("short.pem").display());
+    let (code, _, err) = add(&setup, &["add-machine", OTHER, "--name", "v", "--key-file", &base]);
     assert!(code == 0 && !err.contains("key_files.base"), "{err}");
-    site.write("directory.toml", ALICE.replace("alice.der", "ec.der"));
+    setup.write("directory.toml", ALICE.replace("alice.der", "ec.der"));
     assert_eq!(
-        site.problems(),
+        setup.problems(),
         [
             "directory.toml:5: warning: user.certificates: \"ec.der\" cannot be used: the certificate's key is not an RSA key"
         ]

@@ -1,17 +1,17 @@
 //! `check` warns of every combination of security settings that admits nothing.
 
 use super::commands::{configured, run};
-use super::{ALICE, Site, WIN01};
+use super::{ALICE, Setup, WIN01};
 
 const TRANSPARENT: &str = "\n[security]\nmode = \"transparent\"";
 const BOB: &str = "[[user]]\nsid = \"S-1-5-21-1-2-3-1105\"\nname = 'CORP\\bob'\ngroups = [\"readers\"]\n";
 
 /// The warnings for a route with these keys in `[from]`.
-fn warnings(site: &Site, from: &str) -> String {
+fn warnings(setup: &Setup, from: &str) -> String {
     let route =
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n[from]\nqueue = 'private$\\orders'\n{from}\n");
-    site.write("routes/orders.toml", route);
-    let (code, _, err) = run(site, &["check"]);
+    setup.write("routes/orders.toml", route);
+    let (code, _, err) = run(setup, &["check"]);
     assert_eq!(code, 0, "{err}");
     err
 }
@@ -50,11 +50,11 @@ fn a_route_that_admits_something_is_none() {
 
 #[test]
 fn settings_that_promise_more_than_they_admit_are_warnings() {
-    let site = configured(ALICE);
+    let setup = configured(ALICE);
     for hash in ["md2", "md4"] {
-        let err = warnings(&site, &format!("min_hash = \"{hash}\""));
+        let err = warnings(&setup, &format!("min_hash = \"{hash}\""));
         assert!(err.contains("from.min_hash") && err.contains("always refused"), "{err}");
     }
-    let err = warnings(&site, &format!("authenticate = \"required\"{TRANSPARENT}"));
+    let err = warnings(&setup, &format!("authenticate = \"required\"{TRANSPARENT}"));
     assert!(err.contains("the route refuses every encrypted message"), "{err}");
 }

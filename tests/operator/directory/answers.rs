@@ -7,7 +7,7 @@ use mqbridge::directory::{Directory, Unavailable, digest};
 use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::security::Trustee;
 
-use super::{ALICE, ORDERS, Site, WIN01, certificate};
+use super::{ALICE, ORDERS, Setup, WIN01, certificate};
 
 fn sid(text: &str) -> Sid {
     text.parse().unwrap()
@@ -19,8 +19,8 @@ fn guid(text: &str) -> Guid {
 
 #[tokio::test]
 async fn everybody_is_found_by_every_name_and_strangers_are_absent() {
-    let site = Site::new(&format!("{ALICE}{WIN01}{ORDERS}"));
-    let directory: Arc<dyn Directory> = Arc::new(site.open());
+    let setup = Setup::new(&format!("{ALICE}{WIN01}{ORDERS}"));
+    let directory: Arc<dyn Directory> = Arc::new(setup.open());
 
     let alice = directory.user_by_sid(&sid("S-1-5-21-1-2-3-1104")).await.unwrap().unwrap();
     assert_eq!(alice.name, r"CORP\alice");
@@ -68,27 +68,27 @@ fn absent_and_unavailable_are_different_answers() {
     let down = Unavailable { reason: "no answer from ldaps://dc1 for 10s".to_owned() };
     assert_eq!(down.to_string(), "the directory is unavailable: no answer from ldaps://dc1 for 10s");
     // A file that was read is never unavailable, not even when it is gone.
-    let site = Site::new(ALICE);
-    let directory = site.open();
-    std::fs::remove_file(site.file()).unwrap();
+    let setup = Setup::new(ALICE);
+    let directory = setup.open();
+    std::fs::remove_file(setup.file()).unwrap();
     let answer = directory.user_by_sid(&sid("S-1-5-21-9-9-9-9")).now_or_never().expect("nothing to wait for");
     assert_eq!(answer, Ok(None));
 }
 
 #[tokio::test]
 async fn a_new_reading_replaces_the_old_one_or_leaves_it_alone() {
-    let site = Site::new(ALICE);
-    let directory = site.open();
+    let setup = Setup::new(ALICE);
+    let directory = setup.open();
     let clone = directory.clone();
     let before = directory.snapshot();
 
-    site.write("directory.toml", "[[user]]\nsid = 7\n");
+    setup.write("directory.toml", "[[user]]\nsid = 7\n");
     assert!(mqbridge::directory::file::FileDirectory::open(directory.path(), &|_| None).is_err());
     assert!(Arc::ptr_eq(&before, &directory.snapshot()), "what was right stays in force");
     assert!(directory.user_by_sid(&sid("S-1-5-21-1-2-3-1104")).await.unwrap().is_some());
 
-    site.write("directory.toml", WIN01);
-    directory.adopt(&site.open());
+    setup.write("directory.toml", WIN01);
+    directory.adopt(&setup.open());
     assert_eq!(clone.user_by_sid(&sid("S-1-5-21-1-2-3-1104")).await, Ok(None), "clones see it too");
     assert!(clone.machine_by_name("win01").await.unwrap().is_some());
     assert_eq!(before.users().len(), 1, "whoever holds an old answer keeps it");

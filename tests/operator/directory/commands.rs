@@ -4,23 +4,23 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{ALICE, ORDERS, Site, WIN01};
+use super::{ALICE, ORDERS, Setup, WIN01};
 
-pub(crate) fn configured(directory: &str) -> Site {
-    let site = Site::new(directory);
-    std::fs::create_dir(site.dir.path().join("routes")).unwrap();
-    site.write(
+pub(crate) fn configured(directory: &str) -> Setup {
+    let setup = Setup::new(directory);
+    std::fs::create_dir(setup.dir.path().join("routes")).unwrap();
+    setup.write(
         "routes/orders.toml",
         "[from]\nqueue = 'private$\\orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n",
     );
     let main = "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n[directory]\nkind = \"file\"\n\
                 [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n";
-    site.write("mqbridge.toml", main);
-    site
+    setup.write("mqbridge.toml", main);
+    setup
 }
 
-pub(crate) fn run(site: &Site, arguments: &[&str]) -> (i32, String, String) {
-    let config = site.dir.path().join("mqbridge.toml");
+pub(crate) fn run(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
+    let config = setup.dir.path().join("mqbridge.toml");
     let output =
         Command::new(env!("CARGO_BIN_EXE_mqbridge")).args(arguments).arg("--config").arg(config).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
@@ -29,12 +29,12 @@ pub(crate) fn run(site: &Site, arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn a_directory_is_shown_to_people_and_to_programs() {
-    let site = configured(&format!("{ALICE}{WIN01}{ORDERS}"));
-    let (code, out, err) = run(&site, &["directory", "check"]);
+    let setup = configured(&format!("{ALICE}{WIN01}{ORDERS}"));
+    let (code, out, err) = run(&setup, &["directory", "check"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert!(out.ends_with("directory.toml: 1 user, 1 machine, 2 queues\n"), "{out}");
 
-    let (code, out, _) = run(&site, &["directory", "show", "--json"]);
+    let (code, out, _) = run(&setup, &["directory", "show", "--json"]);
     assert_eq!(code, 0);
     let shown: Value = serde_json::from_str(&out).unwrap();
     let digest = |name: &str| mqbridge::directory::digest(&super::certificate(name)).to_string();
@@ -63,7 +63,7 @@ fn a_directory_is_shown_to_people_and_to_programs() {
             ],
         })
     );
-    let (code, out, _) = run(&site, &["directory", "show"]);
+    let (code, out, _) = run(&setup, &["directory", "show"]);
     assert_eq!(code, 0);
     for wanted in ["user CORP\\alice S-1-5-21-1-2-3-1104\n", "  addresses 10.1.2.3, 10.1.2.4:1802", "  private_id 10\n"]
     {
@@ -73,35 +73,35 @@ fn a_directory_is_shown_to_people_and_to_programs() {
 
 #[test]
 fn a_faulty_directory_keeps_the_bridge_from_running_and_is_shown_by_every_command_that_reads_it() {
-    let site = configured("[[user]]\nsid = 7\n[[machine]]\nname = \"x y\"\n");
+    let setup = configured("[[user]]\nsid = 7\n[[machine]]\nname = \"x y\"\n");
     for arguments in [&["directory", "check"][..], &["directory", "show"], &["check"], &["run"]] {
-        let (code, _, err) = run(&site, arguments);
+        let (code, _, err) = run(&setup, arguments);
         assert_eq!(code, 78, "{arguments:?}: {err}");
         for wanted in ["directory.toml:2: user.sid: ", "directory.toml:4: machine.name: ", "machine.guid: is missing"] {
             assert!(err.contains(wanted), "{arguments:?}: no word of {wanted} in {err}");
         }
     }
-    assert!(!site.dir.path().join("state").exists());
+    assert!(!setup.dir.path().join("state").exists());
 }
 
 /// Whoever begins has nothing to write into it.
 #[test]
 fn a_directory_that_nothing_needs_may_be_missing() {
-    let site = configured("");
-    std::fs::remove_file(site.file()).unwrap();
-    let (code, _, err) = run(&site, &["check"]);
+    let setup = configured("");
+    std::fs::remove_file(setup.file()).unwrap();
+    let (code, _, err) = run(&setup, &["check"]);
     assert_eq!(code, 0, "{err}");
     assert!(err.contains("directory.toml: warning: does not exist: the bridge knows no users"), "{err}");
     // As Windows may have saved it.
-    site.write("directory.toml.txt", "");
-    let (code, _, err) = run(&site, &["check"]);
+    setup.write("directory.toml.txt", "");
+    let (code, _, err) = run(&setup, &["check"]);
     assert!(code == 78 && err.contains("directory.toml.txt: rename it"), "{err}");
-    std::fs::remove_file(site.dir.path().join("directory.toml.txt")).unwrap();
+    std::fs::remove_file(setup.dir.path().join("directory.toml.txt")).unwrap();
     // Nobody would be in the group.
-    let route = site.dir.path().join("routes/orders.toml");
+    let route = setup.dir.path().join("routes/orders.toml");
     let text = std::fs::read_to_string(&route).unwrap().replace("[to]", "senders = [\"clerks\"]\n[to]");
     std::fs::write(route, text).unwrap();
-    let (code, _, err) = run(&site, &["check"]);
+    let (code, _, err) = run(&setup, &["check"]);
     assert_eq!(code, 78);
     assert!(err.contains("directory.toml: does not exist; create an empty file"), "{err}");
 }
@@ -109,7 +109,7 @@ fn a_directory_that_nothing_needs_may_be_missing() {
 /// Who this is and what it opens with is nothing of the directory's.
 #[test]
 fn keys_can_be_changed_while_the_directory_is_faulty() {
-    let site = configured("[[user]]\nsid = 7\n");
+    let setup = configured("[[user]]\nsid = 7\n");
     for arguments in [
         &["init"][..],
         &["id"],
@@ -118,16 +118,16 @@ fn keys_can_be_changed_while_the_directory_is_faulty() {
         &["key", "rotate"],
         &["key", "retire", "--former", "1"],
     ] {
-        let (code, _, err) = run(&site, arguments);
+        let (code, _, err) = run(&setup, arguments);
         assert_eq!((code, err.as_str()), (0, ""), "{arguments:?}");
     }
-    assert_eq!(run(&site, &["check"]).0, 78);
+    assert_eq!(run(&setup, &["check"]).0, 78);
 }
 
 /// What a route expects of the directory is looked up there: a name with a slip in it would let nobody in.
 #[test]
 fn what_routes_expect_of_the_directory_is_looked_up() {
-    let site = configured(&format!(
+    let setup = configured(&format!(
         "{ALICE}{WIN01}[[machine]]\nguid = \"6a7b8c9d-1234-4060-80c0-aeee428d53ae\"\nname = \"bare\"\n{ORDERS}"
     ));
     let route = |file: &str, senders: &str, security: &str| {
@@ -135,30 +135,30 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
             "[from]\nqueue = 'private$\\{file}'\nsenders = {senders}\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n\
              [security]\n{security}\n"
         );
-        site.write(&format!("routes/{file}.toml"), text);
+        setup.write(&format!("routes/{file}.toml"), text);
     };
     let back = |file: &str, queue: &str, cipher: &str| {
         let text = format!(
             "[from]\nconnector = \"rabbit\"\nqueue = \"{file}\"\n[to]\nqueue = '{queue}'\n[security]\nencrypt = \"{cipher}\"\n"
         );
-        site.write(&format!("routes/{file}.toml"), text);
+        setup.write(&format!("routes/{file}.toml"), text);
     };
     let warnings = || {
-        let (code, _, err) = run(&site, &["check"]);
+        let (code, _, err) = run(&setup, &["check"]);
         assert_eq!(code, 0, "{err}");
-        let prefix = format!("{}/", site.dir.path().display());
+        let prefix = format!("{}/", setup.dir.path().display());
         let lines: Vec<_> = err.replace(&prefix, "").lines().map(str::to_owned).collect();
         lines.into_iter().filter(|line| line.contains("warning: ")).collect::<Vec<_>>()
     };
     route("orders", "[\"ORDERS-senders\", \"S-1-5-21-9-9-9-9\"]", "reseal_for = \"WIN01\"");
     let listed = "[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"orders-senders\"]\n";
-    site.write("directory.toml", std::fs::read_to_string(site.file()).unwrap() + listed);
-    let (_, out, _) = run(&site, &["check"]);
+    setup.write("directory.toml", std::fs::read_to_string(setup.file()).unwrap() + listed);
+    let (_, out, _) = run(&setup, &["check"]);
     let line = "\ndirectory: bridge01\\private$\\orders of route orders accepts messages from orders-senders; the route's own list must";
     assert!(out.contains(line), "{out}");
     // The bridge ignores the directory's list then.
     route("orders", "[\"ORDERS-senders\"]\nin_directory = false", "reseal_for = \"WIN01\"");
-    let (_, out, _) = run(&site, &["check"]);
+    let (_, out, _) = run(&setup, &["check"]);
     assert!(out.contains("orders") && !out.contains("accepts messages from"), "{out}");
     back("out", "DIRECT=OS:win01\\private$\\in", "aes256");
     assert_eq!(warnings(), [] as [String; 0]);
@@ -191,13 +191,13 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
 
 #[test]
 fn a_configuration_without_a_directory_is_told_how_to_have_one() {
-    let site = configured("");
-    let main = std::fs::read_to_string(site.dir.path().join("mqbridge.toml")).unwrap();
-    site.write("mqbridge.toml", main.replace("[directory]\nkind = \"file\"\n", ""));
-    let (code, _, err) = run(&site, &["directory", "check"]);
+    let setup = configured("");
+    let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();
+    setup.write("mqbridge.toml", main.replace("[directory]\nkind = \"file\"\n", ""));
+    let (code, _, err) = run(&setup, &["directory", "check"]);
     assert_eq!(code, 78);
     assert!(err.contains("has no [directory]; add one with kind = \"file\""), "{err}");
-    assert_eq!(run(&site, &["check"]).0, 0, "it needs none");
+    assert_eq!(run(&setup, &["check"]).0, 0, "it needs none");
 }
 
 #[test]
@@ -206,13 +206,13 @@ fn the_shipped_directory_shows_every_key_and_is_right() {
     assert_eq!(super::wrong(&text), [] as [String; 0], "as it is");
     let is_key = |line: &&str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;
     let keys: Vec<&str> = text.lines().filter(is_key).map(|line| &line[1..]).collect();
-    let site = Site::new(&keys.join("\n"));
-    std::fs::create_dir(site.dir.path().join("certs")).unwrap();
-    std::fs::create_dir(site.dir.path().join("keys")).unwrap();
-    site.write("certs/alice.der", super::certificate("alice"));
-    site.write("certs/win01.der", super::certificate("win01"));
-    site.write("keys/win01.pem", super::KEY_PEM);
-    assert_eq!(site.problems(), [] as [String; 0]);
+    let setup = Setup::new(&keys.join("\n"));
+    std::fs::create_dir(setup.dir.path().join("certs")).unwrap();
+    std::fs::create_dir(setup.dir.path().join("keys")).unwrap();
+    setup.write("certs/alice.der", super::certificate("alice"));
+    setup.write("certs/win01.der", super::certificate("win01"));
+    setup.write("keys/win01.pem", super::KEY_PEM);
+    assert_eq!(setup.problems(), [] as [String; 0]);
     let names = |section: &str| {
         let of_section =
             keys.iter().skip_while(|line| **line != section).skip(1).take_while(|line| !line.starts_with('['));

@@ -1,6 +1,6 @@
 //! All that is wrong at once, with line, key and what would be right.
 
-use super::{ALICE, ORDERS, Site, WIN01, wrong};
+use super::{ALICE, ORDERS, Setup, WIN01, wrong};
 
 #[test]
 fn an_empty_file_and_every_entry_at_its_barest_are_right() {
@@ -129,10 +129,10 @@ fn forms_that_are_not_those_of_toml_or_of_a_list_are_named() {
     let lines = wrong("[[user]]\nname = \"CORP\\alice\"\n");
     assert_eq!(lines.len(), 1);
     assert!(lines[0].starts_with("directory.toml:2: not TOML: ") && lines[0].contains("single quotes"), "{lines:?}");
-    let site = Site::new("");
-    std::fs::remove_file(site.file()).unwrap();
+    let setup = Setup::new("");
+    std::fs::remove_file(setup.file()).unwrap();
     assert_eq!(
-        site.problems(),
+        setup.problems(),
         ["directory.toml: does not exist; create an empty file, or run: mqbridge directory add-machine"]
     );
 }
@@ -167,7 +167,7 @@ fn thousands_of_users_are_read_and_found() {
             number % 50
         );
     }
-    let snapshot = Site::new(&text).read();
+    let snapshot = Setup::new(&text).read();
     assert_eq!(snapshot.users().len(), 8000);
     let user = snapshot.user_by_sid(&"S-1-5-21-1-2-3-7999".parse().unwrap()).unwrap();
     assert_eq!(user.name, r"CORP\user7999");

@@ -1,23 +1,23 @@
 //! What `check` says of `[foreign_computers]`.
 
 use super::commands::{configured, run};
-use super::{Site, WIN01};
+use super::{Setup, WIN01};
 
 const TRANSPARENT: &str = "[security]\nmode = \"transparent\"";
 
 /// `check` with these sections in the main file, and a route from `queue`. The directory has the machine `win01`.
 fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
-    let site: Site = configured(WIN01);
-    let main = std::fs::read_to_string(site.dir.path().join("mqbridge.toml")).unwrap();
-    site.write("mqbridge.toml", format!("{main}{sections}\n"));
+    let setup: Setup = configured(WIN01);
+    let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();
+    setup.write("mqbridge.toml", format!("{main}{sections}\n"));
     let other = std::fs::read_to_string("tests/fixtures/vectors/keys/partner-2048.pem").unwrap();
-    site.write("other.pem", &other);
-    site.write("other.pub", mqbridge::security::PrivateKey::from_pem(&other).unwrap().public().to_pem().unwrap());
-    site.write(
+    setup.write("other.pem", &other);
+    setup.write("other.pub", mqbridge::security::PrivateKey::from_pem(&other).unwrap().public().to_pem().unwrap());
+    setup.write(
         "routes/foreign.toml",
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"x\"\n[from]\nqueue = '{queue}'\n{more}\n"),
     );
-    run(&site, &["check"])
+    run(&setup, &["check"])
 }
 
 #[test]
@@ -85,13 +85,13 @@ fn faults_are_named() {
 
 #[test]
 fn no_route_leads_back_to_a_foreign_computer() {
-    let site = configured(WIN01);
-    let main = std::fs::read_to_string(site.dir.path().join("mqbridge.toml")).unwrap();
-    site.write("mqbridge.toml", format!("{main}[foreign_computers.win01]\n"));
-    site.write(
+    let setup = configured(WIN01);
+    let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();
+    setup.write("mqbridge.toml", format!("{main}[foreign_computers.win01]\n"));
+    setup.write(
         "routes/back.toml",
         "[from]\nconnector = \"rabbit\"\nqueue = \"q\"\n[to]\nqueue = 'DIRECT=OS:WIN01\\orders'\n",
     );
-    let (code, _, err) = run(&site, &["check"]);
+    let (code, _, err) = run(&setup, &["check"]);
     assert!(code == 78 && err.contains("is a queue of foreign computer win01, which is this bridge"), "{err}");
 }

@@ -3,22 +3,22 @@
 use mqbridge::directory::PublicKeys;
 use mqbridge::security::{PrivateKey, PublicKey};
 
-use super::{KEY_PEM, Site, certificate, key_blob, pem};
+use super::{KEY_PEM, Setup, certificate, key_blob, pem};
 
 fn certificates(bytes: impl AsRef<[u8]>) -> Result<Vec<u8>, String> {
-    let site = Site::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"file\"]\n");
-    site.write("file", bytes);
-    let problems = site.problems();
-    if problems.is_empty() { Ok(site.read().users()[0].certificates[0].to_vec()) } else { Err(problems.concat()) }
+    let setup = Setup::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"file\"]\n");
+    setup.write("file", bytes);
+    let problems = setup.problems();
+    if problems.is_empty() { Ok(setup.read().users()[0].certificates[0].to_vec()) } else { Err(problems.concat()) }
 }
 
 fn keys(key_files: &str, bytes: impl AsRef<[u8]>) -> Result<PublicKeys, String> {
-    let site = Site::new(&format!(
+    let setup = Setup::new(&format!(
         "[[machine]]\nguid = \"c778ca24-7c5a-4060-80c0-aeee428d53ae\"\nname = \"x\"\nkey_files = {key_files}\n"
     ));
-    site.write("file", bytes);
-    let problems = site.problems();
-    if problems.is_empty() { Ok(site.read().machines()[0].keys.clone()) } else { Err(problems.concat()) }
+    setup.write("file", bytes);
+    let problems = setup.problems();
+    if problems.is_empty() { Ok(setup.read().machines()[0].keys.clone()) } else { Err(problems.concat()) }
 }
 
 #[test]
@@ -79,9 +79,9 @@ fn a_key_is_pem_or_publickeyblob_for_all_providers_or_for_each() {
 
 #[test]
 fn a_pipe_is_not_waited_for() {
-    let site = Site::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n");
-    let pipe = site.dir.path().join("pipe");
+    let setup = Setup::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n");
+    let pipe = setup.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-    let problems = site.problems().concat();
+    let problems = setup.problems().concat();
     assert!(problems.contains("pipe is a pipe or a device, not a regular file"), "{problems}");
 }

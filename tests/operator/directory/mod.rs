@@ -15,19 +15,19 @@ use mqbridge::directory::file::{self, FileDirectory, Snapshot};
 use tempfile::TempDir;
 
 /// A directory file with files beside it.
-struct Site {
+struct Setup {
     dir: TempDir,
 }
 
-impl Site {
+impl Setup {
     fn new(text: &str) -> Self {
-        let site = Self { dir: TempDir::new().unwrap() };
-        site.write("alice.der", certificate("alice"));
-        site.write("bob.pem", pem("CERTIFICATE", &certificate("bob")));
-        site.write("key.pem", KEY_PEM);
-        site.write("key.blob", key_blob());
-        site.write("directory.toml", text);
-        site
+        let setup = Self { dir: TempDir::new().unwrap() };
+        setup.write("alice.der", certificate("alice"));
+        setup.write("bob.pem", pem("CERTIFICATE", &certificate("bob")));
+        setup.write("key.pem", KEY_PEM);
+        setup.write("key.blob", key_blob());
+        setup.write("directory.toml", text);
+        setup
     }
 
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
@@ -67,7 +67,7 @@ impl Site {
 }
 
 fn wrong(text: &str) -> Vec<String> {
-    Site::new(text).problems()
+    Setup::new(text).problems()
 }
 
 /// Bytes with the outline of X.509, different for each name.

@@ -6,55 +6,55 @@ use std::os::unix::fs::PermissionsExt;
 use mqbridge::security::Certificate;
 use serde_json::Value;
 
-use super::{done, key, mode, mqbridge, run, site, state};
+use super::{done, key, mode, mqbridge, run, setup, state};
 
 #[test]
 fn a_new_key_is_its_owner_s_alone_and_overwrites_nothing() {
-    let site = site("");
-    let made = done(&site, &["key", "new", "fresh.pem"]);
-    let path = site.path().join("fresh.pem");
+    let setup = setup("");
+    let made = done(&setup, &["key", "new", "fresh.pem"]);
+    let path = setup.path().join("fresh.pem");
     let fingerprint = key(&path).public().fingerprint().unwrap();
     let expected = format!("/fresh.pem, RSA with 2048 bits, fingerprint {fingerprint}\n");
     assert!(made.contains(&expected) && made.contains("former_key_files") && made.contains("key new-cert"), "{made}");
     assert_eq!(mode(&path), 0o600);
     let before = fs::read(&path).unwrap();
-    let (code, _, err) = run(&site, &["key", "new", "fresh.pem"]);
+    let (code, _, err) = run(&setup, &["key", "new", "fresh.pem"]);
     assert_eq!(code, 1);
     assert!(err.contains("fresh.pem exists already and was not changed"), "{err}");
     assert_eq!(fs::read(&path).unwrap(), before);
-    std::os::unix::fs::symlink("nowhere.pem", site.path().join("link.pem")).unwrap();
-    assert_eq!(run(&site, &["key", "new", "link.pem"]).0, 1);
-    assert!(!site.path().join("nowhere.pem").exists());
-    let (code, _, err) = run(&site, &["key", "new", "absent/fresh.pem"]);
+    std::os::unix::fs::symlink("nowhere.pem", setup.path().join("link.pem")).unwrap();
+    assert_eq!(run(&setup, &["key", "new", "link.pem"]).0, 1);
+    assert!(!setup.path().join("nowhere.pem").exists());
+    let (code, _, err) = run(&setup, &["key", "new", "absent/fresh.pem"]);
     assert!(code == 1 && err.contains("absent/fresh.pem can't be written"), "{err}");
 }
 
 #[test]
 fn former_keys_are_numbered_shown_limited_and_retired() {
-    let site = site("");
-    let (code, _, err) = run(&site, &["key", "rotate"]);
+    let setup = setup("");
+    let (code, _, err) = run(&setup, &["key", "rotate"]);
     assert!(code == 1 && err.contains("holds no identity yet; create it with: mqbridge init"), "{err}");
-    done(&site, &["init"]);
-    let mut keys = vec![key(&state(&site, "qm.pem"))];
+    done(&setup, &["init"]);
+    let mut keys = vec![key(&state(&setup, "qm.pem"))];
     for number in 1..=3 {
-        done(&site, &["key", "rotate"]);
-        assert!(key(&state(&site, &format!("qm-key.former-{number}.pem"))) == keys[number - 1], "{number}");
-        assert_eq!(mode(&state(&site, "qm.pem")), 0o600);
-        keys.push(key(&state(&site, "qm.pem")));
+        done(&setup, &["key", "rotate"]);
+        assert!(key(&state(&setup, &format!("qm-key.former-{number}.pem"))) == keys[number - 1], "{number}");
+        assert_eq!(mode(&state(&setup, "qm.pem")), 0o600);
+        keys.push(key(&state(&setup, "qm.pem")));
     }
-    let (code, _, err) = run(&site, &["key", "rotate"]);
+    let (code, _, err) = run(&setup, &["key", "rotate"]);
     assert!(code == 1 && err.contains("3 former keys already") && err.contains("key retire --former N"), "{err}");
-    assert!(key(&state(&site, "qm.pem")) == keys[3], "and nothing is changed");
+    assert!(key(&state(&setup, "qm.pem")) == keys[3], "and nothing is changed");
 
-    let shown: Value = serde_json::from_str(&done(&site, &["key", "show", "--json"])).unwrap();
+    let shown: Value = serde_json::from_str(&done(&setup, &["key", "show", "--json"])).unwrap();
     let numbers: Vec<_> = shown["former"].as_array().unwrap().iter().map(|key| key["number"].as_u64()).collect();
     assert_eq!(numbers, [Some(3), Some(2), Some(1)]);
     assert_eq!(shown["published"].as_array().unwrap().len(), 1);
     assert_eq!(shown["published"][0]["providers"], serde_json::json!(["base", "enhanced", "aes"]));
     assert_eq!(shown["key"]["pem"], keys[3].public().to_pem().unwrap());
-    let card: Value = serde_json::from_str(&done(&site, &["id", "--json"])).unwrap();
+    let card: Value = serde_json::from_str(&done(&setup, &["id", "--json"])).unwrap();
     assert_eq!((card["public_keys"].as_array().unwrap().len(), card["former_keys"].as_array().unwrap().len()), (1, 3));
-    let text = done(&site, &["key", "show"]) + &done(&site, &["id"]);
+    let text = done(&setup, &["key", "show"]) + &done(&setup, &["id"]);
     let fingerprint = |index: usize| keys[index].public().fingerprint().unwrap();
     let former = format!("/state/qm-key.former-2.pem, RSA with 2048 bits, number 2, fingerprint {}\n", fingerprint(1));
     assert!(text.contains(&former), "{text}");
@@ -69,17 +69,17 @@ fn former_keys_are_numbered_shown_limited_and_retired() {
         (&["qm.pem"], "is the published key"),
         (&["state/identity"], "is not a former key in"),
     ] {
-        let (code, _, err) = run(&site, &[&["key", "retire"], arguments].concat());
+        let (code, _, err) = run(&setup, &[&["key", "retire"], arguments].concat());
         assert!(code == 1 && err.contains(why), "{arguments:?}: {err}");
     }
-    let (code, _, err) = run(&site, &["key", "retire"]);
+    let (code, _, err) = run(&setup, &["key", "retire"]);
     assert!(code == 2 && err.contains("<FILE|--former <N>>"), "{err}");
-    assert_eq!(run(&site, &["key", "retire", "qm-key.former-1.pem", "--former", "1"]).0, 2);
-    done(&site, &["key", "retire", "qm-key.former-2.pem"]);
-    done(&site, &["key", "retire", "state/qm-key.former-3.pem"]);
+    assert_eq!(run(&setup, &["key", "retire", "qm-key.former-1.pem", "--former", "1"]).0, 2);
+    done(&setup, &["key", "retire", "qm-key.former-2.pem"]);
+    done(&setup, &["key", "retire", "state/qm-key.former-3.pem"]);
     // A number is not used again while there is a higher one, and what else lies there is nobody's key.
-    fs::write(state(&site, "qm-key.former-01.pem"), "mine").unwrap();
-    let said = done(&site, &["key", "rotate"]);
+    fs::write(state(&setup, "qm-key.former-01.pem"), "mine").unwrap();
+    let said = done(&setup, &["key", "rotate"]);
     assert!(said.contains("qm-key.former-2.pem (number 2)"), "{said}");
 }
 
@@ -94,70 +94,70 @@ fn a_former_key_that_is_in_use_is_not_retired_by_its_number_either() {
         ("private_key_file = \"link.pem\"", "is the published key"),
         ("former_key_files = [\"state/qm-key.former-1.pem\"]", "is listed in keys.former_key_files"),
     ] {
-        let site = site("");
-        done(&site, &["init"]);
-        let first = key(&state(&site, "qm.pem"));
-        done(&site, &["key", "rotate"]);
-        symlink("state/qm-key.former-1.pem", site.path().join("link.pem")).unwrap();
-        let config = fs::read_to_string(site.config()).unwrap();
-        fs::write(site.config(), format!("{config}\n[keys]\n{keys}\n")).unwrap();
+        let setup = setup("");
+        done(&setup, &["init"]);
+        let first = key(&state(&setup, "qm.pem"));
+        done(&setup, &["key", "rotate"]);
+        symlink("state/qm-key.former-1.pem", setup.path().join("link.pem")).unwrap();
+        let config = fs::read_to_string(setup.config()).unwrap();
+        fs::write(setup.config(), format!("{config}\n[keys]\n{keys}\n")).unwrap();
         for former in [&["--former", "1"][..], &["qm-key.former-1.pem"], &["state/../state/qm-key.former-1.pem"]] {
-            let (code, out, err) = run(&site, &[&["key", "retire"], former].concat());
+            let (code, out, err) = run(&setup, &[&["key", "retire"], former].concat());
             assert!(code == 1 && out.is_empty() && err.contains(why), "{keys} {former:?}: {out}{err}");
         }
-        assert!(key(&state(&site, "qm-key.former-1.pem")) == first, "{keys}");
+        assert!(key(&state(&setup, "qm-key.former-1.pem")) == first, "{keys}");
     }
 }
 
 /// What is removed is the key itself, and what is said of other copies was looked at.
 #[test]
 fn a_former_key_behind_a_link_is_left_to_the_operator() {
-    let site = site("");
-    done(&site, &["init"]);
-    done(&site, &["key", "rotate"]);
-    let (place, elsewhere) = (state(&site, "qm-key.former-1.pem"), site.path().join("elsewhere.pem"));
+    let setup = setup("");
+    done(&setup, &["init"]);
+    done(&setup, &["key", "rotate"]);
+    let (place, elsewhere) = (state(&setup, "qm-key.former-1.pem"), setup.path().join("elsewhere.pem"));
     fs::rename(&place, &elsewhere).unwrap();
     std::os::unix::fs::symlink("../elsewhere.pem", &place).unwrap();
-    let (code, out, err) = run(&site, &["key", "retire", "--former", "1"]);
+    let (code, out, err) = run(&setup, &["key", "retire", "--former", "1"]);
     assert!(code == 1 && out.is_empty(), "{out}{err}");
     assert!(err.contains("qm-key.former-1.pem is a link to ../elsewhere.pem"), "{err}");
     assert!(place.is_symlink() && elsewhere.exists());
     // A link to the key is no other copy of it; a file with the same key is.
     fs::remove_file(&place).unwrap();
     fs::rename(&elsewhere, &place).unwrap();
-    std::os::unix::fs::symlink("qm-key.former-1.pem", state(&site, "qm-key.former-2.pem")).unwrap();
-    let said = done(&site, &["key", "retire", "--former", "1"]);
+    std::os::unix::fs::symlink("qm-key.former-1.pem", state(&setup, "qm-key.former-2.pem")).unwrap();
+    let said = done(&setup, &["key", "retire", "--former", "1"]);
     assert!(said.contains("can no longer be decrypted"), "{said}");
-    fs::remove_file(state(&site, "qm-key.former-2.pem")).unwrap();
-    done(&site, &["key", "rotate"]);
-    fs::copy(state(&site, "qm-key.former-1.pem"), state(&site, "qm-key.former-7.pem")).unwrap();
-    let said = done(&site, &["key", "retire", "--former", "1"]);
+    fs::remove_file(state(&setup, "qm-key.former-2.pem")).unwrap();
+    done(&setup, &["key", "rotate"]);
+    fs::copy(state(&setup, "qm-key.former-1.pem"), state(&setup, "qm-key.former-7.pem")).unwrap();
+    let said = done(&setup, &["key", "retire", "--former", "1"]);
     assert!(said.contains("/state/qm-key.former-7.pem, so nothing is lost"), "{said}");
 }
 
 #[test]
 fn a_key_that_the_configuration_names_is_left_to_the_operator() {
-    let site = site("[keys]\nprivate_key_file = \"own.pem\"\nformer_key_files = [\"former.pem\"]");
-    done(&site, &["key", "new", "own.pem"]);
-    done(&site, &["key", "new", "former.pem"]);
-    done(&site, &["init"]);
-    let own = key(&site.path().join("own.pem"));
-    let (code, _, err) = run(&site, &["key", "rotate"]);
+    let setup = setup("[keys]\nprivate_key_file = \"own.pem\"\nformer_key_files = [\"former.pem\"]");
+    done(&setup, &["key", "new", "own.pem"]);
+    done(&setup, &["key", "new", "former.pem"]);
+    done(&setup, &["init"]);
+    let own = key(&setup.path().join("own.pem"));
+    let (code, _, err) = run(&setup, &["key", "rotate"]);
     assert_eq!(code, 1);
     // Paths in the file are beside it, wherever the command was run.
-    let former = format!("former_key_files = [\"{}\"]", site.path().join("own.pem").display());
+    let former = format!("former_key_files = [\"{}\"]", setup.path().join("own.pem").display());
     for part in ["own.pem, and only keys in the state directory", "mqbridge key new NEW.pem", &former, "key new-cert"] {
         assert!(err.contains(part), "{err}");
     }
     // As it is named from beside it.
-    let output = mqbridge(&["key", "rotate", "--config", "mqbridge.toml"]).current_dir(site.path()).output().unwrap();
+    let output = mqbridge(&["key", "rotate", "--config", "mqbridge.toml"]).current_dir(setup.path()).output().unwrap();
     let err = String::from_utf8(output.stderr).unwrap();
     assert!(err.contains(&former), "{err}");
-    assert!(key(&site.path().join("own.pem")) == own && !state(&site, "qm.pem").exists());
-    let (code, _, err) = run(&site, &["key", "retire", "former.pem"]);
+    assert!(key(&setup.path().join("own.pem")) == own && !state(&setup, "qm.pem").exists());
+    let (code, _, err) = run(&setup, &["key", "retire", "former.pem"]);
     assert!(code == 1 && err.contains("former.pem is listed in keys.former_key_files: remove it there"), "{err}");
-    assert!(site.path().join("former.pem").exists());
-    let shown = done(&site, &["key", "show"]);
+    assert!(setup.path().join("former.pem").exists());
+    let shown = done(&setup, &["key", "show"]);
     assert!(
         shown.contains("former key   ") && shown.contains("former.pem, RSA with 2048 bits, fingerprint "),
         "{shown}"
@@ -167,38 +167,38 @@ fn a_key_that_the_configuration_names_is_left_to_the_operator() {
 /// The certificate is the key's: it comes with the new one, and never stands in the way of a start.
 #[test]
 fn the_certificate_follows_the_key() {
-    let site = site("");
-    done(&site, &["init"]);
-    let said = done(&site, &["key", "rotate"]);
-    assert!(!said.contains("certificate") && !state(&site, "qm-cert.der").exists(), "{said}");
-    done(&site, &["key", "new-cert"]);
-    let certificate = || Certificate::from_der(fs::read(state(&site, "qm-cert.der")).unwrap().into()).unwrap();
+    let setup = setup("");
+    done(&setup, &["init"]);
+    let said = done(&setup, &["key", "rotate"]);
+    assert!(!said.contains("certificate") && !state(&setup, "qm-cert.der").exists(), "{said}");
+    done(&setup, &["key", "new-cert"]);
+    let certificate = || Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
     let before = certificate();
-    let said = done(&site, &["key", "rotate"]);
+    let said = done(&setup, &["key", "rotate"]);
     let md5 = mqbridge::directory::digest(certificate().der()).to_string();
     assert!(said.contains(&md5) && said.contains("Register the certificate"), "{said}");
-    assert!(certificate() != before && certificate().key() == key(&state(&site, "qm.pem")).public());
+    assert!(certificate() != before && certificate().key() == key(&state(&setup, "qm.pem")).public());
 }
 
 /// Of a key in `[keys]` the certificate is made by hand, so that receivers have it before anything is signed with it.
 #[test]
 fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
-    let site = site("[keys]\nprivate_key_file = \"one.pem\"");
+    let setup = setup("[keys]\nprivate_key_file = \"one.pem\"");
     let route = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                  [security]\nsign = true\n";
-    fs::write(site.path().join("routes/out.toml"), route).unwrap();
-    done(&site, &["key", "new", "one.pem"]);
-    done(&site, &["key", "new", "two.pem"]);
-    let bridge = site.start();
-    let certificate = || Certificate::from_der(fs::read(state(&site, "qm-cert.der")).unwrap().into()).unwrap();
-    let signs_with = || certificate().key() == key(&site.path().join("one.pem")).public();
+    fs::write(setup.path().join("routes/out.toml"), route).unwrap();
+    done(&setup, &["key", "new", "one.pem"]);
+    done(&setup, &["key", "new", "two.pem"]);
+    let bridge = setup.start();
+    let certificate = || Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
+    let signs_with = || certificate().key() == key(&setup.path().join("one.pem")).public();
     assert!(signs_with());
-    let config = fs::read_to_string(site.config()).unwrap();
+    let config = fs::read_to_string(setup.config()).unwrap();
     let both = "private_key_file = \"two.pem\"\nformer_key_files = [\"one.pem\"]";
-    fs::write(site.config(), config.replace("private_key_file = \"one.pem\"", both)).unwrap();
-    let said = done(&site, &["key", "new-cert"]);
+    fs::write(setup.config(), config.replace("private_key_file = \"one.pem\"", both)).unwrap();
+    let said = done(&setup, &["key", "new-cert"]);
     assert!(said.contains("Only then run \"mqbridge reload\"") && said.contains("beside the former one"), "{said}");
-    assert!(!signs_with() && certificate().key() == key(&site.path().join("two.pem")).public());
+    assert!(!signs_with() && certificate().key() == key(&setup.path().join("two.pem")).public());
     let next = certificate();
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "keys_reloaded");
@@ -216,25 +216,25 @@ fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
 /// `check` says what would keep `run` from starting, and makes nothing.
 #[test]
 fn check_looks_at_the_keys_that_are_there() {
-    let site = site("");
-    assert_eq!(run(&site, &["check"]).0, 0);
-    assert!(!site.path().join("state").exists(), "it has made something");
-    done(&site, &["init"]);
-    done(&site, &["key", "rotate"]);
-    done(&site, &["key", "rotate"]);
-    done(&site, &["check"]);
+    let setup = setup("");
+    assert_eq!(run(&setup, &["check"]).0, 0);
+    assert!(!setup.path().join("state").exists(), "it has made something");
+    done(&setup, &["init"]);
+    done(&setup, &["key", "rotate"]);
+    done(&setup, &["key", "rotate"]);
+    done(&setup, &["check"]);
     let faulty = |expected: &[&str]| {
-        let (code, out, err) = run(&site, &["check"]);
+        let (code, out, err) = run(&setup, &["check"]);
         assert_eq!((code, out.as_str()), (78, ""), "{err}");
         for part in expected {
             assert!(err.contains(part), "{part}: {err}");
         }
     };
     let set_mode =
-        |file: &str, mode| fs::set_permissions(state(&site, file), fs::Permissions::from_mode(mode)).unwrap();
+        |file: &str, mode| fs::set_permissions(state(&setup, file), fs::Permissions::from_mode(mode)).unwrap();
     set_mode("qm.pem", 0o644);
     set_mode("qm-key.former-1.pem", 0o604);
-    fs::write(state(&site, "qm-key.former-2.pem"), "nonsense").unwrap();
+    fs::write(state(&setup, "qm-key.former-2.pem"), "nonsense").unwrap();
     faulty(&[
         "mqbridge.toml: queue_manager.state_dir: ",
         "/state/qm.pem holds a secret and has mode 0644",
@@ -244,18 +244,18 @@ fn check_looks_at_the_keys_that_are_there() {
     ]);
     set_mode("qm.pem", 0o600);
     set_mode("qm-key.former-1.pem", 0o600);
-    fs::remove_file(state(&site, "qm-key.former-2.pem")).unwrap();
-    done(&site, &["check"]);
+    fs::remove_file(state(&setup, "qm-key.former-2.pem")).unwrap();
+    done(&setup, &["check"]);
 
     // Those of the state directory and those of the configuration are counted together.
-    let config = fs::read_to_string(site.config()).unwrap();
+    let config = fs::read_to_string(setup.config()).unwrap();
     let names = ["a.pem", "b.pem", "c.pem"];
     for name in names {
-        done(&site, &["key", "new", name]);
+        done(&setup, &["key", "new", name]);
     }
     let with_keys = |keys: &str| {
         fs::write(
-            site.config(),
+            setup.config(),
             config.replace("[connectors.rabbit]", &format!("[keys]\n{keys}\n[connectors.rabbit]")),
         )
         .unwrap();
@@ -267,29 +267,29 @@ fn check_looks_at_the_keys_that_are_there() {
 
     // What nothing opens with any more.
     with_keys("private_key_file = \"a.pem\"");
-    let (code, _, err) = run(&site, &["check"]);
+    let (code, _, err) = run(&setup, &["check"]);
     assert!(code == 0 && err.contains("warning: keys.private_key_file: replaces "), "{err}");
     assert!(err.contains("state/qm.pem, which is no longer used for decryption"), "{err}");
     with_keys("private_key_file = \"a.pem\"\nformer_key_files = [\"state/qm.pem\"]");
-    let (code, _, err) = run(&site, &["check"]);
+    let (code, _, err) = run(&setup, &["check"]);
     assert_eq!((code, err.as_str()), (0, ""));
     // A certificate of a key that is gone.
     let route = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                  [security]\nsign = true\n";
-    fs::write(site.path().join("routes/out.toml"), route).unwrap();
-    done(&site, &["key", "new-cert"]);
-    done(&site, &["check"]);
+    fs::write(setup.path().join("routes/out.toml"), route).unwrap();
+    done(&setup, &["key", "new-cert"]);
+    done(&setup, &["check"]);
     with_keys("private_key_file = \"b.pem\"\nformer_key_files = [\"state/qm.pem\"]");
     faulty(&["it does not match this queue manager's key; create a new one with: mqbridge key new-cert"]);
 }
 
 #[test]
 fn a_key_in_der_is_told_how_to_be_converted() {
-    let site = site("[keys]\nprivate_key_file = \"own.der\"");
-    fs::write(site.path().join("own.der"), [&[0x30, 0x82, 4, 0xBD, 2, 1, 0, 0x30, 0x0D][..], &[0xFF; 64]].concat())
+    let setup = setup("[keys]\nprivate_key_file = \"own.der\"");
+    fs::write(setup.path().join("own.der"), [&[0x30, 0x82, 4, 0xBD, 2, 1, 0, 0x30, 0x0D][..], &[0xFF; 64]].concat())
         .unwrap();
-    fs::set_permissions(site.path().join("own.der"), fs::Permissions::from_mode(0o600)).unwrap();
-    let (code, _, err) = run(&site, &["check"]);
+    fs::set_permissions(setup.path().join("own.der"), fs::Permissions::from_mode(0o600)).unwrap();
+    let (code, _, err) = run(&setup, &["check"]);
     assert!(
         code == 78 && err.contains("the key is in DER format; convert it: openssl pkey -inform DER -in OLD -out NEW"),
         "{err}"
@@ -300,60 +300,60 @@ fn a_key_in_der_is_told_how_to_be_converted() {
 /// on from there.
 #[test]
 fn a_rotation_that_was_cut_short_loses_no_key() {
-    let site = site("");
-    done(&site, &["init"]);
-    let first = key(&state(&site, "qm.pem"));
+    let setup = setup("");
+    done(&setup, &["init"]);
+    let first = key(&state(&setup, "qm.pem"));
     // The new key is written and the former one has its second name, but nothing is in its place.
-    fs::write(state(&site, ".qm.pem.0123456789abcdef.new"), "half a k").unwrap();
-    fs::hard_link(state(&site, "qm.pem"), state(&site, "qm-key.former-1.pem")).unwrap();
-    let shown: Value = serde_json::from_str(&done(&site, &["key", "show", "--json"])).unwrap();
+    fs::write(state(&setup, ".qm.pem.0123456789abcdef.new"), "half a k").unwrap();
+    fs::hard_link(state(&setup, "qm.pem"), state(&setup, "qm-key.former-1.pem")).unwrap();
+    let shown: Value = serde_json::from_str(&done(&setup, &["key", "show", "--json"])).unwrap();
     assert_eq!(shown["former"], serde_json::json!([]), "what is published is not former");
     assert_eq!(shown["key"]["pem"], first.public().to_pem().unwrap());
-    let said = done(&site, &["key", "rotate"]);
-    assert!(said.contains("(number 1)") && !state(&site, "qm-key.former-2.pem").exists(), "{said}");
-    assert!(key(&state(&site, "qm-key.former-1.pem")) == first && key(&state(&site, "qm.pem")) != first);
+    let said = done(&setup, &["key", "rotate"]);
+    assert!(said.contains("(number 1)") && !state(&setup, "qm-key.former-2.pem").exists(), "{said}");
+    assert!(key(&state(&setup, "qm-key.former-1.pem")) == first && key(&state(&setup, "qm.pem")) != first);
     // Taking back what was cut short loses nothing, and is not said to.
-    fs::hard_link(state(&site, "qm.pem"), state(&site, "qm-key.former-2.pem")).unwrap();
-    let said = done(&site, &["key", "retire", "--former", "2"]);
-    assert!(said.contains("nothing is lost") && state(&site, "qm.pem").exists(), "{said}");
+    fs::hard_link(state(&setup, "qm.pem"), state(&setup, "qm-key.former-2.pem")).unwrap();
+    let said = done(&setup, &["key", "retire", "--former", "2"]);
+    assert!(said.contains("nothing is lost") && state(&setup, "qm.pem").exists(), "{said}");
 
     // The key is in its place, but the certificate is still the former one's.
-    done(&site, &["key", "new-cert"]);
-    let old = fs::read(state(&site, "qm-cert.der")).unwrap();
-    done(&site, &["key", "rotate"]);
-    fs::write(state(&site, "qm-cert.der"), &old).unwrap();
-    let shown = done(&site, &["key", "show"]);
+    done(&setup, &["key", "new-cert"]);
+    let old = fs::read(state(&setup, "qm-cert.der")).unwrap();
+    done(&setup, &["key", "rotate"]);
+    fs::write(state(&setup, "qm-cert.der"), &old).unwrap();
+    let shown = done(&setup, &["key", "show"]);
     assert!(shown.contains("certificate  unusable: ") && shown.contains("mqbridge key new-cert"), "{shown}");
     let route = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                  [security]\nsign = true\n";
-    fs::write(site.path().join("routes/out.toml"), route).unwrap();
-    let bridge = site.start();
+    fs::write(setup.path().join("routes/out.toml"), route).unwrap();
+    let bridge = setup.start();
     bridge.wait_for(|line| line["event"] == "certificate_made");
-    let made = Certificate::from_der(fs::read(state(&site, "qm-cert.der")).unwrap().into()).unwrap();
-    assert!(made.key() == key(&state(&site, "qm.pem")).public());
-    assert!(!state(&site, ".qm.pem.0123456789abcdef.new").exists(), "what was left is removed at the start");
+    let made = Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
+    assert!(made.key() == key(&state(&setup, "qm.pem")).public());
+    assert!(!state(&setup, ".qm.pem.0123456789abcdef.new").exists(), "what was left is removed at the start");
     // The same while it runs.
-    done(&site, &["key", "retire", "--former", "1"]);
-    done(&site, &["key", "rotate"]);
-    fs::write(state(&site, "qm-cert.der"), made.der()).unwrap();
+    done(&setup, &["key", "retire", "--former", "1"]);
+    done(&setup, &["key", "rotate"]);
+    fs::write(state(&setup, "qm-cert.der"), made.der()).unwrap();
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "keys_reloaded");
-    let again = Certificate::from_der(fs::read(state(&site, "qm-cert.der")).unwrap().into()).unwrap();
-    assert!(again.key() == key(&state(&site, "qm.pem")).public());
+    let again = Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
+    assert!(again.key() == key(&state(&setup, "qm.pem")).public());
     assert!(bridge.stop().success());
 }
 
 /// Two at once would take each other's new key for the former one.
 #[test]
 fn only_one_rotates_at_a_time() {
-    let site = site("");
-    done(&site, &["init"]);
-    let identity = fs::File::open(state(&site, "identity")).unwrap();
+    let setup = setup("");
+    done(&setup, &["init"]);
+    let identity = fs::File::open(state(&setup, "identity")).unwrap();
     identity.lock().unwrap();
     for arguments in [&["key", "rotate"][..], &["key", "new-cert"], &["key", "retire", "--former", "1"]] {
-        let (code, _, err) = run(&site, arguments);
+        let (code, _, err) = run(&setup, arguments);
         assert!(code == 1 && err.contains("is using the keys in "), "{err}");
     }
     identity.unlock().unwrap();
-    done(&site, &["key", "rotate"]);
+    done(&setup, &["key", "rotate"]);
 }

@@ -5,9 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use base64ct::{Base64, Encoding};
-use test_support::process::Bridge;
+use test_support::process::BridgeProcess;
 
-use super::{done, site, state};
+use super::{done, setup, state};
 
 /// A part of the private exponent, as the memory of a little-endian machine has it, and some lines of the file.
 struct Traces {
@@ -29,7 +29,7 @@ impl Traces {
     }
 
     /// How often the exponent and a line are found; `None` when nobody is let in.
-    fn count_in(&self, bridge: &Bridge) -> Option<(usize, usize)> {
+    fn count_in(&self, bridge: &BridgeProcess) -> Option<(usize, usize)> {
         let maps = fs::read_to_string(format!("/proc/{}/maps", bridge.pid())).ok()?;
         let memory = File::open(format!("/proc/{}/mem", bridge.pid())).ok()?;
         let (mut exponents, mut lines) = (0, 0);
@@ -56,10 +56,10 @@ fn count(bytes: &[u8], wanted: &[u8]) -> usize {
 
 #[test]
 fn a_retired_key_is_nowhere_in_memory() {
-    let site = site("");
-    done(&site, &["init"]);
-    let former = Traces::of(&state(&site, "qm.pem"));
-    let bridge = site.start();
+    let setup = setup("");
+    done(&setup, &["init"]);
+    let former = Traces::of(&state(&setup, "qm.pem"));
+    let bridge = setup.start();
     let limits = fs::read_to_string(format!("/proc/{}/limits", bridge.pid()));
     // Who may not look in can't see the limits either.
     if let Ok(limits) = limits {
@@ -72,16 +72,16 @@ fn a_retired_key_is_nowhere_in_memory() {
     if let Some((exponents, lines)) = former.count_in(&bridge) {
         assert!(exponents > 0 && lines == 0, "the search finds what is there: {exponents}, {lines}");
     }
-    done(&site, &["key", "rotate"]);
+    done(&setup, &["key", "rotate"]);
     bridge.signal("HUP");
     bridge.wait_for_count(1, |line| line["event"] == "keys_reloaded");
-    done(&site, &["key", "retire", "--former", "1"]);
+    done(&setup, &["key", "retire", "--former", "1"]);
     bridge.signal("HUP");
     bridge.wait_for_count(2, |line| line["event"] == "keys_reloaded");
     if let Some(found) = former.count_in(&bridge) {
         assert_eq!(found, (0, 0));
         // The text of a file is wiped when it was read, whatever buffers it went through.
-        let (exponents, lines) = Traces::of(&state(&site, "qm.pem")).count_in(&bridge).unwrap();
+        let (exponents, lines) = Traces::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
         assert!(exponents > 0 && lines == 0, "{exponents}, {lines}");
     }
 }

@@ -11,36 +11,36 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::security::PrivateKey;
-use test_support::process::{NO_BROKER, Site, mqbridge, route};
+use test_support::process::{NO_BROKER, Setup, mqbridge, route};
 
 /// A bridge that takes encrypted messages for `private$\orders`.
-fn site(process: &str) -> Site {
-    let site = Site::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
-    let config = fs::read_to_string(site.config()).unwrap();
-    fs::write(site.config(), config.replace("level = \"info\"", "level = \"debug\"")).unwrap();
-    site
+fn setup(process: &str) -> Setup {
+    let setup = Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
+    let config = fs::read_to_string(setup.config()).unwrap();
+    fs::write(setup.config(), config.replace("level = \"info\"", "level = \"debug\"")).unwrap();
+    setup
 }
 
-/// A command with this site's configuration: exit code, stdout, stderr.
-fn run(site: &Site, arguments: &[&str]) -> (i32, String, String) {
-    let config = site.config();
+/// A command with this setup's configuration: exit code, stdout, stderr.
+fn run(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
+    let config = setup.config();
     let is_without = arguments.starts_with(&["key", "new"]);
     let with = if is_without { &[][..] } else { &["--config", config.to_str().unwrap()] };
     let arguments = [arguments, with].concat();
-    let output = mqbridge(&arguments).current_dir(site.path()).output().unwrap();
+    let output = mqbridge(&arguments).current_dir(setup.path()).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
 /// One that has to succeed.
-fn done(site: &Site, arguments: &[&str]) -> String {
-    let (code, out, err) = run(site, arguments);
+fn done(setup: &Setup, arguments: &[&str]) -> String {
+    let (code, out, err) = run(setup, arguments);
     assert_eq!(code, 0, "{arguments:?}: {err}");
     out
 }
 
-fn state(site: &Site, file: &str) -> PathBuf {
-    site.path().join("state").join(file)
+fn state(setup: &Setup, file: &str) -> PathBuf {
+    setup.path().join("state").join(file)
 }
 
 fn key(path: &Path) -> PrivateKey {

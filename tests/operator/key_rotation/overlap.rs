@@ -4,10 +4,10 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
-use test_support::process::{Bridge, status};
+use test_support::process::{BridgeProcess, status};
 use test_support::sender::{deliver, message};
 
-use super::{done, key, site, state};
+use super::{done, key, setup, state};
 
 fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> BodyEncryptionKey {
     BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()
@@ -21,7 +21,7 @@ fn sealed(ordinal: u32, key: &BodyEncryptionKey) -> UserMessage {
 }
 
 /// Sends the message and gives the line that says what became of it.
-fn fate(bridge: &Bridge, message: &UserMessage) -> Value {
+fn fate(bridge: &BridgeProcess, message: &UserMessage) -> Value {
     deliver(bridge.address, std::slice::from_ref(message));
     let id = message.id().to_string();
     bridge.wait_for(|line| {
@@ -29,46 +29,46 @@ fn fate(bridge: &Bridge, message: &UserMessage) -> Value {
     })
 }
 
-fn is_stored(bridge: &Bridge, message: &UserMessage) -> bool {
+fn is_stored(bridge: &BridgeProcess, message: &UserMessage) -> bool {
     fate(bridge, message)["event"] == "message_stored"
 }
 
-fn reload(bridge: &Bridge, times: usize) -> Value {
+fn reload(bridge: &BridgeProcess, times: usize) -> Value {
     bridge.signal("HUP");
     bridge.wait_for_count(times, |line| line["event"] == "keys_reloaded").pop().unwrap()
 }
 
 #[test]
 fn old_and_new_key_overlap_until_the_old_one_is_retired() {
-    let site = site("");
-    done(&site, &["init"]);
-    let old = key(&state(&site, "qm.pem"));
-    let bridge = site.start();
+    let setup = setup("");
+    done(&setup, &["init"]);
+    let old = key(&state(&setup, "qm.pem"));
+    let bridge = setup.start();
     let kept_for_old = sealing(&old, Provider::Aes, Cipher::Aes256);
     assert!(is_stored(&bridge, &sealed(1, &kept_for_old)));
 
-    let said = done(&site, &["key", "rotate"]);
+    let said = done(&setup, &["key", "rotate"]);
     assert!(said.contains("number 1") && said.contains("mqbridge reload"), "{said}");
-    let new = key(&state(&site, "qm.pem"));
-    assert!(new != old && key(&state(&site, "qm-key.former-1.pem")) == old);
+    let new = key(&state(&setup, "qm.pem"));
+    assert!(new != old && key(&state(&setup, "qm-key.former-1.pem")) == old);
     let to = |key: &PrivateKey, ordinal| sealed(ordinal, &sealing(key, Provider::Aes, Cipher::Aes256));
     // Nobody has told the bridge.
     assert!(is_stored(&bridge, &to(&old, 2)) && !is_stored(&bridge, &to(&new, 3)));
     let line = reload(&bridge, 1);
     assert_eq!((line["published"].as_u64(), line["former"].as_u64()), (Some(1), Some(1)));
     assert!(is_stored(&bridge, &to(&old, 4)) && is_stored(&bridge, &to(&new, 5)));
-    let before = status(&site)["key_cache"].clone();
+    let before = status(&setup)["key_cache"].clone();
     assert!(is_stored(&bridge, &sealed(6, &kept_for_old)));
-    let after = status(&site)["key_cache"].clone();
+    let after = status(&setup)["key_cache"].clone();
     assert_eq!(
         after["rsa_operations"], before["rsa_operations"],
         "the cached key is kept when no private key has gone"
     );
     assert_eq!(after["hits"].as_u64(), before["hits"].as_u64().map(|hits| hits + 1));
 
-    let said = done(&site, &["key", "retire", "--former", "1"]);
+    let said = done(&setup, &["key", "retire", "--former", "1"]);
     assert!(said.contains("can no longer be decrypted"), "{said}");
-    assert!(!state(&site, "qm-key.former-1.pem").exists());
+    assert!(!state(&setup, "qm-key.former-1.pem").exists());
     reload(&bridge, 2);
     // One that needs RSA, and one whose key was in the cache.
     for (ordinal, refused) in [(7, to(&old, 7)), (8, sealed(8, &kept_for_old))] {
@@ -85,15 +85,15 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
 
 #[test]
 fn a_faulty_key_file_changes_nothing_in_a_running_bridge() {
-    let site = site("[keys]\nformer_key_files = [\"former.pem\"]");
-    done(&site, &["key", "new", "former.pem"]);
-    done(&site, &["init"]);
-    let (own, former) = (key(&state(&site, "qm.pem")), key(&site.path().join("former.pem")));
-    let bridge = site.start();
+    let setup = setup("[keys]\nformer_key_files = [\"former.pem\"]");
+    done(&setup, &["key", "new", "former.pem"]);
+    done(&setup, &["init"]);
+    let (own, former) = (key(&state(&setup, "qm.pem")), key(&setup.path().join("former.pem")));
+    let bridge = setup.start();
     let to = |key: &PrivateKey, ordinal| sealed(ordinal, &sealing(key, Provider::Aes, Cipher::Aes128));
     assert!(is_stored(&bridge, &to(&own, 1)) && is_stored(&bridge, &to(&former, 2)));
-    std::fs::write(site.path().join("former.pem"), "nonsense").unwrap();
-    std::fs::remove_file(state(&site, "qm.pem")).unwrap();
+    std::fs::write(setup.path().join("former.pem"), "nonsense").unwrap();
+    std::fs::remove_file(state(&setup, "qm.pem")).unwrap();
     bridge.signal("HUP");
     let line = bridge.wait_for(|line| line["event"] == "config_not_reloaded");
     assert_eq!(line["level"], "error");
@@ -106,20 +106,20 @@ fn a_faulty_key_file_changes_nothing_in_a_running_bridge() {
 
 #[test]
 fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
-    let site = site("[keys.base]\nprivate_key_file = \"base.pem\"");
-    done(&site, &["key", "new", "base.pem"]);
-    let route = site.path().join("routes/orders.toml");
+    let setup = setup("[keys.base]\nprivate_key_file = \"base.pem\"");
+    done(&setup, &["key", "new", "base.pem"]);
+    let route = setup.path().join("routes/orders.toml");
     let text = std::fs::read_to_string(&route).unwrap();
     std::fs::write(&route, text.replace("[to]", "ciphers = [\"aes256\", \"rc4\"]\n[to]")).unwrap();
-    done(&site, &["init"]);
-    let (own, base) = (key(&state(&site, "qm.pem")), key(&site.path().join("base.pem")));
-    let bridge = site.start();
+    done(&setup, &["init"]);
+    let (own, base) = (key(&state(&setup, "qm.pem")), key(&setup.path().join("base.pem")));
+    let bridge = setup.start();
     assert!(is_stored(&bridge, &sealed(1, &sealing(&own, Provider::Aes, Cipher::Aes256))));
     assert!(is_stored(&bridge, &sealed(2, &sealing(&own, Provider::Enhanced, Cipher::Rc4))));
     assert!(is_stored(&bridge, &sealed(3, &sealing(&base, Provider::Base, Cipher::Rc4))));
     assert!(!is_stored(&bridge, &sealed(4, &sealing(&base, Provider::Aes, Cipher::Aes256))));
     let fingerprint = |key: &PrivateKey| key.public().fingerprint().unwrap();
-    let shown = status(&site);
+    let shown = status(&setup);
     let keys = &shown["key_cache"];
     assert_eq!(
         (keys["machines"].as_u64(), keys["keys"].as_u64(), keys["misses"].as_u64()),
@@ -133,7 +133,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
             { "fingerprint": fingerprint(&own), "bits": 2048, "published": ["enhanced", "aes"], "former": [] },
         ])
     );
-    let text = done(&site, &["status", "--keys"]);
+    let text = done(&setup, &["status", "--keys"]);
     for wanted in [
         &format!("  {}, 2048 bits, current key for enhanced, aes\n", fingerprint(&own)),
         "holds 3 keys of 1 machine; removed 0\n",
@@ -142,7 +142,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
     ] {
         assert!(text.contains(wanted), "{text}");
     }
-    let json: Value = serde_json::from_str(&done(&site, &["status", "--keys", "--json"])).unwrap();
+    let json: Value = serde_json::from_str(&done(&setup, &["status", "--keys", "--json"])).unwrap();
     assert_eq!(&json, keys);
     assert!(bridge.stop().success());
 }

@@ -7,25 +7,25 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use mqbridge::identity::Identity;
-use test_support::process::Site;
+use test_support::process::Setup;
 use test_support::wait::median;
 
-use super::{done, key, site, state};
+use super::{done, key, setup, state};
 
 const DIRECTORY: &str = "[directory]\nkind = \"file\"";
 const SIGNING: &str = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                        [security]\nsign = true\n";
 
 /// With a directory, whose reading comes before that of the keys.
-fn with_directory() -> Site {
-    let site = site(DIRECTORY);
-    fs::write(site.path().join("directory.toml"), "").unwrap();
-    done(&site, &["init"]);
-    site
+fn with_directory() -> Setup {
+    let setup = setup(DIRECTORY);
+    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    done(&setup, &["init"]);
+    setup
 }
 
-fn locked(site: &Site) -> fs::File {
-    let identity = fs::File::open(state(site, "identity")).unwrap();
+fn locked(setup: &Setup) -> fs::File {
+    let identity = fs::File::open(state(setup, "identity")).unwrap();
     identity.lock().unwrap();
     identity
 }
@@ -34,14 +34,14 @@ fn locked(site: &Site) -> fs::File {
 /// is replaced a moment later.
 #[test]
 fn keys_are_not_read_in_the_middle_of_a_rotation() {
-    let site = with_directory();
-    fs::write(site.path().join("routes/out.toml"), SIGNING).unwrap();
-    done(&site, &["key", "new-cert"]);
-    let bridge = site.start();
-    let rotating = locked(&site);
-    done(&site, &["key", "new", "fresh.pem"]);
-    fs::rename(state(&site, "qm.pem"), state(&site, "qm-key.former-1.pem")).unwrap();
-    fs::rename(site.path().join("fresh.pem"), state(&site, "qm.pem")).unwrap();
+    let setup = with_directory();
+    fs::write(setup.path().join("routes/out.toml"), SIGNING).unwrap();
+    done(&setup, &["key", "new-cert"]);
+    let bridge = setup.start();
+    let rotating = locked(&setup);
+    done(&setup, &["key", "new", "fresh.pem"]);
+    fs::rename(state(&setup, "qm.pem"), state(&setup, "qm-key.former-1.pem")).unwrap();
+    fs::rename(setup.path().join("fresh.pem"), state(&setup, "qm.pem")).unwrap();
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "reloading");
     // The bridge keeps the file open while it waits for the lock.
@@ -51,24 +51,24 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
     });
     let is_there = |event: &str| bridge.log().iter().any(|line| line["event"] == event);
     assert!(!is_there("keys_reloaded") && !is_there("certificate_made"), "{:?}", bridge.log());
-    let state_dir = site.path().join("state");
+    let state_dir = setup.path().join("state");
     let identity = Identity::open(&state_dir, None).unwrap();
     let made = identity.renew_certificate(&state_dir, "bridge01", &mut rand::rng(), Timestamp::UNIX_EPOCH).unwrap();
     rotating.unlock().unwrap();
     let line = bridge.wait_for(|line| line["event"] == "keys_reloaded");
     assert_eq!(line["former"].as_u64(), Some(1));
     assert!(!is_there("certificate_made"));
-    assert!(fs::read(state(&site, "qm-cert.der")).unwrap() == made.der()[..]);
-    assert!(made.key() == key(&state(&site, "qm.pem")).public());
+    assert!(fs::read(state(&setup, "qm-cert.der")).unwrap() == made.der()[..]);
+    assert!(made.key() == key(&state(&setup, "qm.pem")).public());
 }
 
 /// A reload waits up to ten seconds for a locked file. A shutdown must not wait for that.
 #[test]
 fn the_end_is_heard_while_files_are_waited_for() {
-    let site = with_directory();
+    let setup = with_directory();
     let time_to_stop = || {
-        let bridge = site.start();
-        let busy = locked(&site);
+        let bridge = setup.start();
+        let busy = locked(&setup);
         let began = Instant::now();
         bridge.signal("HUP");
         bridge.wait_for(|line| line["event"] == "reloading");
@@ -83,12 +83,12 @@ fn the_end_is_heard_while_files_are_waited_for() {
 
 #[test]
 fn a_pipe_in_the_directory_is_a_fault_and_nothing_waits_for_it() {
-    let site = with_directory();
-    let bridge = site.start();
+    let setup = with_directory();
+    let bridge = setup.start();
     let mkfifo = |path: &Path| assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
-    mkfifo(&site.path().join("pipe"));
+    mkfifo(&setup.path().join("pipe"));
     let user = "[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n";
-    fs::write(site.path().join("directory.toml"), user).unwrap();
+    fs::write(setup.path().join("directory.toml"), user).unwrap();
     bridge.signal("HUP");
     let line = bridge.wait_for(|line| line["event"] == "config_not_reloaded");
     assert!(line["reason"].as_str().unwrap().contains("pipe is a pipe or a device, not a regular file"), "{line}");

@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage}
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
-use super::site::{Site, asking};
+use super::setup::{Setup, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};
 
@@ -77,7 +77,7 @@ fn long_certificate() -> Bytes {
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
     log::install();
-    let site = Site::start("insecure_nacks = true", "").await;
+    let setup = Setup::start("insecure_nacks = true", "").await;
     let (signature, encryption) = ("NACK_BAD_SIGNATURE", "NACK_BAD_ENCRYPTION");
     let elliptic = file("keys/user-a-p256-external.der");
     let unknown_hash = |calg| {
@@ -118,12 +118,12 @@ async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
         messages.push(numbered(message.clone(), ordinal));
         messages.push(numbered(from_source(b"good"), 1000 + ordinal));
     }
-    site.system.disconnect("away");
-    site.send(&messages).await;
+    setup.system.disconnect("away");
+    setup.send(&messages).await;
     let good = bad.len() + 1;
-    assert_eq!(site.waiting(), good as u64, "refused messages are not kept");
+    assert_eq!(setup.waiting(), good as u64, "refused messages are not kept");
     let told: Vec<_> =
-        site.machine.wait_for(bad.len()).await.iter().map(|it| it.properties.class.to_string()).collect();
+        setup.machine.wait_for(bad.len()).await.iter().map(|it| it.properties.class.to_string()).collect();
     assert_eq!(told, bad.iter().map(|(_, _, class, _)| (*class).to_owned()).collect::<Vec<_>>());
     for (ordinal, (what, _, class, outcome)) in (1..).zip(&bad) {
         let id = format!("message_id={}\\{ordinal} ", source());
@@ -140,10 +140,10 @@ async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
         }
         assert!(line.len() < 1000, "{what}: an attacker fills the log: {} bytes", line.len());
     }
-    site.system.reconnect();
-    let arrived = site.wait_for(good).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(good).await;
     assert!(arrived.iter().all(|message| message.body == Body::Clear(Bytes::from_static(b"good"))));
-    until("the queue is empty", || site.waiting() == 0).await;
+    until("the queue is empty", || setup.waiting() == 0).await;
 }
 
 /// The reason in the log is what an operator goes by: it names the list, and says what is missing.
@@ -184,8 +184,8 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
         ),
     ];
     for (ordinal, (from, message, reason)) in (5000..).zip(cases) {
-        let site = Site::start("", from).await;
-        site.send(&[numbered(message, ordinal)]).await;
+        let setup = Setup::start("", from).await;
+        setup.send(&[numbered(message, ordinal)]).await;
         let lines = log::lines(&format!("message_id={}\\{ordinal} ", source()));
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert!(lines[0].contains(&reason), "{reason}: {lines:?}");
@@ -196,7 +196,7 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_certificate_is_named_and_harmless() {
     log::install();
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let key = key("user-b-1024");
     let made = |name: &str| Certificate::internal(&key, name, "office", 0, 365, &mut rand::rng()).unwrap();
     let long = "a".repeat(60);
@@ -209,7 +209,7 @@ async fn a_refused_certificate_is_named_and_harmless() {
         let certificate = made(name);
         let mut message = from_source(b"x");
         sign_with(&mut message, &key, &certificate, SignatureForm::Property);
-        site.send(&[numbered(message, ordinal)]).await;
+        setup.send(&[numbered(message, ordinal)]).await;
         let lines = log::lines(&format!("message_id={}\\{ordinal} ", source()));
         let [line] = &lines[..] else { panic!("{name}: {lines:?}") };
         assert!(line.contains(&expected), "{expected}: {line}");
@@ -237,7 +237,7 @@ fn signed_by_nobody() -> UserMessage {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
     log::install();
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let source = Guid::from_random([0xBE; 16]);
     let unsigned = |change: &dyn Fn(&mut SecurityHeader)| {
         let mut message = from_source(b"unsigned");
@@ -257,8 +257,8 @@ async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
     ];
     let count = messages.len();
     let messages: Vec<_> = (1..).zip(messages).map(|(ordinal, message)| numbered(message, ordinal)).collect();
-    site.send(&messages).await;
-    let arrived = site.wait_for(count).await;
+    setup.send(&messages).await;
+    let arrived = setup.wait_for(count).await;
     let senders: Vec<_> = arrived.iter().map(|message| message.headers.get("msmq-sender-id").cloned()).collect();
     let claimed = Some(Value::Text(SID_A.to_owned()));
     assert_eq!(senders, [claimed.clone(), claimed.clone(), claimed, None, None], "what makes no sense claims nothing");
@@ -273,7 +273,7 @@ async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_that_lie_end_their_session_and_no_other() {
     log::install();
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let good = from_source(b"good").to_packet().unwrap();
     let sid = SID_A.parse::<Sid>().unwrap();
     let at = good.windows(sid.as_wire().len()).position(|bytes| bytes == &sid.as_wire()[..]).unwrap();
@@ -291,7 +291,7 @@ async fn sizes_that_lie_end_their_session_and_no_other() {
         let before = log::lines("session_closed").len();
         let mut lying = BytesMut::from(&good[..]);
         lying[at..at + size.len()].copy_from_slice(size);
-        assert!(site.try_send_packets(vec![lying.freeze()]).await.is_err(), "{field}");
+        assert!(setup.try_send_packets(vec![lying.freeze()]).await.is_err(), "{field}");
         let lines = eventually(field, || {
             let lines: Vec<_> = log::lines("session_closed").into_iter().skip(before).collect();
             let ours: Vec<_> =
@@ -301,8 +301,8 @@ async fn sizes_that_lie_end_their_session_and_no_other() {
         .await;
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert!(lines[0].contains(" WARN "), "{lines:?}");
-        assert_eq!(site.waiting(), 0, "{field}");
+        assert_eq!(setup.waiting(), 0, "{field}");
     }
-    site.try_send_packets(vec![good]).await.unwrap();
-    assert_eq!(site.wait_for(1).await.len(), 1);
+    setup.try_send_packets(vec![good]).await.unwrap();
+    assert_eq!(setup.wait_for(1).await.len(), 1);
 }

@@ -5,13 +5,13 @@ use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, Sig
 use test_support::vectors::{certificate, key, message, signed};
 use test_support::wait::eventually;
 
-use super::site::Site;
+use super::setup::Setup;
 use super::{log, numbered, sealed, sealing_key};
 
 /// Sends a message with this ordinal, and returns the log line of its refusal.
-async fn refusal(site: &Site, message: UserMessage, ordinal: u32) -> String {
+async fn refusal(setup: &Setup, message: UserMessage, ordinal: u32) -> String {
     log::install();
-    site.send(&[numbered(message, ordinal)]).await;
+    setup.send(&[numbered(message, ordinal)]).await;
     let is_it = |line: &String| line.contains("message_refused");
     eventually("the refusal is logged", || log::lines(&format!("\\{ordinal} ")).into_iter().find(is_it)).await
 }
@@ -52,21 +52,21 @@ async fn the_line_that_a_refusal_names_admits_the_message() {
         (r#"min_signature = "2.0""#, signed(b"order", SignatureVersion::V1), r#"min_signature = "1.0""#),
     ];
     for (ordinal, (from, message, expected)) in (26_001..).zip(cases) {
-        let logged = refusal(&Site::start("", from).await, message.clone(), ordinal).await;
+        let logged = refusal(&Setup::start("", from).await, message.clone(), ordinal).await;
         assert_eq!(advised_line(&logged), expected, "{logged}");
-        let site = Site::start("", advised_line(&logged)).await;
-        site.send(&[message]).await;
-        assert_eq!(site.wait_for(1).await[0].body.bytes(), b"order".as_slice());
+        let setup = Setup::start("", advised_line(&logged)).await;
+        setup.send(&[message]).await;
+        assert_eq!(setup.wait_for(1).await[0].body.bytes(), b"order".as_slice());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_says_why_it_cannot_verify_a_signed_and_encrypted_message() {
-    let site = Site::start("", "[security]\nmode = \"transparent\"\n[from]\nauthenticate = \"required\"").await;
+    let setup = Setup::start("", "[security]\nmode = \"transparent\"\n[from]\nauthenticate = \"required\"").await;
     let both = sealed(signed(b"order", SignatureVersion::V2), &sealing_key("qm-other-1024", Cipher::Aes256));
-    let logged = refusal(&site, both, 26_101).await;
+    let logged = refusal(&setup, both, 26_101).await;
     assert!(logged.contains("is signed and encrypted, and a transparent route can't verify"), "{logged}");
     assert!(!logged.contains("not signed"), "{logged}");
     let unsigned = sealed(message(b"order"), &sealing_key("qm-other-1024", Cipher::Aes256));
-    assert!(refusal(&site, unsigned, 26_102).await.contains("the message is not signed"));
+    assert!(refusal(&setup, unsigned, 26_102).await.contains("the message is not signed"));
 }

@@ -3,28 +3,28 @@
 use mqbridge::security::{Cipher, KeyCacheStats};
 use test_support::vectors::message;
 
-use super::site::Site;
+use super::setup::Setup;
 use super::{numbered, sealed, sealing_key};
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
-async fn send(site: &Site, each: u32, is_broker_down: bool) -> KeyCacheStats {
+async fn send(setup: &Setup, each: u32, is_broker_down: bool) -> KeyCacheStats {
     let keys = [(); 5].map(|()| sealing_key("qm-local-2048", Cipher::Aes256));
     let messages = keys.iter().flat_map(|key| (0..each).map(|_| sealed(message(b"order"), key)));
     let messages: Vec<_> = (1..).zip(messages).map(|(ordinal, message)| numbered(message, ordinal)).collect();
     if is_broker_down {
-        site.system.disconnect("down");
+        setup.system.disconnect("down");
     }
-    site.send(&messages).await;
-    site.system.reconnect();
-    let arrived = site.wait_for(messages.len()).await;
+    setup.send(&messages).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(messages.len()).await;
     assert!(arrived.iter().all(|message| message.body.bytes() == b"order".as_slice()));
-    site.figures().opener.cache
+    setup.figures().opener.cache
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_counts_once_whether_it_is_read_from_memory_or_from_disk() {
     for (each, is_broker_down, hits) in [(1, false, 0), (1, true, 0), (3, false, 10), (3, true, 10)] {
-        let cache = send(&Site::start("", "").await, each, is_broker_down).await;
+        let cache = send(&Setup::start("", "").await, each, is_broker_down).await;
         assert_eq!(
             (cache.hits + cache.joined, cache.misses, cache.rsa_operations),
             (hits, 5, 5),
@@ -37,16 +37,16 @@ async fn a_message_counts_once_whether_it_is_read_from_memory_or_from_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_in_memory_is_decrypted_once() {
     let route = "[on_failure]\nrefused = \"exchange:refused\"\n[from]\nacknowledge = \"confirmed\"";
-    let site = Site::start("[key_cache]\nkeys_per_machine = 1", route).await;
-    site.system.disconnect("down");
+    let setup = Setup::start("[key_cache]\nkeys_per_machine = 1", route).await;
+    setup.system.disconnect("down");
     let messages = (1..=5)
         .map(|ordinal| numbered(sealed(message(b"order"), &sealing_key("qm-local-2048", Cipher::Aes256)), ordinal));
     let messages: Vec<_> = messages.collect();
     let reconnect = async {
-        test_support::wait::until("all five are decrypted", || site.figures().bodies.contains(&("opened", 5))).await;
-        site.system.reconnect();
+        test_support::wait::until("all five are decrypted", || setup.figures().bodies.contains(&("opened", 5))).await;
+        setup.system.reconnect();
     };
-    tokio::join!(site.send(&messages), reconnect);
-    site.wait_for(5).await;
-    assert_eq!(site.figures().opener.cache.rsa_operations, 5);
+    tokio::join!(setup.send(&messages), reconnect);
+    setup.wait_for(5).await;
+    assert_eq!(setup.figures().opener.cache.rsa_operations, 5);
 }

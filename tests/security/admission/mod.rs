@@ -7,7 +7,7 @@ mod dotnet;
 mod key_cache;
 mod log;
 mod oracle;
-mod site;
+mod setup;
 mod trust;
 mod unread;
 
@@ -20,7 +20,7 @@ use test_support::vectors;
 use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
 use test_support::wait::{eventually, until};
 
-use site::{Site, asking, text};
+use setup::{Setup, asking, text};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 
@@ -52,7 +52,7 @@ fn without_sender(mut message: UserMessage) -> UserMessage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_proven_is_said_and_nothing_else() {
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let unsigned = numbered(message(b"claims to be A"), 1);
     let one = numbered(signed(b"one", SignatureVersion::V1), 2);
     let two = numbered(signed(b"two", SignatureVersion::V2), 3);
@@ -67,8 +67,8 @@ async fn what_is_proven_is_said_and_nothing_else() {
         form: SignatureForm::Wire,
     };
     signer.sign(&mut partner, SignatureVersion::V2, &mut rand::rng()).unwrap();
-    site.send(&[unsigned, one, two, partner]).await;
-    let arrived = site.wait_for(4).await;
+    setup.send(&[unsigned, one, two, partner]).await;
+    let arrived = setup.wait_for(4).await;
     let found: Vec<_> = arrived
         .iter()
         .map(|message| {
@@ -88,17 +88,17 @@ async fn what_is_proven_is_said_and_nothing_else() {
     );
     assert_eq!(arrived[0].headers.get("msmq-sender-id"), Some(&Value::Text(SID_A.to_owned())));
     // What was proven on arrival is kept with the message, and the same after a restart.
-    site.system.disconnect("away");
-    site.send(&[numbered(signed(b"three", SignatureVersion::V2), 5)]).await;
-    let site = site.restart().await;
-    let arrived = site.wait_for(5).await;
+    setup.system.disconnect("away");
+    setup.send(&[numbered(signed(b"three", SignatureVersion::V2), 5)]).await;
+    let setup = setup.restart().await;
+    let arrived = setup.wait_for(5).await;
     assert_eq!(arrived[4].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
 }
 
 /// A message is altered on its way and signed anew, with another certificate, under the original's sender id.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_signs_anew_under_another_s_name_is_refused() {
-    let site = Site::start("insecure_nacks = true", "").await;
+    let setup = Setup::start("insecure_nacks = true", "").await;
     let forged_by = |user: &str, ordinal| {
         let mut forged = asking(numbered(message(b"pay 1,000,000"), ordinal));
         let (key, certificate) = (key(&format!("{user}-1024")), certificate(&format!("{user}-1024-internal")));
@@ -107,34 +107,34 @@ async fn whoever_signs_anew_under_another_s_name_is_refused() {
     };
     let mut altered = genuine(b"pay 10", 3);
     altered.properties.body = Bytes::from_static(b"pay 99");
-    site.send(&[forged_by("user-b", 1), forged_by("source-a", 2), altered]).await;
-    let answers = site.machine.wait_for(3).await;
+    setup.send(&[forged_by("user-b", 1), forged_by("source-a", 2), altered]).await;
+    let answers = setup.machine.wait_for(3).await;
     assert!(answers.iter().all(|answer| answer.properties.class == MessageClass::NACK_BAD_SIGNATURE), "{answers:?}");
-    site.send(&[numbered(signed(b"genuine", SignatureVersion::V2), 4)]).await;
-    assert_eq!(site.wait_for(1).await[0].body, Body::Clear(Bytes::from_static(b"genuine")));
+    setup.send(&[numbered(signed(b"genuine", SignatureVersion::V2), 4)]).await;
+    assert_eq!(setup.wait_for(1).await[0].body, Body::Clear(Bytes::from_static(b"genuine")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn private_messages_are_opened_and_their_keys_are_kept() {
-    let site = Site::start("", "ciphers = [\"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\"]").await;
+    let setup = Setup::start("", "ciphers = [\"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\"]").await;
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
     let secret = b"CANARY-7f3e: nobody but the receiver reads this";
     let messages: Vec<_> = (1..=20).map(|n| numbered(sealed(message(secret), &key), n)).collect();
-    site.system.disconnect("away");
-    site.send(&messages).await;
+    setup.system.disconnect("away");
+    setup.send(&messages).await;
     // Plaintext never reaches the disk.
-    let disk = std::fs::read(site.path().join("store.redb")).unwrap();
+    let disk = std::fs::read(setup.path().join("store.redb")).unwrap();
     assert!(disk.len() > 4096);
     assert!(!disk.windows(12).any(|window| window == &secret[..12]));
-    site.system.reconnect();
-    let arrived = site.wait_for(20).await;
+    setup.system.reconnect();
+    let arrived = setup.wait_for(20).await;
     assert!(arrived.iter().all(|message| message.body == Body::Clear(Bytes::from_static(secret))));
     assert!(arrived.iter().all(|message| message.headers.get("msmq-dest-symm-key").is_none()));
     // Another key, and a signed one.
     let mut both = signed(b"signed and sealed", SignatureVersion::V2);
     sealing_key("qm-local-1024", Cipher::Aes128).seal(&mut both).unwrap();
-    site.send(&[numbered(both, 21)]).await;
-    let last = site.wait_for(21).await.pop().unwrap();
+    setup.send(&[numbered(both, 21)]).await;
+    let last = setup.wait_for(21).await.pop().unwrap();
     assert_eq!(last.body, Body::Clear(Bytes::from_static(b"signed and sealed")));
     assert_eq!(last.headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
 }
@@ -142,7 +142,7 @@ async fn private_messages_are_opened_and_their_keys_are_kept() {
 /// For `/metrics`, where alarms are sounded by it.
 #[tokio::test(flavor = "multi_thread")]
 async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let own_key = sealing_key("qm-local-2048", Cipher::Aes256);
     let other_key = sealing_key("qm-other-1024", Cipher::Aes256);
     let mut altered = signed(b"pay 10", SignatureVersion::V2);
@@ -160,9 +160,9 @@ async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
         message(b"plain"),
     ];
     let messages: Vec<_> = (1..).zip(all).map(|(number, message)| numbered(message, number)).collect();
-    site.send(&messages).await;
-    site.wait_for(4).await;
-    let figures = site.figures();
+    setup.send(&messages).await;
+    setup.wait_for(4).await;
+    let figures = setup.figures();
     assert_eq!(
         figures.signatures,
         [("genuine", 1), ("bad-signature", 1), ("untrusted", 0), ("wrong-owner", 1)],
@@ -177,7 +177,7 @@ async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
 /// Every way in which a body can't be opened is one refusal, and the messages around it are not touched.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_can_t_be_opened_is_refused_in_one_way() {
-    let site = Site::start("insecure_nacks = true", "").await;
+    let setup = Setup::start("insecure_nacks = true", "").await;
     let good = sealing_key("qm-local-2048", Cipher::Aes256);
     let with_body = |mut message: UserMessage, body: &'static [u8]| {
         message.properties.set_body(Bytes::from_static(body), 8);
@@ -208,11 +208,11 @@ async fn what_can_t_be_opened_is_refused_in_one_way() {
     messages.insert(3, message(b"clear"));
     messages.push(sealed(message(b"opened"), &good));
     let messages: Vec<_> = (1..).zip(messages).map(|(n, message)| numbered(message, n)).collect();
-    site.send(&messages).await;
-    let answers = site.machine.wait_for(count).await;
+    setup.send(&messages).await;
+    let answers = setup.machine.wait_for(count).await;
     assert!(answers.iter().all(|answer| answer.properties.class == MessageClass::NACK_BAD_ENCRYPTION));
     assert!(answers.iter().all(|answer| answer.properties.body.is_empty()), "a sealed body does not go back in clear");
-    let bodies: Vec<_> = site.wait_for(2).await.into_iter().map(|message| message.body).collect();
+    let bodies: Vec<_> = setup.wait_for(2).await.into_iter().map(|message| message.body).collect();
     assert_eq!(bodies, [Body::Clear(Bytes::from_static(b"clear")), Body::Clear(Bytes::from_static(b"opened"))]);
 }
 
@@ -265,14 +265,14 @@ async fn a_queue_says_what_it_takes() {
         ("senders = [\"order-clerks\"]\nauthenticate = \"required\"", plain(), Some(signature)),
     ];
     for (from, message, refusal) in cases {
-        let site = Site::start("insecure_nacks = true", from).await;
-        site.send(&[message]).await;
+        let setup = Setup::start("insecure_nacks = true", from).await;
+        setup.send(&[message]).await;
         match refusal {
             Some(class) => {
-                assert_eq!(site.machine.wait_for(1).await[0].properties.class, class, "{from}");
-                assert!(site.system.arrived().is_empty(), "{from}");
+                assert_eq!(setup.machine.wait_for(1).await[0].properties.class, class, "{from}");
+                assert!(setup.system.arrived().is_empty(), "{from}");
             }
-            None => assert_eq!(site.wait_for(1).await.len(), 1, "{from}"),
+            None => assert_eq!(setup.wait_for(1).await.len(), 1, "{from}"),
         }
     }
 }
@@ -280,41 +280,41 @@ async fn a_queue_says_what_it_takes() {
 /// Senders write `PRIVATE=guid\0000000a`, which is in the directory file and in no route.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_in_the_directory_is_the_queue_s() {
-    let site = Site::start("", "[[queue]]private_id = 10").await;
-    assert!(site.format_names()[0].ends_with("\\0000000A"), "{:?}", site.format_names());
-    site.send(&[message(b"x")]).await;
-    assert_eq!(site.wait_for(1).await.len(), 1);
+    let setup = Setup::start("", "[[queue]]private_id = 10").await;
+    assert!(setup.format_names()[0].ends_with("\\0000000A"), "{:?}", setup.format_names());
+    setup.send(&[message(b"x")]).await;
+    assert_eq!(setup.wait_for(1).await.len(), 1);
     // Whoever knows the former one goes on using it, after a restart, too.
-    site.reload("private_id = 10", "private_id = 11").await;
-    let site = site.restart().await;
-    assert!(site.format_names()[0].ends_with("\\0000000B"), "{:?}", site.format_names());
+    setup.reload("private_id = 10", "private_id = 11").await;
+    let setup = setup.restart().await;
+    assert!(setup.format_names()[0].ends_with("\\0000000B"), "{:?}", setup.format_names());
     let mut renumbered = numbered(message(b"x"), 2);
     renumbered.user.destination = QueueField::PrivateOnDestination(11);
-    site.send(&[renumbered.clone(), numbered(message(b"x"), 3)]).await;
-    assert_eq!(site.wait_for(3).await.len(), 3);
+    setup.send(&[renumbered.clone(), numbered(message(b"x"), 3)]).await;
+    assert_eq!(setup.wait_for(3).await.len(), 3);
     // What a route says of its own queue wins.
     let bills = "[from]\nqueue = 'private$\\bills'\nprivate_id = 11\nignore_expiry = true\n\
                  [to]\nconnector = \"memory\"\nexchange = \"bills\"\nrouting_key = \"x\"\n";
-    std::fs::write(site.path().join("routes/bills.toml"), bills).unwrap();
-    site.reload("", "").await;
-    site.send(&[numbered(renumbered, 4), numbered(message(b"x"), 5)]).await;
-    let arrived = site.wait_for(5).await;
+    std::fs::write(setup.path().join("routes/bills.toml"), bills).unwrap();
+    setup.reload("", "").await;
+    setup.send(&[numbered(renumbered, 4), numbered(message(b"x"), 5)]).await;
+    let arrived = setup.wait_for(5).await;
     let mut exchanges: Vec<_> = arrived[3..].iter().map(|message| message.address.exchange.as_str()).collect();
     exchanges.sort_unstable();
     assert_eq!(exchanges, ["bills", "orders"]);
-    assert!(site.format_names()[0].ends_with("\\0000000B"), "{:?}", site.format_names());
-    assert!(site.names_of("orders")[0].ends_with("\\0000000A"), "{:?}", site.names_of("orders"));
+    assert!(setup.format_names()[0].ends_with("\\0000000B"), "{:?}", setup.format_names());
+    assert!(setup.names_of("orders")[0].ends_with("\\0000000A"), "{:?}", setup.names_of("orders"));
 }
 
 /// Transparent: nothing is opened, and all evidence is there for whoever can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_passes_everything_on_as_it_came() {
-    let site = Site::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
+    let setup = Setup::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
     let sealed =
         sealed(numbered(signed(b"secret", SignatureVersion::V2), 1), &sealing_key("qm-other-1024", Cipher::Aes256));
     let clear = numbered(signed(b"clear", SignatureVersion::V2), 2);
-    site.send(&[sealed.clone(), clear]).await;
-    let arrived = site.wait_for(2).await;
+    setup.send(&[sealed.clone(), clear]).await;
+    let arrived = setup.wait_for(2).await;
     assert_eq!(arrived[0].body.bytes(), &sealed.properties.body);
     let security = sealed.security.as_ref().unwrap();
     for (name, value) in [
@@ -332,21 +332,21 @@ async fn a_transparent_route_passes_everything_on_as_it_came() {
 /// Anybody can write the number that a machine will use next.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_makes_another_ones_message_a_duplicate() {
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let junk = numbered(message(b"junk"), 5);
     let real = numbered(signed(b"real", SignatureVersion::V2), 5);
-    site.send(&[junk]).await;
-    site.send(std::slice::from_ref(&real)).await;
+    setup.send(&[junk]).await;
+    setup.send(std::slice::from_ref(&real)).await;
     let bodies =
         |arrived: Vec<connector_api::Message>| arrived.into_iter().map(|message| message.body).collect::<Vec<_>>();
     let expected = [Body::Clear(Bytes::from_static(b"junk")), Body::Clear(Bytes::from_static(b"real"))];
-    assert_eq!(bodies(site.wait_for(2).await), expected);
+    assert_eq!(bodies(setup.wait_for(2).await), expected);
     // It is known when it comes again, also after a restart.
-    site.send(std::slice::from_ref(&real)).await;
-    let site = site.restart().await;
-    site.send(std::slice::from_ref(&real)).await;
-    site.send(&[numbered(message(b"last"), 6)]).await;
-    let arrived = bodies(site.wait_for(3).await);
+    setup.send(std::slice::from_ref(&real)).await;
+    let setup = setup.restart().await;
+    setup.send(std::slice::from_ref(&real)).await;
+    setup.send(&[numbered(message(b"last"), 6)]).await;
+    let arrived = bodies(setup.wait_for(3).await);
     assert_eq!(arrived[..2], expected);
     assert_eq!(arrived[2..], [Body::Clear(Bytes::from_static(b"last"))]);
 }
@@ -354,7 +354,7 @@ async fn nobody_makes_another_ones_message_a_duplicate() {
 /// By address and not by session, and whether or not the bodies open.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let with_new_keys = |ordinals: std::ops::Range<u32>| -> Vec<_> {
         let sealed = |n| numbered(sealed(message(b"x"), &sealing_key("qm-local-2048", Cipher::Aes128)), n);
         ordinals.map(sealed).collect()
@@ -362,19 +362,19 @@ async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
     let (allowed, beyond) = (with_new_keys(1..61), with_new_keys(61..91));
     let each = async |messages: &[UserMessage]| {
         let began = std::time::Instant::now();
-        site.send(messages).await;
+        setup.send(messages).await;
         began.elapsed() / messages.len() as u32
     };
     let (soon, late) = (each(&allowed).await, each(&beyond).await);
     assert!(late > soon * 2, "{soon:?} each, then {late:?}");
     // They come all the same.
-    site.wait_for(90).await;
+    setup.wait_for(90).await;
 }
 
 /// Plain messages behind one that takes long wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn order_is_kept_between_messages_that_are_examined_and_others() {
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let messages: Vec<_> = (1..=60)
         .map(|n| {
             let message = match n % 3 {
@@ -385,8 +385,8 @@ async fn order_is_kept_between_messages_that_are_examined_and_others() {
             numbered(message, n)
         })
         .collect();
-    site.send(&messages).await;
-    let arrived = site.wait_for(60).await;
+    setup.send(&messages).await;
+    let arrived = setup.wait_for(60).await;
     let ordinals: Vec<u32> =
         arrived.iter().map(|message| message.message_id.rsplit_once('\\').unwrap().1.parse().unwrap()).collect();
     assert_eq!(ordinals, (1..=60).collect::<Vec<_>>());
@@ -395,13 +395,13 @@ async fn order_is_kept_between_messages_that_are_examined_and_others() {
 /// A directory that can't be asked is no reason to refuse, nor to accept.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_decided_while_the_directory_can_t_be_asked() {
-    let site = Site::start("insecure_nacks = true", "").await;
-    site.directory.set(Outage::Down);
+    let setup = Setup::start("insecure_nacks = true", "").await;
+    setup.directory.set(Outage::Down);
     let message = genuine(b"x", 1);
-    assert!(site.try_send(std::slice::from_ref(&message)).await.is_err(), "the session is closed");
-    assert!(site.system.arrived().is_empty());
-    assert!(site.machine.inbox.messages().is_empty());
-    site.directory.set(Outage::None);
-    site.send(&[message]).await;
-    assert_eq!(site.wait_for(1).await.len(), 1);
+    assert!(setup.try_send(std::slice::from_ref(&message)).await.is_err(), "the session is closed");
+    assert!(setup.system.arrived().is_empty());
+    assert!(setup.machine.inbox.messages().is_empty());
+    setup.directory.set(Outage::None);
+    setup.send(&[message]).await;
+    assert_eq!(setup.wait_for(1).await.len(), 1);
 }

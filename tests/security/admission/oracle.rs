@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate, key, message, sign, sign_with};
 
-use super::site::Site;
+use super::setup::Setup;
 use super::{log, numbered, sealed, sealing_key, without_sender};
 
 /// A message whose body opens well, or does not.
@@ -33,13 +33,13 @@ fn sign_as_somebody_else(message: &mut UserMessage) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_body_is_opened_for_a_signature_that_can_t_count() {
     log::install();
-    let site = Site::start("", "authenticate = \"required\"").await;
+    let setup = Setup::start("", "authenticate = \"required\"").await;
     let source = Guid::from_random([0xC1; 16]);
     let sealing = sealing_key("qm-local-2048", Cipher::Aes256);
     // Its key is known.
-    site.send(&[numbered(probe(source, &sealing, true, |message| sign(message, SignatureVersion::V2)), 1)]).await;
-    assert_eq!(site.wait_for(1).await.len(), 1);
-    let before = site.opened();
+    setup.send(&[numbered(probe(source, &sealing, true, |message| sign(message, SignatureVersion::V2)), 1)]).await;
+    assert_eq!(setup.wait_for(1).await.len(), 1);
+    let before = setup.opened();
     let nonsense = |message: &mut UserMessage| {
         sign(message, SignatureVersion::V2);
         message.security.as_mut().unwrap().signature = SecurityItem::new(Bytes::from_static(&[0x11; 128]));
@@ -61,13 +61,13 @@ async fn no_body_is_opened_for_a_signature_that_can_t_count() {
             (probe(source, &sealing, opens, nonsense), "bad-signature"),
         ] {
             ordinal += 1;
-            site.send(&[numbered(message, ordinal)]).await;
+            setup.send(&[numbered(message, ordinal)]).await;
             let lines = log::lines(&format!("message_id={source}\\{ordinal} "));
             let [line] = &lines[..] else { panic!("{lines:?}") };
             assert!(line.contains(&format!("outcome=\"{outcome}\"")), "{opens} {outcome}: {line}");
         }
     }
-    assert_eq!(site.opened(), before, "no key was looked for");
+    assert_eq!(setup.opened(), before, "no key was looked for");
 }
 
 /// Where bodies are opened for everybody, trying takes time, and neither what opens nor what does not is told from the other
@@ -75,13 +75,13 @@ async fn no_body_is_opened_for_a_signature_that_can_t_count() {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_ones_too() {
     log::install();
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let source = Guid::from_random([0xC2; 16]);
     let sealing = sealing_key("qm-local-2048", Cipher::Aes256);
     let probes = |opens: bool, ordinals: std::ops::Range<u32>| -> Vec<_> {
         ordinals.map(|n| numbered(probe(source, &sealing, opens, |_| {}), n)).collect()
     };
-    site.send(&probes(true, 1..51)).await;
+    setup.send(&probes(true, 1..51)).await;
     assert!(log::lines("bodies_slowed").is_empty());
     let began = Instant::now();
     // What opens and is not what was signed has failed as well: its sender has learned that it opens.
@@ -93,21 +93,21 @@ async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_one
         numbered(probe(source, &sealing, true, sign), n)
     });
     let failing: Vec<_> = probes(false, 101..109).into_iter().chain(not_signed).collect();
-    site.send(&failing).await;
+    setup.send(&failing).await;
     // One more may fail after each five seconds: on a machine that stood still there may be some left.
     for ordinal in 200..300 {
         if !log::lines("bodies_slowed").is_empty() {
             break;
         }
         assert!(began.elapsed() >= Duration::from_secs(5), "16 have failed");
-        site.send(&probes(false, ordinal..ordinal + 1)).await;
+        setup.send(&probes(false, ordinal..ordinal + 1)).await;
     }
     // The good one has to wait for the time of two: so long as that the plain one overtakes it in any case.
     let sealed = [probes(false, 119..120), probes(true, 117..118)].concat();
     let plain = [numbered(without_sender(message(b"plain")), 118)];
-    tokio::join!(site.send(&sealed), site.send(&plain));
+    tokio::join!(setup.send(&sealed), setup.send(&plain));
     assert!(began.elapsed() >= Duration::from_secs(9), "{:?}", began.elapsed());
-    let arrived = site.wait_for(52).await;
+    let arrived = setup.wait_for(52).await;
     assert_eq!(arrived.len(), 52, "nothing is refused for it");
     let last: Vec<_> = arrived[50..].iter().map(|message| message.message_id.rsplit_once('\\').unwrap().1).collect();
     assert_eq!(last, ["118", "117"]);

@@ -3,10 +3,10 @@
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Certificate, SignatureForm};
-use test_support::pki::{AUTHORITY, LEAF, Pki, Request};
+use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 use test_support::vectors::{certificate, key, message, sign_with};
 
-use super::site::{Site, asking};
+use super::setup::{Setup, asking};
 use super::{numbered, without_sender};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
@@ -40,12 +40,12 @@ fn trusting(pki: &Pki, names: &[&str]) -> String {
 fn authorities() -> Pki {
     let pki = Pki::new();
     pki.issue("root", &AUTHORITY, None);
-    pki.issue("between", &Request { subject: "between", key: "qm-local-4096", ..AUTHORITY }, ROOT);
-    pki.issue("stranger", &Request { subject: "stranger", ..AUTHORITY }, None);
+    pki.issue("between", &CertificateRequest { subject: "between", key: "qm-local-4096", ..AUTHORITY }, ROOT);
+    pki.issue("stranger", &CertificateRequest { subject: "stranger", ..AUTHORITY }, None);
     pki
 }
 
-fn issued(pki: &Pki, request: &Request<'_>, issuer: Option<(&str, &str)>) -> Certificate {
+fn issued(pki: &Pki, request: &CertificateRequest<'_>, issuer: Option<(&str, &str)>) -> Certificate {
     pki.issue("leaf", request, issuer);
     pki.certificate("leaf")
 }
@@ -57,21 +57,21 @@ type Expected = Option<(bool, bool)>;
 type Case = (&'static str, UserMessage, Expected);
 
 /// Sends messages one by one: what passes is marked so, what doesn't is refused as a bad signature.
-async fn judge(site: &Site, cases: Vec<Case>) {
+async fn judge(setup: &Setup, cases: Vec<Case>) {
     let (mut passed, mut refused) = (0, 0);
     for (ordinal, (what, message, expected)) in (1..).zip(cases) {
-        site.send(&[numbered(message, ordinal)]).await;
+        setup.send(&[numbered(message, ordinal)]).await;
         if let Some(expected) = expected {
             passed += 1;
-            let arrived = site.wait_for(passed).await;
+            let arrived = setup.wait_for(passed).await;
             assert_eq!(flags(&arrived[passed - 1]), expected, "{what}");
         } else {
             refused += 1;
-            let answers = site.machine.wait_for(refused).await;
+            let answers = setup.machine.wait_for(refused).await;
             assert_eq!(answers[refused - 1].properties.class, MessageClass::NACK_BAD_SIGNATURE, "{what}");
         }
-        assert_eq!(site.system.arrived().len(), passed, "{what}");
-        assert_eq!(site.machine.inbox.messages().len(), refused, "{what}");
+        assert_eq!(setup.system.arrived().len(), passed, "{what}");
+        assert_eq!(setup.machine.inbox.messages().len(), refused, "{what}");
     }
 }
 
@@ -83,7 +83,7 @@ const REFUSED: Expected = None;
 #[tokio::test(flavor = "multi_thread")]
 async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory() {
     let pki = authorities();
-    let leaf = |request: Request<'_>, issuer| of_nobody("partner-2048", &issued(&pki, &request, issuer));
+    let leaf = |request: CertificateRequest<'_>, issuer| of_nobody("partner-2048", &issued(&pki, &request, issuer));
     let internal = certificate("user-a-1024-internal");
     let external = certificate("user-a-2048-external");
     let unsigned = || {
@@ -96,9 +96,9 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
             ("a leaf of the root", leaf(LEAF, ROOT), VERIFIED),
             ("through an intermediate", leaf(LEAF, Some(("between", "qm-local-4096"))), VERIFIED),
             ("another authority", leaf(LEAF, Some(("stranger", "qm-local-2048"))), REFUSED),
-            ("expired", leaf(Request { until: 2022, ..LEAF }, ROOT), REFUSED),
-            ("not yet valid", leaf(Request { from: 2098, ..LEAF }, ROOT), REFUSED),
-            ("signed with SHA-1", leaf(Request { hash: "sha1", ..LEAF }, ROOT), REFUSED),
+            ("expired", leaf(CertificateRequest { until: 2022, ..LEAF }, ROOT), REFUSED),
+            ("not yet valid", leaf(CertificateRequest { from: 2098, ..LEAF }, ROOT), REFUSED),
+            ("signed with SHA-1", leaf(CertificateRequest { hash: "sha1", ..LEAF }, ROOT), REFUSED),
             ("its own issuer, of nobody", of_nobody("user-a-1024", &internal), REFUSED),
             ("its own issuer, of its user", of_user_a("user-a-1024", &internal), AUTHENTICATED),
             ("of its user, from another authority", of_user_a("user-a-2048", &external), REFUSED),
@@ -111,9 +111,9 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
         ]
     };
     let trust = trusting(&pki, &["root", "between"]);
-    judge(&Site::start("insecure_nacks = true", &trust).await, cases(true)).await;
+    judge(&Setup::start("insecure_nacks = true", &trust).await, cases(true)).await;
     let required = format!("{trust}\nauthenticate = \"required\"");
-    judge(&Site::start("insecure_nacks = true", &required).await, cases(false)).await;
+    judge(&Setup::start("insecure_nacks = true", &required).await, cases(false)).await;
 }
 
 /// Owner and issuer are two questions: where both are asked, both are answered.
@@ -121,7 +121,7 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
 async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
     let pki = authorities();
     pki.adopt("ca-2048");
-    let site = Site::start("insecure_nacks = true", &trusting(&pki, &["root", "ca-2048"])).await;
+    let setup = Setup::start("insecure_nacks = true", &trusting(&pki, &["root", "ca-2048"])).await;
     let external = certificate("user-a-2048-external");
     let mut of_user_b = message(b"x");
     let user_b: mqbridge::mqqb::wire::Sid = "S-1-5-21-1552933431-374529340-4150820168-1105".parse().unwrap();
@@ -135,17 +135,17 @@ async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
         ("of nobody", of_nobody("user-a-2048", &external), VERIFIED),
         ("of another", signed_with(of_user_b, "user-a-2048", &external), REFUSED),
     ];
-    judge(&site, cases).await;
+    judge(&setup, cases).await;
 }
 
 /// Without `trust` nothing has changed: who issued a certificate is not looked at, and proves nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_trust_nobody_asks_for_authorities() {
     let pki = authorities();
-    let expired = issued(&pki, &Request { until: 2022, ..LEAF }, Some(("stranger", "qm-local-2048")));
+    let expired = issued(&pki, &CertificateRequest { until: 2022, ..LEAF }, Some(("stranger", "qm-local-2048")));
     let cases = |expected| vec![("expired, of a stranger", of_nobody("partner-2048", &expired), expected)];
-    judge(&Site::start("insecure_nacks = true", "").await, cases(VERIFIED)).await;
-    judge(&Site::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
+    judge(&Setup::start("insecure_nacks = true", "").await, cases(VERIFIED)).await;
+    judge(&Setup::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
 }
 
 /// A transparent route verifies what it can read, and so does it with authorities.
@@ -153,7 +153,7 @@ async fn without_trust_nobody_asks_for_authorities() {
 async fn a_transparent_route_asks_where_it_can_verify() {
     let pki = authorities();
     let from = format!("\n[security]\nmode = \"transparent\"\n[from]\n{}", trusting(&pki, &["root"]));
-    let site = Site::start("insecure_nacks = true", &from).await;
+    let setup = Setup::start("insecure_nacks = true", &from).await;
     let stranger = issued(&pki, &LEAF, Some(("stranger", "qm-local-2048")));
     let mut sealed = of_nobody("partner-2048", &stranger);
     super::sealing_key("qm-other-1024", mqbridge::security::Cipher::Aes256).seal(&mut sealed).unwrap();
@@ -162,5 +162,5 @@ async fn a_transparent_route_asks_where_it_can_verify() {
         ("untrusted and clear", of_nobody("partner-2048", &stranger), REFUSED),
         ("untrusted and sealed", sealed, NOTHING_PROVEN),
     ];
-    judge(&site, cases).await;
+    judge(&setup, cases).await;
 }

@@ -5,7 +5,7 @@ use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
 use mqbridge::security::SignatureVersion;
 use test_support::vectors::{certificate, sign, signed};
 
-use super::site::{Site, asking, text};
+use super::setup::{Setup, asking, text};
 use super::{log, numbered};
 
 fn with_signature(ordinal: u32, value: Vec<u8>) -> UserMessage {
@@ -26,20 +26,20 @@ fn lines(event: &str, message: &UserMessage) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
     log::install();
-    let site = Site::start("", "").await;
+    let setup = Setup::start("", "").await;
     let lengths = [4, 127, 129, 256, 0xFFFF];
     let messages: Vec<_> =
         (71_001..).zip(lengths).map(|(ordinal, length)| with_signature(ordinal, vec![0; length])).collect();
     let (first, rest) = messages.split_first().unwrap();
-    site.send(rest).await;
-    site.wait_for(4).await;
+    setup.send(rest).await;
+    setup.wait_for(4).await;
     // What could not be read on arrival is kept with the message.
-    site.system.disconnect("away");
-    site.send(std::slice::from_ref(first)).await;
-    let counted = site.figures().signatures;
+    setup.system.disconnect("away");
+    setup.send(std::slice::from_ref(first)).await;
+    let counted = setup.figures().signatures;
     assert_eq!(counted.last(), Some(&("unread", 5)), "{counted:?}");
-    let site = site.restart().await;
-    let arrived = site.wait_for(5).await;
+    let setup = setup.restart().await;
+    let arrived = setup.wait_for(5).await;
     for (message, length) in arrived.iter().zip([127, 129, 256, 0xFFFF, 4]) {
         let why = format!("the signature has {length} octets, but the certificate's key has 128");
         assert_eq!(unread(message), Some(why.clone()));
@@ -57,11 +57,11 @@ async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
 /// As Windows has it between an application and its queue manager.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_behind_four_zero_octets_or_another_one_is_genuine() {
-    let site = Site::start("", "authenticate = \"required\"").await;
+    let setup = Setup::start("", "authenticate = \"required\"").await;
     let part = |version| signed(b"body", version).security.unwrap().signature.data;
     let (one, two) = (part(SignatureVersion::V1), part(SignatureVersion::V2));
-    site.send(&[with_signature(1, [&[0; 4], &two[..]].concat()), with_signature(2, [&one[..], &two].concat())]).await;
-    for message in site.wait_for(2).await {
+    setup.send(&[with_signature(1, [&[0; 4], &two[..]].concat()), with_signature(2, [&one[..], &two].concat())]).await;
+    for message in setup.wait_for(2).await {
         assert_eq!(message.headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
         assert_eq!(message.headers.get("msmq-signature-version").and_then(text).as_deref(), Some("2.0"));
         assert_eq!(unread(&message), None);
@@ -95,12 +95,12 @@ async fn an_unread_signature_excuses_nothing_else() {
         ("proof is wanted", "authenticate = \"required\"", good(), signature),
         ("no right to send", "senders = [\"accountants\"]", good(), access),
     ]) {
-        let site = Site::start("insecure_nacks = true", from).await;
+        let setup = Setup::start("insecure_nacks = true", from).await;
         let message = asking(numbered(message, ordinal));
-        site.send(std::slice::from_ref(&message)).await;
-        let answers = site.machine.wait_for(1).await;
+        setup.send(std::slice::from_ref(&message)).await;
+        let answers = setup.machine.wait_for(1).await;
         assert_eq!(answers[0].properties.class, class, "{what}");
-        assert_eq!(site.waiting(), 0, "{what}");
+        assert_eq!(setup.waiting(), 0, "{what}");
         assert_eq!(lines("signature_unread", &message).len(), 0, "{what}");
     }
 }

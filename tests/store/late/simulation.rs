@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use mqbridge::store::{Position, QueueId, Reader, Store, WritePolicy};
-use test_support::memory_store::{Disk, NOW, Random, block_on, memory, options};
+use test_support::memory_store::{MemoryDisk, NOW, Random, block_on, memory, options};
 
 use super::{Session, TRANSACTIONAL, catch_up, number};
 
@@ -22,7 +22,7 @@ struct Sender {
 struct World {
     seed: u64,
     random: Random,
-    disk: Arc<Disk>,
+    disk: Arc<MemoryDisk>,
     store: Store,
     queue: QueueId,
     reader: Reader,

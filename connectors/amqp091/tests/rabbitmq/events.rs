@@ -13,7 +13,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::DefaultGuard;
 use tracing::{Dispatch, Event, Metadata, Subscriber};
 
-use crate::peer::{PATIENCE, Peer, await_status, connector};
+use crate::peer::{Peer, TIMEOUT, await_status, connector};
 
 #[derive(Clone)]
 struct Log {
@@ -114,14 +114,14 @@ async fn each_trouble_of_a_queue_is_one_line() {
     let (log, _guard) = Log::begin();
     let connector = connector(&[peer.uri()]);
     let options = InletOptions { route: "inward".to_owned(), address: source.queue.clone(), prefetch: 5 };
-    let mut inlet = timeout(PATIENCE, connector.inlet(options.clone())).await.expect("an inlet opens");
+    let mut inlet = timeout(TIMEOUT, connector.inlet(options.clone())).await.expect("an inlet opens");
     peer.delete(&source.queue).await;
     for _ in 0..3 {
-        timeout(PATIENCE, inlet.receive()).await.expect("receiving ends").unwrap_err();
+        timeout(TIMEOUT, inlet.receive()).await.expect("receiving ends").unwrap_err();
     }
-    let mut inlet = timeout(PATIENCE, connector.inlet(options)).await.expect("an inlet opens");
+    let mut inlet = timeout(TIMEOUT, connector.inlet(options)).await.expect("an inlet opens");
     for _ in 0..3 {
-        timeout(PATIENCE, inlet.receive()).await.expect("receiving ends").unwrap_err();
+        timeout(TIMEOUT, inlet.receive()).await.expect("receiving ends").unwrap_err();
     }
     connector.close().await;
 

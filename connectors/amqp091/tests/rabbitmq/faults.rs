@@ -8,7 +8,7 @@ use lapin::types::AMQPValue;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{
-    Fragile, PATIENCE, Peer, SHORT_HEARTBEAT, await_status, config, connector, connector_that_listens,
+    Fragile, Peer, SHORT_HEARTBEAT, TIMEOUT, await_status, config, connector, connector_that_listens,
     connector_that_waits, deliver, deliver_one, make, open, settle,
 };
 
@@ -62,7 +62,7 @@ async fn a_crash_loses_nothing_that_was_confirmed() {
     let mut again: Vec<_> = (0..TOTAL).filter(|number| is_retry(&outcomes[*number])).collect();
     assert_eq!(again.len(), TOTAL - confirmed, "all others are to be delivered again");
     // Until the queue has a leader again nothing is confirmed.
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !again.is_empty() {
         assert!(Instant::now() < end, "{} are not taken", again.len());
         let burst = again.iter().take(BURST).map(|number| numbered(&address, *number)).collect();
@@ -101,7 +101,7 @@ async fn a_broker_that_is_started_later_is_waited_for() {
         (deliver_one(&mut *outlet, numbered(&Peer::nowhere(), 0)).await, connector)
     });
     fragile.act(|broker| broker.start().unwrap()).await;
-    let (outcome, connector) = timeout(PATIENCE, waiting).await.unwrap().unwrap();
+    let (outcome, connector) = timeout(TIMEOUT, waiting).await.unwrap().unwrap();
     assert!(matches!(outcome, Err(DeliveryError::Unroutable { .. })), "{outcome:?}");
     connector.close().await;
 }
@@ -221,7 +221,7 @@ async fn an_operator_who_closes_all_connections_is_named_and_survived() {
     let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("320") && reason.contains("maintenance tonight"), "{reason}");
 
-    timeout(PATIENCE, status.wait_for(is_up)).await.unwrap().unwrap();
+    timeout(TIMEOUT, status.wait_for(is_up)).await.unwrap().unwrap();
     let mut outlet = open(&connector, "operator").await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 2)).await.is_ok());
     connector.close().await;
@@ -250,7 +250,7 @@ async fn dropping_the_connector_lets_go_of_the_broker() {
     let connector = connector(&[peer.uri()]);
     let mut outlet = open(&connector, "dropped").await;
     drop(connector);
-    let outcome = timeout(PATIENCE, async {
+    let outcome = timeout(TIMEOUT, async {
         loop {
             match deliver_one(&mut *outlet, numbered(&address, 0)).await {
                 Ok(()) => sleep(Duration::from_millis(10)).await,

@@ -12,20 +12,20 @@ use lapin::types::{AMQPValue, FieldTable};
 use testkit::Release;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::peer::{Fragile, PATIENCE, Peer, config, connector, deliver, fresh_name, make, open};
+use crate::peer::{Fragile, Peer, TIMEOUT, config, connector, deliver, fresh_name, make, open};
 use crate::raw::{Flag, RawSender, long, nested_lists, short};
 
 async fn open_inlet(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet> {
     let options = InletOptions { route: "inward".to_owned(), address: queue.to_owned(), prefetch: 10 };
-    timeout(PATIENCE, connector.inlet(options)).await.expect("an inlet opens")
+    timeout(TIMEOUT, connector.inlet(options)).await.expect("an inlet opens")
 }
 
 async fn receive(inlet: &mut dyn Inlet) -> Delivery {
-    timeout(PATIENCE, inlet.receive()).await.expect("a delivery comes").expect("the inlet works")
+    timeout(TIMEOUT, inlet.receive()).await.expect("a delivery comes").expect("the inlet works")
 }
 
 async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
-    timeout(PATIENCE, inlet.receive()).await.expect("receiving ends").expect_err("the inlet fails")
+    timeout(TIMEOUT, inlet.receive()).await.expect("receiving ends").expect_err("the inlet fails")
 }
 
 /// Sends messages that consist of these headers.
@@ -238,19 +238,19 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
         match round % 3 {
             0 => {
                 drop(deliveries);
-                timeout(PATIENCE, inlet.close()).await.unwrap();
+                timeout(TIMEOUT, inlet.close()).await.unwrap();
             }
             1 => {
                 let closing = inlet.close();
                 drop(deliveries);
-                timeout(PATIENCE, closing).await.unwrap();
+                timeout(TIMEOUT, closing).await.unwrap();
             }
             _ => {
                 drop(inlet);
                 drop(deliveries);
                 // Nobody has waited for what goes back: whoever comes at once may find what is behind it.
                 let left = u32::try_from(TOTAL - round - 1).unwrap();
-                timeout(PATIENCE, is_back(&channel, queue, left)).await.unwrap();
+                timeout(TIMEOUT, is_back(&channel, queue, left)).await.unwrap();
             }
         }
     }
@@ -268,7 +268,7 @@ async fn a_queue_that_is_not_for_this_connection_is_told_in_the_brokers_words() 
     let connector = connector(&[peer.uri()]);
     let error = expect_error(&mut *open_inlet(&connector, &name).await).await;
     assert!(error.reason.contains("405") && error.reason.contains("RESOURCE_LOCKED"), "{error}");
-    let sentences = connector.missing(&[BrokerEntity::Queue(name.clone())], PATIENCE).await.unwrap();
+    let sentences = connector.missing(&[BrokerEntity::Queue(name.clone())], TIMEOUT).await.unwrap();
     assert!(sentences[0].contains(&name) && sentences[0].contains("RESOURCE_LOCKED"), "{sentences:?}");
 
     let error = expect_error(&mut *open_inlet(&connector, &"x".repeat(256)).await).await;
@@ -291,12 +291,12 @@ async fn a_stream_is_refused_with_a_sentence() {
     }
 
     let connector = connector(&[peer.uri()]);
-    let unfit = connector.unfit(&queues, PATIENCE).await.unwrap();
+    let unfit = connector.unfit(&queues, TIMEOUT).await.unwrap();
     assert!(unfit.len() == 1 && unfit[0].contains(&stream) && unfit[0].contains("stream"), "{unfit:?}");
     let error = expect_error(&mut *open_inlet(&connector, &stream).await).await;
     assert_eq!(error.reason, unfit[0]);
     assert_eq!(
-        connector.missing(&[BrokerEntity::Queue(stream.clone())], PATIENCE).await,
+        connector.missing(&[BrokerEntity::Queue(stream.clone())], TIMEOUT).await,
         Ok(vec![]),
         "one may send there"
     );
@@ -313,7 +313,7 @@ async fn exchanges_are_looked_for_too() {
     let connector = connector(&[peer.uri()]);
     let wanted =
         [BrokerEntity::Exchange(nowhere.clone()), BrokerEntity::Exchange(there), BrokerEntity::Queue("y".repeat(300))];
-    let sentences = connector.missing(&wanted, PATIENCE).await.unwrap();
+    let sentences = connector.missing(&wanted, TIMEOUT).await.unwrap();
     assert_eq!(sentences.len(), 2, "{sentences:?}");
     assert!(sentences[0].contains("404") && sentences[0].contains(&nowhere), "{sentences:?}");
     assert!(sentences[1].contains("300"), "{sentences:?}");
@@ -337,7 +337,7 @@ async fn a_user_without_the_right_to_read_is_told_so() {
     assert!(error.reason.contains("403") && error.reason.contains(&address.routing_key), "{error}");
     assert!(deliver(&mut *open(&connector, "outward").await, vec![numbered(&address, 0)]).await[0].is_ok());
     let there = [BrokerEntity::Queue(address.routing_key)];
-    assert_eq!(connector.missing(&there, PATIENCE).await, Ok(vec![]), "looking needs no right");
+    assert_eq!(connector.missing(&there, TIMEOUT).await, Ok(vec![]), "looking needs no right");
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "writer"]).unwrap())).await;
 }
@@ -376,7 +376,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
 
 /// The names of the connector's connections, once there are so many.
 async fn await_names(fragile: &Fragile, count: usize) -> Vec<String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let list = fragile.broker.rabbitmqctl(&["list_connections", "client_properties"]).unwrap();
         let of_ours = list.lines().filter(|line| line.contains("\"mqbridge\""));

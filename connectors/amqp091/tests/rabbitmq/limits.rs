@@ -12,7 +12,7 @@ use testkit::Release;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::peer::{Fragile, PATIENCE, Peer, await_status, connector, deliver_one, open, options};
+use crate::peer::{Fragile, Peer, TIMEOUT, await_status, connector, deliver_one, open, options};
 
 const ALLOWED: usize = 3;
 
@@ -41,7 +41,7 @@ async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Addres
 
 /// Waits until at least so many of the routes go on undisturbed, and all others say why they don't. Gives how many wait.
 async fn settled(connector: &Amqp091Connector, runs: &Runs, routes: usize, going: usize, words: &str) -> usize {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let present = runs.lock().unwrap().clone();
         let waiting: Vec<_> = (0..routes).filter_map(|route| connector.held_up(&name(route))).collect();
@@ -124,7 +124,7 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     let inward = InletOptions { route: "inward".to_owned(), address: address.routing_key.clone(), prefetch: 1 };
     let inlet = connector.inlet(inward);
     tokio::pin!(inlet);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let reason = loop {
         assert!(timeout(PACE, &mut inlet).await.is_err(), "there is no channel");
         assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
@@ -136,8 +136,8 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     assert!(reason.contains("limit of (1)") && reason.contains("set_user_limits"), "{reason}");
     assert!(!reason.contains("narrow"), "{reason}");
     drop(outlet);
-    let mut inlet = timeout(PATIENCE, &mut inlet).await.expect("its channel is free");
-    timeout(PATIENCE, inlet.receive()).await.expect("it delivers").unwrap().accept();
+    let mut inlet = timeout(TIMEOUT, &mut inlet).await.expect("its channel is free");
+    timeout(TIMEOUT, inlet.receive()).await.expect("it delivers").unwrap().accept();
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }

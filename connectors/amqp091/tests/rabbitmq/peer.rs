@@ -25,7 +25,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 /// How long a test waits for what must happen, on a machine that does other things as well.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// So that a frozen broker is noticed within the test, after two to two and a half of them. One that is busy for so long is
 /// taken for frozen, too.
@@ -89,7 +89,7 @@ impl Peer {
 
     pub(crate) async fn channel(&self) -> (Connection, Channel) {
         let connecting = Connection::connect(&self.uri, ConnectionProperties::default());
-        let connection = timeout(PATIENCE, connecting).await.expect("the broker answers").unwrap();
+        let connection = timeout(TIMEOUT, connecting).await.expect("the broker answers").unwrap();
         let channel = connection.create_channel().await.unwrap();
         (connection, channel)
     }
@@ -188,10 +188,10 @@ pub(crate) fn make(config: BrokerConfig) -> Amqp091Connector {
 pub(crate) fn config(uris: &[&str]) -> BrokerConfig {
     let patient = |uri: &&str| {
         let separator = if uri.contains('?') { '&' } else { '?' };
-        format!("{uri}{separator}connection_timeout={}", PATIENCE.as_millis()).parse().unwrap()
+        format!("{uri}{separator}connection_timeout={}", TIMEOUT.as_millis()).parse().unwrap()
     };
     let uris = uris.iter().map(patient).collect();
-    BrokerConfig { heartbeat: PATIENCE, confirm_timeout: PATIENCE, ..BrokerConfig::new(uris) }
+    BrokerConfig { heartbeat: TIMEOUT, confirm_timeout: TIMEOUT, ..BrokerConfig::new(uris) }
 }
 
 pub(crate) fn options(route: &str) -> OutletOptions {
@@ -199,16 +199,16 @@ pub(crate) fn options(route: &str) -> OutletOptions {
 }
 
 pub(crate) async fn open(connector: &dyn Connector, route: &str) -> Box<dyn Outlet> {
-    timeout(PATIENCE, connector.outlet(options(route))).await.expect("an outlet opens")
+    timeout(TIMEOUT, connector.outlet(options(route))).await.expect("an outlet opens")
 }
 
 pub(crate) async fn settle(settlements: Vec<Settlement>) -> Vec<Result<(), DeliveryError>> {
-    timeout(PATIENCE, join_all(settlements)).await.expect("all settlements resolve")
+    timeout(TIMEOUT, join_all(settlements)).await.expect("all settlements resolve")
 }
 
 /// Delivers as the bridge does. The conformance tests cover [`Outlet::deliver`].
 pub(crate) async fn deliver(outlet: &mut dyn Outlet, burst: Vec<Message>) -> Vec<Result<(), DeliveryError>> {
-    timeout(PATIENCE, outlet.deliver_burst(burst).await.concat()).await.expect("the burst is settled")
+    timeout(TIMEOUT, outlet.deliver_burst(burst).await.concat()).await.expect("the burst is settled")
 }
 
 pub(crate) async fn deliver_one(outlet: &mut dyn Outlet, message: Message) -> Result<(), DeliveryError> {
@@ -217,7 +217,7 @@ pub(crate) async fn deliver_one(outlet: &mut dyn Outlet, message: Message) -> Re
 
 pub(crate) async fn await_status(connector: &dyn Connector, wanted: impl Fn(&Status) -> bool) -> Status {
     let mut status = connector.status();
-    let found = timeout(PATIENCE, status.wait_for(wanted)).await.ok();
+    let found = timeout(TIMEOUT, status.wait_for(wanted)).await.ok();
     found.unwrap_or_else(|| panic!("the status stays {:?}", *connector.status().borrow())).unwrap().clone()
 }
 

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::peer::PATIENCE;
+use crate::peer::TIMEOUT;
 
 const METHOD: u8 = 1;
 const HEADER: u8 = 2;
@@ -35,7 +35,7 @@ impl RawSender {
     /// Logs in at a broker on loopback.
     pub(crate) fn connect(port: u16) -> Self {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(b"AMQP\0\0\x09\x01").unwrap();
         let mut sender = Self(stream);
         sender.expect((10, 10));

@@ -12,7 +12,7 @@ use test_support::wait::median;
 use testkit::PrivateBroker;
 use tokio::time::{Instant, timeout};
 
-use crate::peer::{Fragile, PATIENCE, Peer, connector, deliver, deliver_one, fresh_name, open, settle};
+use crate::peer::{Fragile, Peer, TIMEOUT, connector, deliver, deliver_one, fresh_name, open, settle};
 
 /// What RabbitMQ offers unless configured otherwise.
 const FRAME_MAX: usize = 131_072;
@@ -243,7 +243,7 @@ async fn a_broker_that_allows_no_further_connection_is_named_and_a_free_channel_
     let mut first = open(&connector, "first").await;
     let waiting = connector.outlet(crate::peer::options("second"));
     tokio::pin!(waiting);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let reason = loop {
         assert!(timeout(Duration::from_millis(100), &mut waiting).await.is_err(), "there is no channel");
         if let Some(reason) = connector.held_up("second") {
@@ -256,7 +256,7 @@ async fn a_broker_that_allows_no_further_connection_is_named_and_a_free_channel_
     assert_eq!(connector.held_up("first"), None);
     assert!(deliver_one(&mut *first, numbered(&address, 0)).await.is_ok(), "the first is not disturbed");
     drop(first);
-    let mut second = timeout(PATIENCE, &mut waiting).await.expect("a channel is free again");
+    let mut second = timeout(TIMEOUT, &mut waiting).await.expect("a channel is free again");
     assert_eq!(connector.held_up("second"), None);
     assert!(deliver_one(&mut *second, numbered(&address, 1)).await.is_ok());
     connector.close().await;
@@ -277,7 +277,7 @@ async fn a_probe_says_in_one_sentence_what_is_wrong() {
         (format!("amqps://guest:guest@{endpoint}/%2f"), vec![&endpoint, "TLS"]),
     ] {
         let connector = connector(&[&uri]);
-        let sentence = connector.probe(PATIENCE).await.unwrap_err();
+        let sentence = connector.probe(TIMEOUT).await.unwrap_err();
         for word in words {
             assert!(sentence.contains(word), "{word:?} is missing in: {sentence}");
         }
@@ -285,7 +285,7 @@ async fn a_probe_says_in_one_sentence_what_is_wrong() {
         assert!(!sentence.contains('\n'), "{sentence}");
     }
     let several = connector(&[&nobody.uri(), peer.uri()]);
-    assert_eq!(several.probe(PATIENCE).await, Ok(()), "one of several addresses is enough");
+    assert_eq!(several.probe(TIMEOUT).await, Ok(()), "one of several addresses is enough");
 }
 
 /// The broker closes the channel over it, and the confirms of those before it are lost.

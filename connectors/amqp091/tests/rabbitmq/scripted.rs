@@ -4,7 +4,7 @@ use connector_api::{BrokerEntity, Connector, InletOptions};
 use testkit::{Call, ScriptedBroker};
 use tokio::time::timeout;
 
-use crate::peer::{PATIENCE, connector};
+use crate::peer::{TIMEOUT, connector};
 
 const DECLARE: (u16, u16) = (50, 10);
 const CONSUME: (u16, u16) = (60, 20);
@@ -41,9 +41,9 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
         });
         let broker = broker.unwrap();
         let connector = connector(&[&broker.uri()]);
-        let mut inlet = timeout(PATIENCE, connector.inlet(options())).await.unwrap();
-        let open_one = if takes_long { Some(timeout(PATIENCE, inlet.receive()).await.unwrap().unwrap()) } else { None };
-        let error = timeout(PATIENCE, inlet.receive()).await.unwrap().unwrap_err();
+        let mut inlet = timeout(TIMEOUT, connector.inlet(options())).await.unwrap();
+        let open_one = if takes_long { Some(timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap()) } else { None };
+        let error = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap_err();
         assert!(error.reason.contains("cancelled") && error.reason.contains("deleted"), "{error}");
         assert_eq!(error.reason.contains("consumer_timeout"), takes_long, "{error}");
         drop(open_one);
@@ -65,11 +65,11 @@ async fn a_queue_that_one_may_not_look_at_can_be_taken_from() {
     });
     let broker = broker.unwrap();
     let connector = connector(&[&broker.uri()]);
-    let mut inlet = timeout(PATIENCE, connector.inlet(options())).await.unwrap();
-    let delivery = timeout(PATIENCE, inlet.receive()).await.unwrap().unwrap();
+    let mut inlet = timeout(TIMEOUT, connector.inlet(options())).await.unwrap();
+    let delivery = timeout(TIMEOUT, inlet.receive()).await.unwrap().unwrap();
     assert_eq!(delivery.message.body, "body");
     delivery.accept();
-    let sentences = connector.missing(&[BrokerEntity::Queue("queue".to_owned())], PATIENCE).await.unwrap();
+    let sentences = connector.missing(&[BrokerEntity::Queue("queue".to_owned())], TIMEOUT).await.unwrap();
     assert!(sentences[0].contains("403") && sentences[0].contains("4.2.6"), "{sentences:?}");
     assert!(!sentences[0].contains("reader"), "the login stays out of every sentence: {sentences:?}");
     connector.close().await;

@@ -7,7 +7,7 @@ use connector_api::conformance::numbered;
 use connector_api::{BrokerConfig, ClientCertificate, Connector, Status, TlsFiles};
 use testkit::{BrokerOptions, Certificates, PrivateBroker, ScratchDir, Tls};
 
-use crate::peer::{Fragile, PATIENCE, Peer, await_status, config, deliver_one, make, open};
+use crate::peer::{Fragile, Peer, TIMEOUT, await_status, config, deliver_one, make, open};
 
 async fn plain() -> &'static PrivateBroker {
     static BROKER: OnceLock<PrivateBroker> = OnceLock::new();
@@ -42,7 +42,7 @@ async fn delivers(connector: &Amqp091Connector, peer: &Peer) {
 
 /// Says so to the prober and in the status. An alert that tells more may be lost with the connection.
 async fn fails(connector: &Amqp091Connector, words: &[&str]) {
-    let sentence = connector.probe(PATIENCE).await.unwrap_err();
+    let sentence = connector.probe(TIMEOUT).await.unwrap_err();
     let status = await_status(connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;
     let Status::Connecting { reason: Some(reason), .. } = status else { panic!("{status:?}") };
     for text in [sentence, reason] {

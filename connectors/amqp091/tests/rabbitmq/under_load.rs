@@ -4,11 +4,11 @@ use std::sync::mpsc;
 
 use connector_api::{BrokerConfig, Connector};
 use lapin::types::AMQPValue;
-use test_support::inlet_load::{HEARTBEAT, TIMEOUT, check_byte_limit, check_handover, expect, publish, subscribe};
+use test_support::inlet_load::{HEARTBEAT, check_byte_limit, check_handover, expect, publish, subscribe};
 use testkit::{Proxy, Release, ScriptedBroker};
 use tokio::time::timeout;
 
-use crate::peer::{Peer, config, connector, make};
+use crate::peer::{Peer, TIMEOUT, config, connector, make};
 
 async fn handover(kind: &str) {
     let peer = Peer::shared().await;

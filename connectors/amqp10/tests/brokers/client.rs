@@ -10,7 +10,7 @@ use connector_api::{
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn now() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64
@@ -43,16 +43,16 @@ pub(crate) fn options() -> OutletOptions {
 
 pub(crate) async fn deliver(connector: &dyn Connector, burst: Vec<Message>) -> Vec<Result<(), DeliveryError>> {
     let delivering = async { join_all(connector.outlet(options()).await.deliver(burst).await).await };
-    timeout(PATIENCE, delivering).await.expect("all settlements resolve")
+    timeout(TIMEOUT, delivering).await.expect("all settlements resolve")
 }
 
 pub(crate) async fn inlet(connector: &dyn Connector, address: &str) -> Box<dyn Inlet> {
     let options = InletOptions { route: fresh_name(), address: address.to_owned(), prefetch: 500 };
-    timeout(PATIENCE, connector.inlet(options)).await.expect("an inlet opens")
+    timeout(TIMEOUT, connector.inlet(options)).await.expect("an inlet opens")
 }
 
 pub(crate) async fn receive(inlet: &mut dyn Inlet) -> Delivery {
-    timeout(PATIENCE, inlet.receive()).await.expect("a delivery comes").unwrap()
+    timeout(TIMEOUT, inlet.receive()).await.expect("a delivery comes").unwrap()
 }
 
 #[track_caller]

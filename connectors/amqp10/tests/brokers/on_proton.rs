@@ -5,10 +5,10 @@ use std::time::Duration;
 use connector_api::conformance::numbered;
 use connector_api::{Body, BrokerConfig, BrokerEntity, Connector, Message, Value, conformance_tests};
 use serde_json::json;
-use test_support::inlet_load::{TIMEOUT, expect, publish, subscribe};
+use test_support::inlet_load::{expect, publish, subscribe};
 use testkit::ProtonBroker;
 
-use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, inlet, make, receive};
+use crate::client::{TIMEOUT, assert_says, at, config, connector, deliver, inlet, make, receive};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);
@@ -84,14 +84,14 @@ async fn more_addresses_than_the_broker_allows_links() {
 async fn logins_and_rights_are_checked() {
     let broker = ProtonBroker::running().unwrap();
     for (login, words) in [("guest:wrong@", "refuses the login"), ("", "set user and password")] {
-        assert_says(&connector(&broker.uri().replace("guest:guest@", login)).probe(PATIENCE).await, &[words]);
+        assert_says(&connector(&broker.uri().replace("guest:guest@", login)).probe(TIMEOUT).await, &[words]);
     }
     let (connector, names) = (connector(&broker.uri()), ["send", "listen"].map(str::to_owned));
     for name in &names {
         broker.order(&json!({ "queue": name, "rights": name })).unwrap();
     }
-    let unwritable = connector.unwritable(&names, PATIENCE).await.unwrap();
-    let unreadable = connector.missing(&names.map(BrokerEntity::Queue), PATIENCE).await.unwrap();
+    let unwritable = connector.unwritable(&names, TIMEOUT).await.unwrap();
+    let unreadable = connector.missing(&names.map(BrokerEntity::Queue), TIMEOUT).await.unwrap();
     assert_eq!((unwritable.len(), unreadable.len()), (1, 1));
     assert_says(&unwritable, &["listen", "unauthorized-access"]);
     assert_says(&unreadable, &["send", "unauthorized-access"]);

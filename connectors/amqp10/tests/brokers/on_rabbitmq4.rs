@@ -11,7 +11,7 @@ use test_support::inlet_load::{HEARTBEAT, check_byte_limit, check_handover};
 use testkit::{BrokerOptions, PrivateBroker, Proxy, Release, SharedBroker, Tls};
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::client::{PATIENCE, assert_says, at, config, connector, deliver, fresh_name, inlet, make, receive};
+use crate::client::{TIMEOUT, assert_says, at, config, connector, deliver, fresh_name, inlet, make, receive};
 use crate::rig::{Broker, Proxied};
 
 conformance_tests!(rig);
@@ -133,16 +133,16 @@ async fn what_is_dropped_after_closing_keeps_its_place() {
 #[tokio::test]
 async fn missing_exchanges_and_virtual_hosts_and_streams_are_named() {
     let (rabbit, stream) = (Rabbit::shared().await, fresh_name());
-    assert_says(&connector(&rabbit.uri.replace("%2f", "elsewhere")).probe(PATIENCE).await, &["Err", "elsewhere"]);
+    assert_says(&connector(&rabbit.uri.replace("%2f", "elsewhere")).probe(TIMEOUT).await, &["Err", "elsewhere"]);
     let connector = connector(&rabbit.uri);
     assert_says(
         &deliver(&connector, vec![numbered(&at("/exchanges/none/key"), 0)]).await,
         &["Retry", "no exchange 'none'"],
     );
     let exchanges = ["amq.topic", "none"].map(|name| BrokerEntity::Exchange(name.to_owned()));
-    assert_says(&connector.missing(&exchanges, PATIENCE).await.unwrap()[0], &["no exchange 'none'"]);
+    assert_says(&connector.missing(&exchanges, TIMEOUT).await.unwrap()[0], &["no exchange 'none'"]);
     rabbit.queue(&stream, "stream", &[]).await;
-    let unfit = connector.unfit(&[rabbit.bound_queue().await, fresh_name(), stream.clone()], PATIENCE).await.unwrap();
+    let unfit = connector.unfit(&[rabbit.bound_queue().await, fresh_name(), stream.clone()], TIMEOUT).await.unwrap();
     assert_says(&unfit, &["is a stream"]);
     assert_eq!(unfit, [inlet(&connector, &stream).await.receive().await.unwrap_err().reason]);
 }
@@ -167,7 +167,7 @@ async fn a_certificate_logs_in_and_the_broker_is_verified() {
         Some(ClientCertificate { cert_file: certificates.client_file(), key_file: certificates.client_key_file() });
     let tls = TlsFiles { ca_file: Some(certificates.authority_file()), client };
     let uri = format!("amqps://localhost:{}", OWN.tls_port());
-    let probe = async |tls| make(BrokerConfig { tls, ..config(&uri) }).probe(PATIENCE).await;
+    let probe = async |tls| make(BrokerConfig { tls, ..config(&uri) }).probe(TIMEOUT).await;
     assert_eq!(probe(tls.clone()).await, Ok(()));
     assert_says(&probe(TlsFiles { ca_file: None, ..tls.clone() }).await, &["TLS failed", "tls.ca_file"]);
     assert_says(&probe(TlsFiles { client: None, ..tls }).await, &["tls.cert_file"]);

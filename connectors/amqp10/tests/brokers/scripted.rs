@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::client::{PATIENCE, assert_says, at, connector, deliver, inlet};
+use crate::client::{TIMEOUT, assert_says, at, connector, deliver, inlet};
 
 const OPEN: u8 = 0x10;
 const BEGIN: u8 = 0x11;
@@ -130,7 +130,7 @@ async fn outcomes(sizes: &[usize], script: Vec<u8>) -> Vec<Result<(), DeliveryEr
 
 async fn assert_inlet_fails(part: Part, script: Vec<u8>, words: &str) {
     let connector = connect(part, script).await;
-    assert_says(&timeout(PATIENCE, inlet(&connector, "q").await.receive()).await, &[words]);
+    assert_says(&timeout(TIMEOUT, inlet(&connector, "q").await.receive()).await, &[words]);
 }
 
 #[tokio::test]

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use super::{DirectName, FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
 /// Pairs of an accepted spelling and its canonical form.

@@ -225,8 +225,6 @@ fn escape(text: &str, xml: &mut String) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn pairs(xml: &[u8]) -> Result<Vec<(String, String)>, HeaderParseError> {

@@ -110,8 +110,6 @@ pub(super) fn write(headers: &FrameworkHeaders) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     fn pairs(json: &[u8]) -> Result<Vec<(String, String)>, HeaderParseError> {

@@ -5,7 +5,7 @@ use futures_util::stream::FuturesOrdered;
 use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::sender::runtime;
 
 use crate::broker::{Publisher, unique};
@@ -66,7 +66,7 @@ impl Queue {
     fn with_channel<T>(&self, work: impl AsyncFnOnce(&Channel) -> T) -> T {
         runtime().block_on(async {
             let client = Publisher::connect(&self.uri).await;
-            tokio::time::timeout(PATIENCE, work(&client.channel)).await.expect("RabbitMQ answers")
+            tokio::time::timeout(TIMEOUT, work(&client.channel)).await.expect("RabbitMQ answers")
         })
     }
 }

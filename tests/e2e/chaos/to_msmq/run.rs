@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use test_support::process::{PATIENCE, eventually, until};
+use test_support::process::{TIMEOUT, eventually, until};
 use test_support::receiver::OrderAcks;
 use test_support::receiver::state::State;
 
@@ -103,7 +103,7 @@ impl<'a> Run<'a> {
 
     /// Polls often, so that a fault can follow at once.
     fn wait_until(&self, is_so: impl Fn(&State) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !is_so(&self.world.receiver.state()) {
             assert!(Instant::now() < deadline, "delivery is stuck: {}", self.describe(&self.audit()));
             sleep(Duration::from_millis(1));

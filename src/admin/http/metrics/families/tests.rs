@@ -1,7 +1,5 @@
 //! Checks that each value appears under the right metric name. All input values differ, so a swap is detected.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 

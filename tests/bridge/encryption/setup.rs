@@ -11,8 +11,8 @@ use connector_api::{Address, IncomingMessage, Message};
 use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::Certificate;
-use test_support::bridge::{self, Running};
-use test_support::flaky_directory::Flaky;
+use test_support::bridge::{self, RunningBridge};
+use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::Machine;
 use test_support::vectors::{key, keyring};
 
@@ -20,11 +20,11 @@ use super::until;
 
 pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
-pub(crate) struct Site {
+pub(crate) struct Setup {
     home: tempfile::TempDir,
     pub(crate) system: MemoryBroker,
     pub(crate) machine: Machine,
-    pub(crate) directory: Flaky,
+    pub(crate) directory: FlakyDirectory,
     pub(crate) credentials: Credentials,
     pub(crate) bridge: Bridge,
     pub(crate) address: SocketAddr,
@@ -33,7 +33,7 @@ pub(crate) struct Site {
 /// How the machine's keys stand in the directory.
 pub(crate) const ALL_KEYS: &str = "key_files = [\"win-a.pem\"]";
 
-impl Site {
+impl Setup {
     /// With one route, and the machine's keys. The machine is off.
     pub(crate) async fn start(route: &str, keys: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
@@ -44,13 +44,13 @@ impl Site {
         std::fs::write(home.path().join("short.pem"), key("qm-local-512").public().to_pem().unwrap()).unwrap();
         let machine = Machine::new("win-a");
         write_directory(home.path(), &machine, keys);
-        let directory = Flaky::open(&home.path().join("directory.toml"));
+        let directory = FlakyDirectory::open(&home.path().join("directory.toml"));
         let system = MemoryBroker::new();
         system.declare("out");
         let own = key("qm-local-2048");
         let certificate = Certificate::internal(&own, "bridge01", "bridge01", 0, 365, &mut rand::rng()).unwrap();
         let credentials = Credentials { key: own, certificate };
-        let Running { bridge, address } = start(home.path(), &system, &directory, &credentials).await;
+        let RunningBridge { bridge, address } = start(home.path(), &system, &directory, &credentials).await;
         Self { home, system, machine, directory, credentials, bridge, address }
     }
 
@@ -127,7 +127,12 @@ fn write_directory(home: &Path, machine: &Machine, keys: &str) {
     std::fs::write(home.join("directory.toml"), known).unwrap();
 }
 
-async fn start(home: &Path, system: &MemoryBroker, directory: &Flaky, credentials: &Credentials) -> Running {
+async fn start(
+    home: &Path,
+    system: &MemoryBroker,
+    directory: &FlakyDirectory,
+    credentials: &Credentials,
+) -> RunningBridge {
     let parts = BridgeParts {
         keyring: keyring(),
         credentials: Some(credentials.clone()),

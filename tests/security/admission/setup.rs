@@ -10,19 +10,19 @@ use connector_api::{Message, Value};
 use mqbridge::bridge::{BridgeParts, BridgeSnapshot, ReloadInput};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use mqbridge::net::DialError;
-use test_support::bridge::{self, Running};
-use test_support::flaky_directory::Flaky;
+use test_support::bridge::{self, RunningBridge};
+use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::Machine;
 
-pub(crate) struct Site {
+pub(crate) struct Setup {
     home: tempfile::TempDir,
     pub(crate) system: MemoryBroker,
     pub(crate) machine: Machine,
-    pub(crate) directory: Flaky,
-    running: Running,
+    pub(crate) directory: FlakyDirectory,
+    running: RunningBridge,
 }
 
-impl Site {
+impl Setup {
     /// With these keys below `[queue_manager]` and `[from]`.
     pub(crate) async fn start(process: &str, from: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
@@ -54,7 +54,7 @@ impl Site {
         );
         std::fs::write(home.path().join("directory.toml"), people).unwrap();
         let system = MemoryBroker::new();
-        let directory = Flaky::open(&home.path().join("directory.toml"));
+        let directory = FlakyDirectory::open(&home.path().join("directory.toml"));
         let running = start(&home, &system, &directory).await;
         Self { home, system, machine, directory, running }
     }
@@ -149,7 +149,7 @@ pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
     message
 }
 
-async fn start(home: &tempfile::TempDir, system: &MemoryBroker, directory: &Flaky) -> Running {
+async fn start(home: &tempfile::TempDir, system: &MemoryBroker, directory: &FlakyDirectory) -> RunningBridge {
     let parts = BridgeParts {
         guid: "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap(),
         keyring: test_support::vectors::keyring(),

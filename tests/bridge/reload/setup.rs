@@ -14,29 +14,29 @@ use mqbridge::net::OutgoingSession;
 use mqbridge::store::Store;
 use test_support::bridge;
 use test_support::sender;
-use test_support::wait::PATIENCE;
+use test_support::wait::TIMEOUT;
 
 use super::gate::{Gate, Gated};
 
-pub(crate) struct Site {
+pub(crate) struct Setup {
     directory: tempfile::TempDir,
     pub(crate) system: MemoryBroker,
     pub(crate) gate: Arc<Gate>,
 }
 
-pub(crate) struct Running {
+pub(crate) struct RunningBridge {
     pub(crate) bridge: Bridge,
     pub(crate) address: SocketAddr,
     in_force: ActiveConfig,
 }
 
-impl Site {
+impl Setup {
     pub(crate) fn new(process: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("routes")).unwrap();
-        let site = Self { directory, system: MemoryBroker::new(), gate: Gate::open() };
-        site.process(process, "");
-        site
+        let setup = Self { directory, system: MemoryBroker::new(), gate: Gate::open() };
+        setup.process(process, "");
+        setup
     }
 
     /// `process` is added below `[queue_manager]`, `connectors` at the end.
@@ -75,17 +75,17 @@ impl Site {
         (name.to_owned(), Arc::new(Gated { inner: self.system.connector(name), gate: Arc::clone(&self.gate) }))
     }
 
-    pub(crate) async fn start(&self) -> Running {
+    pub(crate) async fn start(&self) -> RunningBridge {
         self.start_on(bridge::store(self.path()).await).await
     }
 
     /// With a disk that does what the test says.
-    pub(crate) async fn start_on(&self, store: Store) -> Running {
+    pub(crate) async fn start_on(&self, store: Store) -> RunningBridge {
         let in_force = self.read();
         let connectors = in_force.config.connectors.keys().map(|name| self.connector(name)).collect();
         let parts = BridgeParts { connectors, ..bridge::parts(self.path(), &self.system, store) };
-        let bridge::Running { bridge, address } = bridge::start(parts).await;
-        Running { bridge, address, in_force }
+        let bridge::RunningBridge { bridge, address } = bridge::start(parts).await;
+        RunningBridge { bridge, address, in_force }
     }
 
     /// The numbers of the messages that have arrived at an exchange, and of those that are marked as repeats.
@@ -99,16 +99,16 @@ pub(crate) fn ordinal(message: &Message) -> u32 {
     message.message_id.rsplit_once('\\').unwrap().1.parse().unwrap()
 }
 
-impl Running {
+impl RunningBridge {
     /// What the process does when somebody asks for it.
-    pub(crate) async fn reload(&mut self, site: &Site) -> Result<ReloadChanges, Vec<Problem>> {
-        let next = site.read();
+    pub(crate) async fn reload(&mut self, setup: &Setup) -> Result<ReloadChanges, Vec<Problem>> {
+        let next = setup.read();
         let others = self.in_force.other_connectors(&next);
-        let connectors: BTreeMap<_, _> = others.into_iter().map(|name| site.connector(name)).collect();
+        let connectors: BTreeMap<_, _> = others.into_iter().map(|name| setup.connector(name)).collect();
         let routes: BTreeSet<_> = self.in_force.other_routes(&next).into_iter().map(str::to_owned).collect();
         let refit = self.bridge.refit();
         let renewal = ReloadInput { config: &next.config, connectors, routes, directory: None };
-        let plan = refit.plan_with(renewal, &bridge::settings(site.path()).1).await?;
+        let plan = refit.plan_with(renewal, &bridge::settings(setup.path()).1).await?;
         let changes = refit.carry_out(plan).await.unwrap();
         self.in_force.take_over(next);
         Ok(changes)
@@ -128,7 +128,7 @@ impl Running {
 /// Sends these numbers to a queue, at most a window at once, and waits until all are acknowledged.
 pub(crate) async fn send(dialed: &mut OutgoingSession, queue: &str, ordinals: impl IntoIterator<Item = u32>) {
     let acknowledged = async |dialed: &mut OutgoingSession| {
-        tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
+        tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
     };
     for ordinal in ordinals {
         let packet = sender::encoded(&sender::message(queue, ordinal));

@@ -1,3 +1,0 @@
-//! Moved to the crate `test-support`.
-
-pub(crate) use test_support::receiver::*;
