@@ -1,5 +1,5 @@
-//! From the store to a foreign system that fails in every way a foreign system can: order is kept, nothing is lost,
-//! repeats are marked. The foreign system is in memory; everything else is the bridge as it runs.
+//! Forwarding from the store to a failing in-memory broker: order is preserved, nothing is lost, and duplicates are
+//! marked as redelivered.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,10 +21,10 @@ struct Setup {
     system: MemoryBroker,
     options: &'static str,
     quota: &'static str,
-    /// Keys below `[queue_manager]`.
+    /// Additional keys for `[queue_manager]`.
     process: &'static str,
     clock_skew: &'static str,
-    /// By how many seconds the clock on the wall is off.
+    /// Offset of the wall clock, in seconds.
     wall: &'static AtomicI64,
 }
 
@@ -92,7 +92,7 @@ impl RunningBridge {
         bridge::send_as(Guid::from_random([2; 16]), self.address, messages).await;
     }
 
-    /// Hands all of them over before any is acknowledged, and waits until the bridge has closed the session.
+    /// Sends all messages without waiting for acknowledgments, then waits until the bridge closes the session.
     async fn try_send_at_once(&self, messages: &[UserMessage]) {
         let settings = SessionSettings::new(Guid::from_random([2; 16]));
         let mut dialed = dial(Clock::start(), &[self.address], Guid::NULL, settings, TIMEOUT).await.unwrap();
@@ -135,7 +135,7 @@ fn message(ordinal: u32) -> UserMessage {
 async fn negative_confirms_hold_the_route_and_keep_the_order() {
     let setup = Setup::new("max_in_flight = 8");
     setup.system.treat(address(), PublishResponse::Nack);
-    // All are there before the first is published: then as many are as may be.
+    // Queue all messages before the first publish, so that the window fills completely.
     setup.system.disconnect("not yet");
     let running = setup.start().await;
     running.send(1..=50).await;
@@ -153,7 +153,7 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A quorum queue without its majority confirms nothing, and does not say so.
+/// A quorum queue that has lost its majority stops confirming without reporting an error.
 #[tokio::test]
 async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
     let setup = Setup { process: "shutdown_timeout = \"2s\"", ..Setup::new("max_in_flight = 8") };
@@ -166,14 +166,14 @@ async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
     setup.system.confirm_after(Duration::from_hours(2));
     running.send(2..=8).await;
     setup.wait_for(7).await;
-    // The first one is confirmed negatively; confirms of the others are owed for longer than any of this takes.
+    // The first message gets a negative confirm. The other confirms stay outstanding for the rest of the test.
     tokio::time::pause();
     tokio::time::advance(Duration::from_mins(11)).await;
     tokio::time::resume();
     until("the route says that something is wrong", || running.state() == "failing").await;
     let stopped = tokio::time::timeout(TIMEOUT, running.bridge.stop()).await;
     stopped.expect("a stop within shutdown_timeout").unwrap();
-    // Nothing is lost of what nobody has confirmed.
+    // No unconfirmed message is lost.
     setup.system.confirm_after(Duration::ZERO);
     let running = setup.start().await;
     running.wait_until_empty().await;
@@ -266,7 +266,7 @@ async fn a_message_that_expires_while_it_waits_becomes_a_dead_letter() {
     let mut short = message(1);
     short.user.time_to_be_received = 3600;
     running.send_each([short, message(2)]).await;
-    // Not by waiting: on a busy machine it might have expired before it was here.
+    // Set the clock instead of using a short limit, which could expire before the message arrives on a busy machine.
     setup.wall.store(2 * 3600, Ordering::Relaxed);
     setup.system.reconnect();
     assert_eq!(ordinals(&setup.wait_for(1).await), [2]);
@@ -284,7 +284,7 @@ fn expiration(message: &Message) -> Duration {
     Duration::from_millis(message.expiration.expect("it has a limit"))
 }
 
-/// What is forgiven is the difference of two clocks. Here there is one.
+/// The clock skew tolerance applies only to the sender's clock, not to time spent waiting in the bridge.
 #[tokio::test]
 async fn time_does_not_stand_still_while_a_message_waits() {
     const DAY: i64 = 86_400;
@@ -296,7 +296,7 @@ async fn time_does_not_stand_still_while_a_message_waits() {
     behind.user.sent_time -= 240;
     running.send_each([lasting(1, 3), behind, lasting(3, 3600)]).await;
     pass(Duration::from_secs(11)).await;
-    // Somebody sets the clock back meanwhile.
+    // Set the wall clock back while the messages wait.
     setup.wall.store(-DAY, Ordering::Relaxed);
     running.send_each([lasting(4, 100)]).await;
     setup.system.reconnect();
@@ -367,7 +367,7 @@ async fn after_an_orderly_stop_nothing_is_taken_for_a_repeat_and_after_a_crash_e
 
     setup.system.disconnect("again");
     running.send(4..=5).await;
-    // Dropped without a stop, as far as that goes in one process.
+    // Dropping the bridge without stopping it simulates a crash.
     drop(running);
     let running = setup.start().await;
     running.send([6]).await;

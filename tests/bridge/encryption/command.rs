@@ -1,4 +1,4 @@
-//! `mqbridge send` signs and encrypts as other queue managers do.
+//! `mqbridge send` signs and encrypts messages the way other queue managers do.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -15,7 +15,7 @@ fn send(setup: &Setup, more: &[&str]) -> Output {
     command.args(["--port", &setup.address.port().to_string()]).args(more).output().unwrap()
 }
 
-/// A file of the vectors.
+/// Returns the path of a key file from the test vectors.
 fn vector(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys").join(name)
 }
@@ -44,7 +44,7 @@ async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
     }
 }
 
-/// The receiver says so: it takes nothing else.
+/// The receiving route requires encryption, so a delivery proves that the message was encrypted.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_encrypted_by_hand_is_encrypted_on_its_way() {
     let strict = route("").replace("ignore_expiry", "ciphers = [\"rc4\"]\nprivacy = \"required\"\nignore_expiry");

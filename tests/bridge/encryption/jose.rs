@@ -1,4 +1,4 @@
-//! What programs that know nothing of MSMQ encrypt for the bridge, with any library of JOSE.
+//! Decryption of JWE messages that AMQP publishers encrypt for the bridge with any JOSE library.
 
 use std::fs;
 
@@ -23,14 +23,14 @@ fn open(text: &str, keyring: &Keyring) -> Result<Option<DecryptedJwe>, BadJwe> {
     ReceivedJwe::read(text.as_bytes()).expect("a JWE").open(keyring, &mut rand::rng())
 }
 
-/// A JWE for the bridge with another header, which the tag does not cover any more.
+/// Returns a JWE for the bridge with a replaced header, which no longer matches the authentication tag.
 fn with_header(header: &str) -> String {
     let jwe = Jwe::seal(b"x", key("qm-local-2048").public(), &mut rand::rng()).unwrap();
     let (_, rest) = jwe.as_str().split_once('.').unwrap();
     format!("{}.{rest}", base64url(header.as_bytes()))
 }
 
-/// RFC 4648 5, without padding.
+/// Encodes as base64url without padding (RFC 4648 section 5).
 fn base64url(bytes: &[u8]) -> String {
     const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits: Vec<u8> = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect();
@@ -38,7 +38,7 @@ fn base64url(bytes: &[u8]) -> String {
     bits.chunks(6).map(|six| char::from(ALPHABET[usize::from(number(six))])).collect()
 }
 
-/// In compact form and as JSON, by name and without.
+/// Covers the compact and JSON serializations, with and without a key identifier.
 #[test]
 fn what_another_library_has_made_opens() {
     let vectors: serde_json::Value = serde_json::from_str(&fixture("vectors.json")).unwrap();
@@ -71,21 +71,21 @@ fn what_is_for_the_bridge_and_stays_closed_says_why() {
         (r#""alg":"RSA-OAEP-256","enc":"A256GCM","zip":"DEF""#, BadJwe::Compressed),
         (r#""alg":"RSA-OAEP-256","enc":"A256GCM","crit":["exp"],"exp":1"#, BadJwe::Critical),
         (r#""alg":"RSA-OAEP-256","enc":"none""#, algorithm("RSA-OAEP-256", "none")),
-        // The same in other words is not what the tag covers.
+        // Reordering the header fields invalidates the authentication tag.
         (r#""enc":"A256GCM","alg":"RSA-OAEP-256""#, BadJwe::Closed),
-        // The key has another length.
+        // The content key has the wrong length for this algorithm.
         (r#""alg":"RSA-OAEP-256","enc":"A128GCM""#, BadJwe::Closed),
     ] {
         assert_eq!(open(&with_header(&format!("{{{more}}}")), &ours), Err(why.clone()), "{more}");
         assert_eq!(open(&with_header(&format!("{{{more},\"kid\":\"{name}\"}}")), &ours), Err(why), "{more}");
     }
-    // Of these nobody knows for whom they are, unless they say it.
+    // With these algorithms the recipient is unknown unless the header identifies the key.
     for (alg, why) in [("RSA1_5", algorithm("RSA1_5", "A256GCM")), ("RSA-OAEP", BadJwe::Closed)] {
         let header = format!(r#""alg":"{alg}","enc":"A256GCM""#);
         assert_eq!(open(&with_header(&format!("{{{header}}}")), &ours), Ok(None), "{alg}");
         assert_eq!(open(&with_header(&format!("{{{header},\"kid\":\"{name}\"}}")), &ours), Err(why), "{alg}");
     }
-    // A signature, a JWE that lacks a part, and one with something behind it.
+    // Not JWEs: a signature, too few parts, and trailing data.
     for text in ["", "a.b.c", "{}", "e30.e30.e30.e30", "e30.e30.e30.e30.e30", &format!("{}.", with_header("{}"))] {
         assert_eq!(ReceivedJwe::read(text.as_bytes()), None, "{text}");
     }
@@ -108,7 +108,7 @@ proptest! {
     }
 }
 
-/// With this content type and a JWE of the secret for the holder of `key`.
+/// Returns a broker message with the JWE content type and `body` encrypted for `key`.
 fn sealed(body: &str, key: &PublicKey) -> IncomingMessage {
     let jwe = Jwe::seal(body.as_bytes(), key, &mut rand::rng()).unwrap();
     let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
@@ -133,7 +133,7 @@ async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
     let ours = key("qm-local-2048");
     setup.system.put("out", sealed(SECRET, ours.public()));
     setup.system.put("out", vector("kid is a name of the sender"));
-    // Whoever else it is for: it goes on as it came.
+    // A JWE for another recipient is forwarded unchanged.
     let foreign = sealed(SECRET, key("qm-other-1024").public());
     setup.system.put("out", foreign.clone());
     setup.system.put("out", IncomingMessage { content_type: None, ..sealed(SECRET, ours.public()) });
@@ -144,7 +144,7 @@ async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
     assert!(messages[3].properties.body.starts_with(b"ey"));
 }
 
-/// The inner content type says what the body is, as the outer one does of a body in clear.
+/// The JWE's inner content type determines the body type, as the AMQP content type does for a plaintext body.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_inner_content_type_is_the_body_s() {
     let route = route_out(HERE, "").replace("[security]", "carry_headers = true\n[security]");
@@ -165,7 +165,7 @@ async fn the_inner_content_type_is_the_body_s() {
     assert_eq!(messages[2].properties.extension, "", "the JWE's own content type says nothing of what was in it");
 }
 
-/// From Linux to Windows nobody else reads it.
+/// The body is encrypted both in the broker and on the MSMQ session.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_message_is_encrypted_again_for_its_machine() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;

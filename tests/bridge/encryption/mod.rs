@@ -1,5 +1,5 @@
-//! What the bridge signs and encrypts: for machines behind an outgoing queue, and for receivers behind the foreign system.
-//! The foreign system is in memory; the keys are those of the vectors.
+//! Signing and encryption by the bridge, for MSMQ machines and for AMQP consumers. The tests use an in-memory broker
+//! and the keys of the test vectors.
 
 mod command;
 mod jose;

@@ -18,17 +18,17 @@ use super::{eventually, pass, until};
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 
-/// The body as the machine opens it with its private key.
+/// Decrypts the body with the destination machine's private key.
 fn opened(message: &UserMessage) -> ClearBody {
     ClearBody::open(message, &Keyring::new(&key("qm-other-1024")), &any_cipher(), &mut rand::rng()).unwrap()
 }
 
-/// Whether the bytes stand anywhere in clear.
+/// Returns whether `needle` occurs in `haystack` as plaintext.
 fn contains(haystack: &[u8], needle: &str) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
-/// The machine finds a genuine signature of the bridge.
+/// Asserts that the message has a valid signature of the bridge.
 fn assert_signed_by_the_bridge(setup: &Setup, message: &UserMessage) {
     let mut body = opened(message);
     let authenticity = Authenticity::of(message, &mut body, &ANY_HASH).unwrap();
@@ -56,7 +56,7 @@ async fn the_receiver_alone_reads_what_is_encrypted_for_it_and_knows_who_sent_it
         setup.put(SECRET);
         setup.put(SECRET);
         setup.wait_for_stored(2).await;
-        // What is stored is what is sent.
+        // Messages are encrypted before they are stored.
         assert!(!contains(&setup.disk(), &SECRET[..12]), "{cipher}");
         setup.machine.switch_on().await;
         let messages = setup.machine.wait_for(2).await;
@@ -68,7 +68,7 @@ async fn the_receiver_alone_reads_what_is_encrypted_for_it_and_knows_who_sent_it
             assert_eq!((sealed_with.cipher, sealed_with.provider), (cipher, provider));
             assert_signed_by_the_bridge(&setup, message);
         }
-        // One RSA operation serves both, and chance is no part of the test: the encrypted key is the same.
+        // Both messages have the same encrypted session key, so only one RSA operation was needed.
         let keys = messages.iter().map(|message| &message.security.as_ref().unwrap().encryption_key.data);
         assert_eq!(keys.collect::<std::collections::HashSet<_>>().len(), 1);
     }
@@ -92,7 +92,7 @@ async fn signing_and_encrypting_are_independent() {
     }
 }
 
-/// The other machine would refuse it, and it would be gone.
+/// The other machine would refuse the message, and it would be lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
     for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
@@ -118,7 +118,7 @@ async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
     }
 }
 
-/// What was signed and stored before stays as it was.
+/// Messages that were stored before the key change keep their old signature.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_key_signs_from_the_moment_that_it_is_put_in() {
     let mut setup = Setup::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
@@ -153,7 +153,7 @@ async fn the_key_is_found_by_every_name_of_a_queue() {
     }
 }
 
-/// RC2 and RC4 take the better of the two old providers; AES takes neither.
+/// RC2 and RC4 use the stronger of the two legacy providers that has a key; AES uses the AES provider.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
     for (keys, cipher, provider) in [
@@ -169,7 +169,7 @@ async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
     }
 }
 
-/// It is no message's fault: the route says what is missing, and waits for it.
+/// A missing key is not the message's error, so the route reports it and waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
     const OLD_KEYS: &str = "key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }";
@@ -201,7 +201,7 @@ async fn a_route_goes_on_by_itself_once_the_key_is_there() {
         setup.put(body);
     }
     setup.wait_for_failure("machine win-a has no key").await;
-    // It is tried again and again, and said once.
+    // The route retries repeatedly but logs the failure once.
     until("tries", || setup.bridge.view().figures().return_routes[0].reading.held >= 3).await;
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
     setup.give_keys(ALL_KEYS);
@@ -212,7 +212,7 @@ async fn a_route_goes_on_by_itself_once_the_key_is_there() {
     assert!(setup.system.refused("out").is_empty());
 }
 
-/// RabbitMQ closes the channel when a delivery stays open for half an hour.
+/// RabbitMQ closes the channel when a delivery stays unacknowledged for 30 minutes.
 #[tokio::test]
 async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
     let route = route_out(HERE, "encrypt = \"aes256\"").replace("[to]", "settle_after = \"1s\"\n[to]");
@@ -225,7 +225,7 @@ async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
         setup.state().0 == "failing" && setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 3
     })
     .await;
-    // And stays there.
+    // The messages stay in the broker's queue.
     pass(std::time::Duration::from_secs(5)).await;
     assert_eq!((setup.system.waiting("out"), setup.system.unsettled("out")), (3, 0));
     assert_eq!(thread_log::take_lines(r#"event="route_failing""#).len(), 1);
@@ -236,7 +236,7 @@ async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
     setup.wait_for_recovery().await;
 }
 
-/// Its time was running while it waited: the foreign system counts none that is not in its queue.
+/// The bridge counts the waiting time itself: the broker does not expire messages that it has already delivered.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
@@ -250,7 +250,7 @@ async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
     assert!(left < 100, "{left} s");
 }
 
-/// Where each message names its own destination, those for others don't wait for one.
+/// When each message names its own destination, one missing key must not block messages for other machines.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_to_a_machine_without_a_key_is_refused_alone() {
     let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
@@ -263,7 +263,7 @@ async fn a_reply_to_a_machine_without_a_key_is_refused_alone() {
     assert!(!contains(&setup.disk(), &SECRET[..12]));
 }
 
-/// The bridge's own certificate is no message's affair either.
+/// A missing signing certificate is not the message's error either.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_there_is_nothing_to_sign_with() {
     for destination in [HERE, "{reply_to}"] {
@@ -279,7 +279,7 @@ async fn messages_wait_while_there_is_nothing_to_sign_with() {
     }
 }
 
-/// A queue of this machine under a name that only the running bridge knows for one.
+/// The destination is a local queue under a name that can be recognized as local only at run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_that_leads_nowhere_waits_to_be_corrected() {
     let setup = Setup::start(&route_out(&format!("PRIVATE={}\\0000000a", Setup::own()), ""), "").await;
@@ -288,7 +288,7 @@ async fn a_route_that_leads_nowhere_waits_to_be_corrected() {
     assert!(setup.system.refused("out").is_empty());
 }
 
-/// What can't be asked now is asked again, and nothing overtakes.
+/// Failed directory lookups are retried, and message order is preserved.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_the_directory_can_t_be_asked() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
@@ -309,7 +309,7 @@ async fn messages_wait_while_the_directory_can_t_be_asked() {
     setup.wait_for_recovery().await;
 }
 
-/// A stop in the meantime gives the message back.
+/// Stopping the bridge during the wait requeues the message in the broker.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bridge_that_stops_meanwhile_leaves_its_messages_where_they_were() {
     let setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;

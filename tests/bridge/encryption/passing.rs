@@ -1,4 +1,4 @@
-//! Transparent routes to MSMQ: the evidence comes in headers and arrives as it was.
+//! Transparent routes to MSMQ restore the signature, certificate and encryption key from AMQP headers unchanged.
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
@@ -9,11 +9,11 @@ use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 use super::eventually;
 use super::setup::{ALL_KEYS, Setup, route_out};
 
-/// The user of the messages of the vectors.
+/// SID of the user who sent the test vector messages.
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 
-/// What a transparent route from MSMQ makes of a message.
+/// Returns the AMQP headers that a transparent route from MSMQ publishes for a message.
 fn in_headers(message: &UserMessage) -> Headers {
     let mut headers = Headers::new();
     let properties = &message.properties;
@@ -49,7 +49,7 @@ fn in_headers(message: &UserMessage) -> Headers {
     headers
 }
 
-/// User A's, for the machine's queue.
+/// Returns a message from user A to the test machine's queue.
 fn for_the_machine() -> UserMessage {
     let mut message = message(b"signed and sealed");
     message.user.queue_manager_address = Guid::NULL;
@@ -100,7 +100,7 @@ async fn signature_certificate_and_key_arrive_as_they_came() {
         assert_eq!(received.properties.body, sent.properties.body);
         let mut body = ClearBody::open(&received, &Keyring::new(&receiver), &any_cipher(), &mut rand::rng()).unwrap();
         assert_eq!(body.plaintext().as_ref(), b"signed and sealed");
-        // What the sender signed is what the machine verifies: the bridge has changed nothing that counts.
+        // The original signature still verifies, so the bridge changed no signed field.
         let authenticity = Authenticity::of(&received, &mut body, &ANY_HASH).unwrap();
         assert_eq!(authenticity.proof().is_some(), signed);
     }
@@ -115,7 +115,7 @@ async fn a_message_without_evidence_is_just_a_message() {
     assert_eq!((received.security, received.properties.body.as_ref()), (None, &b"plain"[..]));
 }
 
-/// As older versions of the bridge publish it, and programs that sign for themselves.
+/// Older bridge versions, and programs that sign messages themselves, publish this form.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_administration_queue_comes_back_without_the_signed_headers() {
     let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
@@ -129,7 +129,8 @@ async fn the_administration_queue_comes_back_without_the_signed_headers() {
     assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
 }
 
-/// Half of what it takes is refused: its receiver could not open it, or would take ciphertext for text.
+/// Incomplete security headers are refused: the receiver could not decrypt the body, or would treat ciphertext as
+/// plaintext.
 #[tokio::test(flavor = "multi_thread")]
 async fn evidence_that_makes_no_sense_is_refused() {
     let setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;

@@ -1,4 +1,4 @@
-//! Routes to AMQP that encrypt again what they have opened.
+//! Routes to AMQP that decrypt a body and re-encrypt it for the consumer.
 
 use bytes::Bytes;
 use connector_api::{Address, Body, Message, Value};
@@ -16,7 +16,7 @@ use super::{eventually, until};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
 
-/// A route from the private queue `orders`.
+/// Returns a route from the private queue `orders` with the given `[security]` settings.
 pub(crate) fn route(security: &str) -> String {
     format!(
         "[from]\nqueue = 'private$\\orders'\nprivate_id = 10\nignore_expiry = true\n\
@@ -24,7 +24,7 @@ pub(crate) fn route(security: &str) -> String {
     )
 }
 
-/// For the route's queue, from nobody in particular.
+/// Returns an anonymous message for the route's queue.
 fn to_the_bridge(body: &[u8], ordinal: u32) -> UserMessage {
     let mut message = message(body);
     message.user.queue_manager_address = Setup::own();
@@ -33,7 +33,7 @@ fn to_the_bridge(body: &[u8], ordinal: u32) -> UserMessage {
     message
 }
 
-/// Signed, and encrypted for the bridge.
+/// Returns a signed message that is encrypted for the bridge.
 fn signed_and_sealed(ordinal: u32) -> UserMessage {
     let mut message = to_the_bridge(SECRET, ordinal);
     message.security = Some(SecurityHeader::default());
@@ -77,7 +77,7 @@ async fn the_receiver_opens_msmq_s_own_form_with_what_the_headers_say() {
         assert_eq!(number(arrived, "msmq-privacy-level"), 5);
         assert!(matches!(&arrived.body, Body::Sealed { encrypted_key, .. }
             if *encrypted_key == bytes(arrived, "msmq-dest-symm-key")));
-        // Put together again from the headers alone.
+        // Rebuild the MSMQ message from the AMQP headers.
         let mut message = sent.clone();
         message.properties.set_body(arrived.body.bytes().clone(), 8);
         message.properties.encryption_algorithm = number(arrived, "msmq-encryption-alg");
@@ -89,7 +89,7 @@ async fn the_receiver_opens_msmq_s_own_form_with_what_the_headers_say() {
         let mut body = ClearBody::open(&message, &keyring, &any_cipher(), &mut rand::rng()).unwrap();
         assert_eq!(body.plaintext(), SECRET);
         if sent.is_signed() {
-            // The signature is over the plaintext and proves as much as before.
+            // The signature covers the plaintext, so it is still valid.
             let signature = bytes(arrived, "msmq-signature");
             assert_eq!(signature, sent.security.as_ref().unwrap().signature.data);
             assert!(Authenticity::of(&message, &mut body, &ANY_HASH).unwrap().proof().is_some());
@@ -112,7 +112,7 @@ async fn any_library_opens_a_jwe() {
     }
 }
 
-/// RFC 7518 forbids it, and its receiver has no other key: what worked goes on, and the log says it once.
+/// RFC 7518 forbids such a short key, but the recipient has no other, so the route continues and warns once.
 #[tokio::test]
 async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
     let setup = Setup::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
@@ -124,7 +124,7 @@ async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
     assert!(said.len() == 1 && said[0].contains("machine=win-a bits=1024 least=2048"), "{said:?}");
 }
 
-/// It opened when it came. Its private key has been retired since, and the route goes on without it.
+/// The message was decryptable on arrival, but its private key has since been retired. The route continues without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_key_is_back() {
     let setup = Setup::start(&route(""), ALL_KEYS).await;
@@ -158,7 +158,7 @@ async fn what_waits_for_a_key_that_was_retired_is_set_aside_and_opens_when_the_k
     assert_eq!(arrived[1].body, Body::Clear(SECRET.into()));
 }
 
-/// Nothing is lost, nothing goes out in clear, and order is kept.
+/// No message is lost or published as plaintext, and order is preserved.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_waits_for_the_receiver_s_key() {
     for form in ["msmq", "jwe"] {

@@ -1,4 +1,4 @@
-//! A bridge between a foreign system in memory and one machine of the test, whose key is in the directory.
+//! Test fixture: a bridge between an in-memory broker and one fake MSMQ machine whose key is in the directory.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -30,11 +30,11 @@ pub(crate) struct Setup {
     pub(crate) address: SocketAddr,
 }
 
-/// How the machine's keys stand in the directory.
+/// Directory entry that gives the machine a key for every provider.
 pub(crate) const ALL_KEYS: &str = "key_files = [\"win-a.pem\"]";
 
 impl Setup {
-    /// With one route, and the machine's keys. The machine is off.
+    /// Starts a bridge with one route and the given machine keys. The machine starts offline.
     pub(crate) async fn start(route: &str, keys: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
         test_support::thread_log::install();
@@ -54,7 +54,7 @@ impl Setup {
         Self { home, system, machine, directory, credentials, bridge, address }
     }
 
-    /// The directory has these keys of the machine from now on.
+    /// Replaces the machine's keys in the directory and reloads it.
     pub(crate) fn give_keys(&self, keys: &str) {
         write_directory(self.home.path(), &self.machine, keys);
         self.directory.reload();
@@ -75,12 +75,12 @@ impl Setup {
         self.system.put("out", incoming);
     }
 
-    /// The store's file, as it is now.
+    /// Returns the current contents of the store file.
     pub(crate) fn disk(&self) -> Vec<u8> {
         std::fs::read(self.home.path().join("store.redb")).unwrap()
     }
 
-    /// Waits until so many messages are in the outgoing queues.
+    /// Waits until the outgoing queues hold `count` messages.
     pub(crate) async fn wait_for_stored(&self, count: u64) {
         until("stored", || {
             let report = self.bridge.view().report();
@@ -89,7 +89,7 @@ impl Setup {
         .await;
     }
 
-    /// The route's state, and why it fails.
+    /// Returns the route's state and failure reason.
     pub(crate) fn state(&self) -> (String, String) {
         let report = self.bridge.view().report();
         let from_amqp = report.return_routes.into_iter().map(|route| (route.state, route.reason));
@@ -109,7 +109,7 @@ impl Setup {
         until("the route works", || self.state().0 == "forwarding").await;
     }
 
-    /// Sends as a queue manager does.
+    /// Sends messages to the bridge over an MSMQ session.
     pub(crate) async fn send(&self, messages: &[UserMessage]) {
         bridge::send_as(Guid::from_random([9; 16]), self.address, messages.iter().cloned()).await;
     }
@@ -142,7 +142,7 @@ async fn start(
     bridge::start(parts).await
 }
 
-/// A route from the queue `out` to `destination`.
+/// Returns a route from the broker queue `out` to `destination`.
 pub(crate) fn route_out(destination: &str, security: &str) -> String {
     format!("[from]\nconnector = \"memory\"\nqueue = \"out\"\n[to]\nqueue = '{destination}'\n[security]\n{security}\n")
 }

@@ -1,4 +1,4 @@
-//! The metrics, what the documents say of them, and what the dashboard and the alerts use are the same.
+//! Checks that the exported metrics match the documentation, the dashboard and the alert rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +11,7 @@ use test_support::setup::{Setup, inward, route};
 
 use super::endpoint::{Metrics, Served};
 
-/// Of a bridge with routes both ways and a directory, on which nothing has happened.
+/// Returns the metrics of a newly started bridge with a directory and a route in each direction.
 async fn fresh() -> Metrics {
     let machine = Machine::new("win01");
     let back = route(&machine.queue("replies"), "", "");
@@ -25,7 +25,7 @@ fn file(name: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap()
 }
 
-/// The rows of the table in the operator's document that begins with this head, cell by cell.
+/// Returns the cells of the table in `docs/monitoring.md` whose header row starts with `head`.
 fn table(head: &str) -> Vec<Vec<String>> {
     let text = file("docs/monitoring.md");
     let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(2).take_while(|line| line.starts_with('|'));
@@ -36,8 +36,7 @@ fn quoted(cell: &str) -> Vec<String> {
     cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// No series without a thing that it is of: a directory is there only where one is configured, and its cache where it is
-/// kept elsewhere.
+/// Metrics that are exported only when a remote directory is configured.
 const NEED_A_REMOTE_DIRECTORY: [&str; 2] = ["mqbridge_directory_cache_hits_total", "mqbridge_directory_lookups_total"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +60,7 @@ async fn every_metric_is_documented_with_its_type_and_labels_and_every_documente
     assert!(metrics.text.lines().filter(|line| line.starts_with("# HELP ")).all(|line| line.ends_with('.')));
 }
 
-/// What is contracted keeps its name and labels.
+/// Metric names and labels are a stable interface.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_names_that_were_promised_are_there() {
     let labels = fresh().await.labels();
@@ -123,7 +122,7 @@ async fn everything_that_can_be_counted_is_there_as_zero() {
     assert!(metrics.text.contains("mqbridge_build_info{version=\""));
 }
 
-/// What is in a template, and whose.
+/// Returns the query expressions of the Grafana dashboard.
 pub(crate) fn expressions_of_dashboard() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(&file("config/grafana/mqbridge.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
@@ -151,7 +150,7 @@ fn expressions_of_alerts() -> Vec<String> {
     text.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).map(str::to_owned).collect()
 }
 
-/// The names of metrics and, after each, the labels that are selected by, with what they are compared with.
+/// Returns each metric name in an expression, with its label selectors as name and value pairs.
 fn metrics_in(expression: &str) -> Vec<(String, Vec<(String, String)>)> {
     let pieces = expression.match_indices("mqbridge_").map(|(at, _)| &expression[at..]);
     let metric = |piece: &str| {
@@ -168,7 +167,7 @@ fn metrics_in(expression: &str) -> Vec<(String, Vec<(String, String)>)> {
     pieces.map(metric).collect()
 }
 
-/// Labels whose values the program chooses.
+/// Labels with a fixed set of values, as opposed to values from the configuration.
 const OF_OURS: [&str; 7] = ["cause", "class", "direction", "kind", "reason", "result", "role"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -187,12 +186,12 @@ async fn dashboard_and_alerts_use_metrics_and_labels_that_exist_and_the_dashboar
         for (name, selected) in metrics_in(expression) {
             let family = family(&name);
             assert!(families.contains_key(&family), "{name} in {expression}");
-            // Prometheus puts these to each series.
+            // Prometheus adds these labels to every series.
             let own = ["instance".to_owned(), "job".to_owned()];
             let known = labels.get(&family).cloned().unwrap_or_default();
             let unknown = selected.iter().find(|(label, _)| !known.contains(label) && !own.contains(label));
             assert_eq!(unknown, None, "{expression}");
-            // Where the words are ours and not the configuration's, a wrong one would select nothing for ever.
+            // A misspelled value of a fixed label would silently select nothing.
             for (label, value) in selected.iter().filter(|(label, _)| OF_OURS.contains(&label.as_str())) {
                 for word in value.split('|') {
                     let sample = format!("{label}=\"{word}\"");

@@ -1,4 +1,4 @@
-//! The HTTP port of a bridge in this process, and what it says.
+//! HTTP client and metrics parser for an in-process bridge.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,10 +20,10 @@ pub(crate) struct Served {
     _running: StopSwitch,
 }
 
-/// What `/metrics` has said.
+/// A parsed `/metrics` response.
 pub(crate) struct Metrics {
     pub(crate) text: String,
-    /// By the series, as they are written.
+    /// Sample values, keyed by series name with labels.
     samples: BTreeMap<String, f64>,
 }
 
@@ -40,7 +40,7 @@ impl Served {
         Self { address, _running: switch }
     }
 
-    /// Status and headers, and the body.
+    /// Sends a GET request. Returns the response head and body.
     pub(crate) async fn ask(&self, path: &str) -> (String, String) {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).await.unwrap();
@@ -57,7 +57,7 @@ impl Served {
         Metrics::read(text)
     }
 
-    /// Scrapes until these series have these values.
+    /// Scrapes until each series has its expected value.
     pub(crate) async fn wait_for(&self, wanted: &[(&str, f64)]) -> Metrics {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -85,7 +85,7 @@ impl Metrics {
         Self { text, samples }
     }
 
-    /// The value of a series.
+    /// Returns the value of a series. Panics if it is missing.
     pub(crate) fn of(&self, series: &str) -> f64 {
         *self.samples.get(series).unwrap_or_else(|| panic!("there is no {series} in\n{}", self.text))
     }
@@ -94,13 +94,13 @@ impl Metrics {
         self.samples.keys().map(String::as_str)
     }
 
-    /// Names of the families and what they are.
+    /// Returns the type of each metric family, keyed by name.
     pub(crate) fn families(&self) -> BTreeMap<String, String> {
         let types = self.text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
         types.map(|line| line.split_once(' ').unwrap()).map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect()
     }
 
-    /// Names of the labels of each family that has a sample.
+    /// Returns the label names of each metric family that has a sample.
     pub(crate) fn labels(&self) -> BTreeMap<String, Vec<String>> {
         let families = self.families();
         let mut labels = BTreeMap::new();
@@ -108,7 +108,7 @@ impl Metrics {
             let (name, rest) = series.split_once('{').unwrap_or((series, ""));
             let of_histogram = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
             let family = of_histogram.filter(|name| families.contains_key(*name)).unwrap_or(name);
-            // No value of a label here has `="` in it.
+            // No label value in these tests contains `="`.
             let names = rest.split("=\"").map(|piece| piece.rsplit(['{', ',']).next().unwrap());
             let mut names: Vec<_> = names.map(str::to_owned).collect();
             names.pop();

@@ -1,6 +1,5 @@
-//! `/metrics` of a running bridge: each number moves when what it counts happens, all of them are documented, and Prometheus
-//! itself reads them, finds nothing wrong, and sounds the alarms. The foreign system is in memory, the machines are on
-//! loopback addresses of their own; everything between is the bridge as it runs.
+//! Tests of `/metrics`: each metric changes with the event it counts, all metrics are documented, and a real Prometheus
+//! scrapes them and fires the alerts. The tests use an in-memory broker and fake MSMQ machines on loopback addresses.
 #![allow(clippy::float_cmp, clippy::cast_precision_loss, reason = "the metrics compared are small whole numbers")]
 
 mod contract;

@@ -1,4 +1,4 @@
-//! Each metric moves when what it counts happens.
+//! Each metric changes when the event that it counts occurs.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -17,7 +17,7 @@ use super::traffic::{SOURCE, express, message, now, open_from, send};
 
 const ORDERS: &str = r"OS:bridge01\private$\payments";
 
-/// Two routes from MSMQ, one of which unpacks headers, and one to it, whose destination is away.
+/// Starts a bridge with two routes from MSMQ (one unpacks headers) and one route to an offline MSMQ machine.
 async fn world(process: &str) -> (Setup, RunningBridge, Served, Machine) {
     let machine = Machine::new("win01");
     let back = route(&machine.queue("replies"), "", "");
@@ -53,7 +53,7 @@ async fn what_comes_and_goes_on_is_counted_by_route_and_kind() {
         assert_eq!(before.of(series), 0.0, "{series}");
     }
     assert!(before.of("mqbridge_start_time_seconds") + 60.0 > f64::from(now()));
-    // Until it is put down when each was stored.
+    // Withhold confirms until the store time of each message is recorded.
     setup.system.block("until all are stored");
     send(bridge.address, &[express("orders", 1), express("orders", 2), message("orders", 3)]).await;
     served.wait_for(&[(r#"mqbridge_inflight_messages{route="in"}"#, 3.0)]).await;
@@ -76,7 +76,7 @@ async fn what_comes_and_goes_on_is_counted_by_route_and_kind() {
     let took = after.of(r#"mqbridge_bridge_latency_seconds_sum{route="in"}"#);
     assert!(took > 0.0 && took < 60.0, "{took}");
     assert!(after.of("mqbridge_store_commits_total") > before.of("mqbridge_store_commits_total"));
-    // The same again is known.
+    // A resent message is counted as a duplicate.
     send(bridge.address, &[message("orders", 3)]).await;
     served.wait_for(&[("mqbridge_duplicates_total", 1.0)]).await;
 }
@@ -150,7 +150,7 @@ async fn what_does_not_go_on_is_counted_by_what_becomes_of_it() {
         .await;
 }
 
-/// Dead letters where the route says so, and for what has expired here.
+/// Covers dead letters configured by the route, and messages that expire in the bridge.
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
     let refused = format!("{}\n[on_failure]\nrefused = \"dead-letter\"\n", inward("orders", "x", ""));
@@ -183,8 +183,8 @@ async fn dead_letters_and_what_expires_while_it_waits_are_counted() {
         .await;
 }
 
-/// On one thread: whoever counts reconnections looks at the connection before anybody is answered that it is lost. One that is
-/// there again before that is not counted.
+/// Single-threaded, so that the task that counts reconnections sees the disconnect before the test does. It would miss
+/// a connection that is restored sooner.
 #[tokio::test]
 async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
     let (setup, bridge, served, _machine) = world("").await;
@@ -224,7 +224,7 @@ async fn a_connector_that_is_blocked_or_away_is_seen_with_what_waits_for_it() {
         .await;
     setup.system.disconnect("away");
     served.wait_for(&[(r#"mqbridge_connector_up{connector="memory"}"#, 0.0), ("mqbridge_ready", 0.0)]).await;
-    // In memory both directions are one connection.
+    // The in-memory broker uses one connection for both directions.
     setup.system.reconnect();
     served
         .wait_for(&[
@@ -251,7 +251,7 @@ async fn transactional_messages_out_of_turn_and_acknowledgments_owed_are_counted
         ])
         .await;
     assert!(metrics.of("mqbridge_order_acks_sent_total") >= 1.0);
-    // What was acknowledged has reached the machine; it goes away before there is anything to say of the next ones.
+    // The sender has the earlier acknowledgments. It disconnects before the next final acknowledgments are due.
     setup.system.block("until it is gone");
     sender.send_numbers(2..=3).await;
     sender.disconnect();
@@ -385,7 +385,7 @@ async fn a_store_whose_file_is_gone_is_seen_and_what_it_can_t_take_is_counted() 
     assert!(head.starts_with("HTTP/1.1 503 ") && body.contains("has been deleted"), "{head} {body}");
 }
 
-/// As Windows has it where there is no 1.0 signature, four zero octets stand for one.
+/// Windows sends four zero bytes in place of an absent 1.0 signature.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_that_nobody_can_read_is_counted_as_that() {
     let (setup, bridge, served, _machine) = world("").await;
@@ -411,7 +411,7 @@ async fn a_signature_that_nobody_can_read_is_counted_as_that() {
     assert_eq!(setup.system.arrived().len(), 2);
 }
 
-/// Reloads and what is looked up are somebody else's to bring about; here they are read.
+/// Reloads and directory lookups are triggered in other tests; this one only reads their metrics.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_is_down_makes_the_bridge_not_ready_and_never_dead() {
     let optional = format!("required = false\n{}", inward("notes", "y", ""));

@@ -1,4 +1,4 @@
-//! What Prometheus itself says of the metrics, and of the alerts in `config/prometheus`.
+//! Validates the metrics and the alert rules in `config/prometheus` with Prometheus and `promtool`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ fn promtool(directory: &Path, arguments: &[&str], input: Option<&Path>) -> Strin
     PrivatePrometheus::promtool(directory, arguments, input).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// A bridge with routes both ways on which all sorts of things have happened.
+/// Starts a bridge with routes in both directions and generates varied traffic.
 async fn busy() -> (Setup, RunningBridge, Served, Sender) {
     let mut machine = Machine::new("win01");
     let routes = [
@@ -69,7 +69,7 @@ async fn promtool_finds_nothing_wrong_with_the_metrics_of_a_busy_bridge() {
     let directory = tempfile::tempdir().unwrap();
     let page = directory.path().join("metrics.txt");
     fs::write(&page, served.scrape().await.text).unwrap();
-    // It says nothing when it has nothing to say.
+    // `promtool` prints nothing if it finds no problem.
     assert_eq!(promtool(directory.path(), &["check", "metrics"], Some(&page)).trim(), "");
 }
 
@@ -81,7 +81,7 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
     assert!(promtool(&config(), &["check", "config", "prometheus.yml"], None).contains("SUCCESS"));
     assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("26 rules found"));
     assert!(promtool(&config(), &["test", "rules", "alerts.test.yml"], None).contains("SUCCESS"));
-    // Grafana's variables are no PromQL; rules are the way to have expressions read.
+    // Substitute Grafana's variables, then wrap each expression in a rule so that `promtool` parses it.
     let expressions = expressions_of_dashboard().into_iter().filter(|text| !text.starts_with("label_values"));
     let rules = expressions.enumerate().map(|(number, expression)| {
         let plain = expression.replace("$__rate_interval", "5m").replace("$instance", ".*").replace("$route", ".*");
@@ -93,7 +93,7 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
     assert!(promtool(directory.path(), &["check", "rules", "dashboard.yml"], None).contains("SUCCESS"));
 }
 
-/// The names of the alerts that fire.
+/// Returns the names of the firing alerts.
 fn firing(prometheus: &PrivatePrometheus) -> Vec<String> {
     let answer: Value = serde_json::from_str(&prometheus.ask("/api/v1/alerts").unwrap()).unwrap();
     let alerts = answer["data"]["alerts"].as_array().cloned().unwrap_or_default();
@@ -101,7 +101,7 @@ fn firing(prometheus: &PrivatePrometheus) -> Vec<String> {
     firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
 }
 
-/// With the alerts as they are delivered, but for how long they wait.
+/// Uses the shipped alert rules with shortened waiting times.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goes_away() {
     if !is_there() {
@@ -131,7 +131,7 @@ async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goe
         }
     };
     tokio::task::block_in_place(|| {
-        // A bridge that does not answer within 200 ms is down until it is asked again.
+        // A scrape that takes over 200 ms marks the bridge as down until the next scrape.
         until("a message is set aside, and nothing is down", |names| {
             let has = |name: &str| names.iter().any(|known| known == name);
             has("MqbridgeMessagesSetAside") && !has("MqbridgeConnectorDown") && !has("MqbridgeDown")

@@ -1,5 +1,5 @@
-//! Destinations that make no progress, as `/metrics`, `/status.json` and `mqbridge status` show them. The tests move the
-//! bridge's clock.
+//! How `/metrics`, `/status.json` and `mqbridge status` report stalled destinations. The tests advance the bridge's
+//! clock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,7 +80,8 @@ impl Observed {
         serde_json::from_str::<Value>(&self.command(true).await).unwrap()["problems"].take()
     }
 
-    /// Waits until the first problem has this text in it, and the page and both forms of the command agree on it.
+    /// Waits until the first problem contains `wanted`, on the status page and in both output formats of `mqbridge
+    /// status`.
     async fn wait_for_problem(&self, wanted: &str) -> Value {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -120,7 +121,7 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     observed.wait_for_queue("all are sent", |queue| queue.unacknowledged_messages == 3).await;
     observed.wait_for_queue("the session acknowledges", |queue| queue.state == "connected").await;
 
-    // Nothing has asked for problems yet: the bridge has to notice the start by itself.
+    // No status request has been made yet, so the bridge must detect the start of the stall by itself.
     pass(SAMPLE).await;
     let began = Timestamp::now();
     pass(Duration::from_mins(6)).await;
@@ -132,11 +133,11 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
     assert!(since <= began, "{text}");
     assert!(problem["remedy"].as_str().unwrap().contains("can reach this bridge"), "{problem}");
     assert!(observed.stalled_seconds(DESTINATION).await >= 360.0);
-    // An older command reads the answer as the released type.
+    // Older versions of the command must still parse the response.
     let report = ask_status(&settings(observed.setup.path()).0.admin.socket).await.unwrap();
     assert!(report.ready && report.outgoing[0].queue_messages == 3);
 
-    // A new session has everything sent again at once.
+    // A new session makes the bridge resend everything immediately.
     receiver.switch_off();
     receiver.state().order_acks = OrderAcks::AtOnce;
     receiver.switch_on();

@@ -1,4 +1,4 @@
-//! What machines send.
+//! Helpers that send MSMQ traffic to the bridge.
 
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ pub(crate) fn express(queue: &str, ordinal: u32) -> UserMessage {
     UserMessage { delivery: DeliveryMode::Express, ..message(queue, ordinal) }
 }
 
-/// Sends on a session of its own and waits for the acknowledgment. Whether it came.
+/// Sends messages on a new session. Returns whether they were acknowledged.
 pub(crate) async fn send(bridge: SocketAddr, messages: &[UserMessage]) -> bool {
     let settings = SessionSettings::new(SOURCE);
     let mut dialed = dial(Clock::start(), &[bridge], Guid::NULL, settings, TIMEOUT).await.unwrap();
@@ -46,7 +46,7 @@ pub(crate) async fn send(bridge: SocketAddr, messages: &[UserMessage]) -> bool {
     true
 }
 
-/// An open session that calls from this address under this identifier, and says nothing on it.
+/// Opens an idle session from the address `local` with the given queue manager GUID.
 pub(crate) async fn open_from(local: [u8; 4], bridge: SocketAddr, queue_manager: Guid) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(SocketAddr::from((local, 0))).unwrap();

@@ -1,4 +1,4 @@
-//! What can't be forwarded: where it goes, with which reason, and what its sender is told when.
+//! Undeliverable messages: where they are set aside, with which reason, and when their sender is notified.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -115,7 +115,7 @@ async fn transactional_dead_letters_have_a_queue_of_their_own() {
     running.wait_for_depth(r"system$;deadxact", 1).await;
     running.wait_for_depth(r"system$;deadletter", 1).await;
     assert_eq!(running.peek(r"system$;deadxact")[0].delivery.as_deref(), Some("transactional"));
-    // Each belongs into its own.
+    // Messages cannot be moved between the transactional and non-transactional dead-letter queues.
     for (from, to) in [(r"system$;deadxact", r"system$;deadletter"), (r"system$;deadletter", r"system$;deadxact")] {
         let tally = running.shift(from, to, &[]).await.unwrap();
         assert_eq!((tally.messages, tally.unfit), (0, 1), "{from}: {tally:?}");
@@ -123,7 +123,7 @@ async fn transactional_dead_letters_have_a_queue_of_their_own() {
     running.bridge.stop().await.unwrap();
 }
 
-/// Its sender gave it two minutes; as a dead letter it has for ever.
+/// The message's two-minute time limit no longer applies once it is a dead letter.
 #[tokio::test]
 async fn a_dead_letter_never_expires() {
     let mut setup = Setup::new("", &[orders("", "[on_failure]\nrefused = \"dead-letter\"")]);
@@ -137,7 +137,7 @@ async fn a_dead_letter_never_expires() {
     send(&running, [short_lived]).await;
     running.wait_for_depth(r"system$;deadletter", 1).await;
     wall.store(3600, Ordering::Relaxed);
-    // For whoever would look for such messages from time to time.
+    // Give any periodic expiry scan time to run.
     pass(Duration::from_mins(1)).await;
     assert_eq!(running.ordinals(r"system$;deadletter"), [1]);
     running.bridge.stop().await.unwrap();
@@ -160,11 +160,11 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
     send(&running, [large(1), large(2), message(3)]).await;
     let reason = eventually("the route fails", || running.failing()).await;
     assert!(reason.contains("system$;deadletter") && reason.contains("full"), "{reason}");
-    // Small ones still have room, and must not overtake.
+    // Smaller messages would still fit, but must not overtake the blocked one.
     for _ in 0..3 {
         pass(Duration::from_secs(1)).await;
     }
-    // One that is moved between the two looks is seen twice, or not at all.
+    // Poll, because a message that moves between the two reads is counted twice or not at all.
     until("nothing is lost", || running.depth(r"system$;deadletter") + running.depth(ORDERS) == 3).await;
     assert!(running.ordinals(ORDERS).contains(&2));
     treat(&setup, PublishResponse::Accept);
@@ -179,7 +179,7 @@ async fn when_the_dead_letters_are_full_the_message_stays_and_its_route_says_so(
     running.bridge.stop().await.unwrap();
 }
 
-/// Sub-queues are parts of their queue.
+/// Subqueues share the quota of their parent queue.
 #[tokio::test]
 async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room_itself() {
     let setup = Setup::new("", &[orders("quota = \"1 MiB\"\non_quota = \"refuse\"", "")]);
@@ -202,7 +202,7 @@ async fn what_is_set_aside_counts_in_the_quota_of_its_queue_and_never_lacks_room
     running.bridge.stop().await.unwrap();
 }
 
-/// Its sender keeps it until something final is said; nothing is while it is still in its queue.
+/// The sender keeps its copy until the final acknowledgment, which is not sent while the message is set aside.
 #[tokio::test]
 async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replayed_or_purged() {
     let setup = Setup::new("", &[orders("transactional = true", "")]);
@@ -225,7 +225,7 @@ async fn a_transactional_message_has_its_final_acknowledgment_when_it_is_replaye
     running.bridge.stop().await.unwrap();
 }
 
-/// MS-MQQB 3.1.5.8.8. Its session's other end has let go of it: else nobody had it any more.
+/// MS-MQQB 3.1.5.8.8. The sender has already deleted its copy, so the message would otherwise be lost.
 #[tokio::test]
 async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that() {
     let process = "[store]\ndead_letter_quota = \"1 MiB\"";
@@ -242,9 +242,9 @@ async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that()
     send(&running, [large(message(1), wanted), large(message(2), wanted)]).await;
     assert_eq!((running.depth(ORDERS), running.depth(DEAD_LETTERS)), (2, 0));
     send(&running, [large(message(3), 0), large(transactional(1), wanted), large(message(4), wanted)]).await;
-    // Its sender had not heard that it was taken.
+    // The sender resends, as if it had missed the acknowledgment.
     send(&running, [large(message(4), wanted)]).await;
-    // Half of the room is for what comes to nothing in other ways: then a route must not stand still.
+    // Half of the quota is reserved for other dead letters, so that refusals cannot block a route.
     send(&running, [large(message(5), wanted)]).await;
     let [letter] = running.peek(DEAD_LETTERS).try_into().unwrap();
     assert_eq!(ordinal(letter.message_id.as_ref().unwrap()), 4);
@@ -254,14 +254,14 @@ async fn what_a_full_queue_refuses_is_a_dead_letter_when_its_sender_wants_that()
 
     setup.system.reconnect();
     until("the first two", || arrived(&setup) == [1, 2]).await;
-    // They take room until their removal is on disk.
+    // Forwarded messages count against the quota until their removal is committed.
     running.wait_for_depth(ORDERS, 0).await;
     assert_eq!(running.shift(DEAD_LETTERS, ORDERS, &[]).await.unwrap().messages, 1);
     until("the one that was kept", || arrived(&setup) == [1, 2, 4]).await;
     running.bridge.stop().await.unwrap();
 }
 
-/// Whatever the reason, but for one: somebody who may not send has nothing kept here.
+/// Applies to every refusal reason except one: messages of unauthorized senders are never stored.
 #[tokio::test]
 async fn what_is_refused_is_a_dead_letter_when_its_sender_wants_that() {
     let guarded = route("guarded", "senders = [\"S-1-5-21-1-2-3-4\"]", "");
@@ -283,7 +283,7 @@ async fn what_is_refused_is_a_dead_letter_when_its_sender_wants_that() {
         unwanted,
     ];
     send(&running, refused.clone()).await;
-    // Its sender had not heard that it was refused.
+    // The sender resends, as if it had missed the acknowledgment.
     send(&running, refused).await;
     let letters: Vec<_> = running
         .peek(DEAD_LETTERS)
@@ -306,7 +306,7 @@ async fn what_is_refused_is_a_dead_letter_when_its_sender_wants_that() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A queue whose route is gone is shown for as long as there is something in it.
+/// A queue whose route was removed is listed as long as it holds messages.
 #[tokio::test]
 async fn an_empty_queue_without_a_route_is_gone_with_the_next_start() {
     let setup = Setup::new("", &[orders("journal = true", ""), route("other", "", "")]);

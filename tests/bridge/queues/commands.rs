@@ -1,4 +1,4 @@
-//! `mqbridge queue …` with the program itself. Its broker is never there: everything waits.
+//! Runs the `mqbridge queue` commands against a bridge process. The broker is unreachable, so messages stay queued.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ impl Bridge {
         self.setup.path().join(name)
     }
 
-    /// Exit code, standard output, standard error.
+    /// Runs a command. Returns its exit code, standard output and standard error.
     fn run(&self, arguments: &[&str]) -> (i32, String, String) {
         let mut command = mqbridge(arguments);
         if arguments[0] != "send" {
@@ -33,7 +33,7 @@ impl Bridge {
         (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
     }
 
-    /// The same, which has to succeed.
+    /// Runs a command that must succeed, and returns its standard output.
     fn ok(&self, arguments: &[&str]) -> String {
         let (code, out, errors) = self.run(arguments);
         assert_eq!(code, 0, "{arguments:?}: {out}{errors}");
@@ -136,7 +136,7 @@ fn an_operator_sees_moves_exports_purges_and_imports() {
     let (code, _, errors) = bridge.run(&["queue", "import", ORDERS, file]);
     assert_eq!((code, bridge.depth(ORDERS)), (0, 600));
     assert!(errors.starts_with("300 of them were already in the queue"), "{errors}");
-    // What came out is what went in.
+    // An import followed by an export reproduces the same records.
     bridge.ok(&["queue", "purge", ORDERS, "--yes"]);
     bridge.ok(&["queue", "import", ORDERS, file]);
     let again = bridge.path("again.jsonl");
@@ -144,7 +144,7 @@ fn an_operator_sees_moves_exports_purges_and_imports() {
     assert_eq!(records(&again), records(Path::new(file)));
 }
 
-/// The lines between the first and the last.
+/// Returns the lines of an export file without its header and trailer.
 fn records(file: &Path) -> Vec<String> {
     let lines: Vec<String> = std::fs::read_to_string(file).unwrap().lines().map(str::to_owned).collect();
     lines[1..lines.len() - 1].to_vec()

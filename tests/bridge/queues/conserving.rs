@@ -1,4 +1,4 @@
-//! Whatever an operator does, in whatever order: no message is lost, none is doubled, and all keep their order.
+//! Property test: no sequence of operator commands loses, duplicates or reorders messages.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ enum Step {
     },
     Purge(usize),
     Export(usize),
-    /// What was exported last.
+    /// Imports the most recent export.
     Import(usize),
     Restart,
 }
@@ -40,7 +40,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..16)
 }
 
-/// What ought to be where, by ordinals.
+/// The expected contents of each queue, as message ordinals.
 #[derive(Default)]
 struct Model {
     queues: BTreeMap<usize, Vec<u32>>,

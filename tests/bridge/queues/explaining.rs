@@ -1,4 +1,4 @@
-//! What is explained of a name is what becomes of a message to it.
+//! The explanation of a format name matches what happens to a real message sent to that name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ async fn explainer(setup: &Setup, numbers: &BTreeMap<String, u32>) -> Explainer 
     Explainer::new(config, setup.guid, numbers, Some(Arc::new(directory)), Clock::start()).await.unwrap()
 }
 
-/// The message that the example describes, from a machine that wants to know what becomes of it.
+/// Builds the real message for an example, with acknowledgments requested to `machine`.
 fn real(setup: &Setup, name: &FormatName, example: &Example, machine: &Machine, ordinal: u32) -> UserMessage {
     let now = orders_route::message(1).user.sent_time;
     let (machine_of_queue, destination) = match name {
@@ -87,7 +87,7 @@ fn real(setup: &Setup, name: &FormatName, example: &Example, machine: &Machine, 
     message
 }
 
-/// What it was told of a message.
+/// Returns the classes of the acknowledgments that `machine` received for a message.
 fn told_of(machine: &Machine, id: MessageId) -> Vec<MessageClass> {
     let messages = machine.inbox.messages().into_iter().filter(|message| message.kind() == UserKind::Message);
     let about = messages.filter(|message| MessageId::from_wire(message.properties.correlation_id) == id);
@@ -105,7 +105,8 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Names of queue manager `own`, whose queue of orders has this number, and of others; and what is sent there.
+/// Returns the test cases: format names of queue manager `own` and of other machines, each with an example message.
+/// `orders` is the private queue number of the orders queue.
 fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
     let other = Guid::from_random([7; 16]);
     let sender = Guid::from_random([9; 16]);
@@ -130,7 +131,7 @@ fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
         format!("public={}", INVOICES.to_uppercase()),
         r"DIRECT=OS:bridge01\invoices".to_owned(),
         r"DIRECT=OS:bridge01\Invoices".to_owned(),
-        // Nothing takes these.
+        // No route matches these names.
         r"DIRECT=OS:bridge01\private$\ordres".to_owned(),
         r"DIRECT=OS:bridge01\orders".to_owned(),
         r"DIRECT=OS:bridge01\private$\invoices".to_owned(),
@@ -142,7 +143,7 @@ fn table(own: Guid, orders: u32) -> Vec<(String, Example)> {
         format!(r"PRIVATE={own}\0000FFFF"),
         format!(r"PRIVATE={other}\{orders:08X}"),
         format!("PUBLIC={other}"),
-        // These take other messages.
+        // These routes have security requirements.
         r"DIRECT=OS:bridge01\private$\listed".to_owned(),
         r"DIRECT=OS:bridge01\private$\signed".to_owned(),
         r"DIRECT=OS:bridge01\private$\sealed".to_owned(),
@@ -227,10 +228,10 @@ async fn what_is_explained_is_what_becomes_of_a_message() {
             ExampleOutcome::Held { why } => panic!("{what}: {why}"),
         }
     }
-    // The table would prove little if all of it went one way.
+    // Make sure that the cases cover several different outcomes.
     assert!(outcomes.len() >= 5, "{outcomes:?}");
 
-    // The files say the same of the numbers, when nobody has them open.
+    // The queue numbers can also be read from the store file, but only while the bridge is stopped.
     let file = setup.path().join("store.redb");
     assert!(queues_in(&file).is_err());
     running.bridge.stop().await.unwrap();
@@ -245,7 +246,7 @@ fn compare(element: &NameExplanation, arrived: &connector_api::Message, what: &s
         panic!()
     };
     assert_eq!((exchange, routing_key), (&arrived.address.exchange, &arrived.address.routing_key), "{what}");
-    // The real message also says where it wants to be told of.
+    // Only the real message names an administration queue.
     let real: Vec<_> = arrived.headers.iter().filter(|(name, _)| *name != "msmq-admin-queue").collect();
     let real: Vec<_> = real.into_iter().map(|(name, value)| (name.to_owned(), text(value))).collect();
     let explained: Vec<_> = headers.iter().map(|header| (header.name.clone(), header.value.clone())).collect();
@@ -264,7 +265,7 @@ fn compare(element: &NameExplanation, arrived: &connector_api::Message, what: &s
 async fn queues_of_other_machines_are_led_to_and_found() {
     let setup = setup();
     let mut machine = Machine::new("win01");
-    // Nobody goes there: a loopback address would be this machine.
+    // This address is never dialed. A loopback address would be treated as the local machine.
     machine.address = "10.1.2.9:1801".parse().unwrap();
     setup.know(&[&machine]);
     let explainer = explainer(&setup, &BTreeMap::new()).await;
@@ -289,13 +290,13 @@ async fn queues_of_other_machines_are_led_to_and_found() {
         let element = explain(name).await;
         assert!(element.because.contains(why) && !element.because.contains("accept_as"), "{}", element.because);
     }
-    // Not known before the bridge has run.
+    // The format names are unknown until the bridge has run once.
     let element = explain(r"DIRECT=OS:bridge01\private$\orders").await;
     assert!(element.route.unwrap().format_names.is_empty());
     assert!(element.notes.iter().any(|note| note.contains("when the bridge first runs")), "{:?}", element.notes);
 }
 
-/// Which message is set aside, which becomes a dead letter, and for which the route waits.
+/// Covers the three outcomes: set aside, dead-lettered, and blocking the route.
 #[tokio::test]
 async fn what_can_not_be_forwarded_goes_where_it_is_said_to_go() {
     let setup =

@@ -1,4 +1,4 @@
-//! Copies of what was forwarded.
+//! Journal copies of forwarded messages.
 
 use connector_api::memory::PublishResponse;
 use test_support::orders_route::{ORDERS, arrived, between, marked, message, orders, send, treat};

@@ -1,5 +1,5 @@
-//! The internal queues: where messages are set aside, what an operator does with them, and that none is lost by it. The
-//! foreign system is in memory; everything else is the bridge as it runs.
+//! The bridge's internal queues: setting messages aside, and operator commands, none of which may lose a message. The
+//! tests use an in-memory broker.
 
 mod aside;
 mod commands;

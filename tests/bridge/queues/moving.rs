@@ -1,4 +1,4 @@
-//! Moving while everything else goes on, and what makes no sense.
+//! Moving messages between queues under load, and rejection of invalid moves.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,14 +15,14 @@ use super::until;
 
 const LATER: &str = r"private$\orders;later";
 
-/// The forwarder has hundreds of messages on their way all the time, and an operator takes some out again and again.
+/// An operator repeatedly moves messages while the forwarder has hundreds in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
     let setup = Setup::new("", &[orders("", "max_in_flight = 100")]);
     setup.system.confirm_after(Duration::from_millis(5));
     let running = setup.start().await;
     let is_moved = AtomicBool::new(false);
-    // Neither waits for the other, and whoever is quicker must not be left with nothing to do.
+    // Keep sending until the moves are done, so that the two overlap on a machine of any speed.
     let sending = async {
         let mut last = 0;
         while last < 3000 || !is_moved.load(Ordering::Relaxed) {
@@ -79,7 +79,7 @@ async fn what_was_published_without_a_confirm_is_marked_after_it_was_moved_away_
     running.bridge.stop().await.unwrap();
 }
 
-/// A replay of what fails again ends.
+/// A replay terminates even if its messages fail again and return to the source queue.
 #[tokio::test]
 async fn a_move_takes_what_was_there_when_it_began() {
     let setup = Setup::new("", &[orders("", "")]);
@@ -146,7 +146,7 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
     running.bridge.stop().await.unwrap();
 }
 
-/// At three in the morning nobody sends invoices to the exchange of orders.
+/// Protects an operator from replaying dead letters into the wrong route by mistake.
 #[tokio::test]
 async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_for() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
@@ -171,7 +171,7 @@ async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_
     running.bridge.stop().await.unwrap();
 }
 
-/// What it has may have been taken, and may yet be: nobody moves that.
+/// The broker may still accept an unconfirmed message, so it must not be moved.
 #[tokio::test]
 async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() {
     let setup = Setup::new("", &[orders("", "")]);
@@ -182,7 +182,7 @@ async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() 
     let error = running.shift(ORDERS, LATER, &[]).await.unwrap_err().to_string();
     assert!(error.contains("in flight to the broker") && error.contains("20 s"), "{error}");
     assert_eq!((running.depth(ORDERS), running.depth(LATER)), (2, 0));
-    // The forwarder goes on as if nobody had asked.
+    // The failed move does not affect the forwarder.
     setup.system.confirm_after(Duration::ZERO);
     setup.system.drop_connections("at last");
     running.wait_for_depth(ORDERS, 0).await;
@@ -240,7 +240,7 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
         let error = running.shift(from, to, &[]).await.expect_err(to).to_string();
         assert!(error.contains(why), "{from} to {to}: {error}");
     }
-    // Every spelling of a queue is the queue.
+    // All spellings resolve to the same queue.
     for spelling in [
         r"bridge01\private$\orders",
         r".\PRIVATE$\Orders",
@@ -276,12 +276,12 @@ async fn what_waits_for_a_machine_goes_to_it_by_another_address_or_becomes_a_dea
     let arrived = machine.wait_for(3).await;
     let bodies: Vec<_> = arrived.iter().map(|message| message.properties.body.clone()).collect();
     assert_eq!(bodies, ["body 0", "body 1", "body 2"].map(bytes::Bytes::from));
-    // A machine refuses what names another one.
+    // The destination must be rewritten, because a machine refuses messages addressed to another one.
     assert!(arrived.iter().all(|message| message.destination().unwrap().to_string() == machine.queue("q")));
     running.bridge.stop().await.unwrap();
 }
 
-/// The courier has messages on their way all the time, and an operator takes some out again and again.
+/// An operator repeatedly moves messages while the outgoing queue's sender has some in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled() {
     const DEAD: &str = r"system$;deadletter";
@@ -292,7 +292,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
     let running = setup.start().await;
     let from = format!("outgoing:{}", machine.queue("q"));
     let is_moved = AtomicBool::new(false);
-    // As long as the operator is at it.
+    // Keep publishing until the moves are done.
     let putting = async {
         let mut count = 0;
         while count < 2000 || !is_moved.load(Ordering::Relaxed) {
@@ -310,7 +310,7 @@ async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled
         while rounds.next().is_some() || moved == 0 {
             match running.order(MoveRequest { limit: Some(10), ..between(&from, DEAD) }).await {
                 Ok(tally) => moved += tally.messages,
-                // Nothing has been sent yet.
+                // The outgoing queue does not exist yet.
                 Err(QueueError::Unknown { .. }) => {}
                 Err(error) => panic!("{error}"),
             }

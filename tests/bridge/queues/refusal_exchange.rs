@@ -1,4 +1,4 @@
-//! `"exchange:NAME"` as the place for what can't be forwarded, with each setting of `from.acknowledge`.
+//! `"exchange:NAME"` as the destination for undeliverable messages, with each setting of `from.acknowledge`.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::until;
 
 const SETTINGS: [&str; 3] = ["stored", "safe", "confirmed"];
 
-/// The label "bad" makes the broker refuse a message, where the routing key is the label.
+/// If the routing key is the label, the broker refuses messages with the label "bad".
 fn setup(acknowledge: &str, from: &str, to: &str, routing_key: &str) -> Setup {
     let (name, text) = orders(
         &format!("acknowledge = \"{acknowledge}\"\n{from}"),
@@ -106,7 +106,7 @@ async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reason
     }
 }
 
-/// One after the other, they would take 200 s.
+/// Handling them one at a time would take 200 s.
 #[tokio::test]
 async fn unroutable_messages_in_a_row_share_their_round_trips() {
     let setup = setup("safe", "", "", "x");

@@ -1,4 +1,4 @@
-//! Packets that can't be read: their sender would send them again for ever, and nothing behind them.
+//! Unparsable packets. Without special handling their sender would resend them forever and block all later messages.
 
 use bytes::Bytes;
 use mqbridge::bridge::{BodyForm, Disclosure};
@@ -13,7 +13,7 @@ use super::until;
 
 const UNREADABLE: &str = r"system$;unreadable";
 
-/// Its label is longer than the packet.
+/// Returns the message as a packet whose label length exceeds the packet size.
 fn spoilt(message: &UserMessage) -> Bytes {
     let mut bytes = message.to_packet().unwrap().to_vec();
     let layout = message.layout().unwrap();
@@ -23,7 +23,7 @@ fn spoilt(message: &UserMessage) -> Bytes {
     bytes.into()
 }
 
-/// Sends packets on a session of their own. Gives how many were acknowledged before it ended, or once all are.
+/// Sends packets on a new session until all are acknowledged or it closes. Returns the number acknowledged.
 async fn offer(sender: &Sender, running: &RunningBridge, packets: &[Bytes]) -> usize {
     let (lanes, _switch) = sender.machine.call(running.address).await;
     let located = PeerLocation { addresses: vec![running.address], server: Guid::NULL };
@@ -146,7 +146,7 @@ async fn without_room_for_it_an_unreadable_packet_stays_with_its_sender() {
     running.bridge.stop().await.unwrap();
 }
 
-/// Whoever claims to be another machine can't make the bridge pass over what that one sends.
+/// A peer that claims another machine's GUID must not make the bridge skip that machine's messages.
 #[tokio::test]
 async fn a_strangers_unreadable_packet_does_not_end_the_sequence_of_another_machine() {
     let setup = Setup::new("", &[orders("transactional = true", "")]);

@@ -1,4 +1,4 @@
-//! `mqbridge reload`, as it is typed.
+//! The `mqbridge reload` command.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -14,14 +14,14 @@ pub(crate) fn setup(process: &str) -> Setup {
     setup
 }
 
-/// Puts a route into its place, as a whole: a bridge may be reading.
+/// Writes a route file atomically, because a bridge may be reading it.
 pub(crate) fn write(setup: &Setup, name: &str, text: &str) {
     let new = setup.path().join("new");
     fs::write(&new, text).unwrap();
     fs::rename(new, setup.path().join(format!("routes/{name}.toml"))).unwrap();
 }
 
-/// Puts something else into the main file.
+/// Replaces text in the main configuration file.
 pub(crate) fn replace(setup: &Setup, from: &str, to: &str) {
     let text = fs::read_to_string(setup.config()).unwrap();
     assert!(text.contains(from), "{from}");
@@ -36,12 +36,12 @@ pub(crate) fn reload(setup: &Setup, arguments: &[&str]) -> (i32, String, String)
     (status.code().unwrap(), text(stdout), text(stderr))
 }
 
-/// How often this event came.
+/// Returns how often the event was logged.
 pub(crate) fn count(bridge: &BridgeProcess, event: &str) -> usize {
     bridge.log().iter().filter(|line| line["event"] == event).count()
 }
 
-/// What only the connector knows to be wrong, `check` says as `run` does.
+/// `check` reports connector-specific configuration errors just as `run` does.
 #[test]
 fn what_a_connector_refuses_is_a_fault_of_the_configuration() {
     let setup = setup("");
@@ -86,7 +86,7 @@ fn the_smallest_frame_size_starts_with_a_warning() {
     assert!(bridge.log().iter().any(|line| line["reason"].to_string().contains("frame_max is raised to 8192")));
 }
 
-/// While somebody puts another one in its place, or its disk is away.
+/// The routes directory can be missing while it is being replaced, or while its volume is unmounted.
 #[test]
 fn a_directory_of_routes_that_is_away_removes_none() {
     let setup = setup("");
@@ -96,7 +96,7 @@ fn a_directory_of_routes_that_is_away_removes_none() {
     let (code, _, err) = reload(&setup, &[]);
     assert_eq!(code, 78, "{err}");
     assert!(err.contains("routes_dir: does not exist, but routes are running; to remove all of them"), "{err}");
-    // Something that can't be read as a directory.
+    // Put a regular file in place of the directory.
     fs::write(&routes, "").unwrap();
     let (code, _, err) = reload(&setup, &[]);
     assert_eq!(code, 78, "{err}");
@@ -148,7 +148,7 @@ fn it_says_what_has_changed() {
     assert!(bridge.stop().success());
 }
 
-/// Everything at once, and nothing of it is taken: not the routes that are right, not the keys, not the level of the log.
+/// All errors are reported together and nothing is applied, not even valid routes, keys or the log level.
 #[test]
 fn a_faulty_configuration_changes_nothing_and_all_is_said() {
     let setup = setup("[keys]\nformer_key_files = [\"former.pem\"]\n[directory]\nkind = \"file\"");
@@ -175,7 +175,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
         }
     };
     said(&["directory.toml:1: ", "usr", "keys.former_key_files: ", "former.pem is not usable"], 2);
-    // What is wrong with the text of files is said before the files that they name are looked at.
+    // Errors in the configuration files are reported before the files that they reference are read.
     write(&setup, "wrong", "[from]\nqueue = 'private$\\wrong'\nquoto = 1\n[to]\nconnector = \"rabit\"\n");
     said(
         &[
@@ -201,7 +201,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
     for event in ["config_reloaded", "keys_reloaded", "directory_reloaded", "route_added", "log_level_changed"] {
         assert_eq!(count(&bridge, event), 0, "{event}");
     }
-    // Put right, it is taken as a whole.
+    // Once corrected, the whole configuration is applied.
     let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("route right: added") && out.contains("the log level is debug"), "{out}");
@@ -244,7 +244,7 @@ fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
     let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, out.as_str()), (78, ""));
     assert!(err.contains("mqbridge.toml:") && err.contains("nothing was applied"), "{err}");
-    // SIGHUP has the bridge say it, too.
+    // After SIGHUP the bridge logs the error too.
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "config_not_reloaded");
     fs::write(setup.config(), text).unwrap();
@@ -258,7 +258,7 @@ fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
 fn the_log_shows_more_until_the_next_reload() {
     let setup = setup("");
     let mut bridge = setup.start();
-    // That its broker is away is said once, and must not come when all is to be quiet.
+    // Wait for the one-time broker warning, so that it does not appear later when the log must be empty.
     bridge.wait_for(|line| line["event"] == "connector_retry");
     let (code, out, _) = reload(&setup, &["--log-level", "debug"]);
     assert_eq!((code, out.as_str()), (0, "the log level is debug until the next reload\n"));
@@ -271,13 +271,13 @@ fn the_log_shows_more_until_the_next_reload() {
     assert_eq!(reload(&setup, &["--log-level", "loud"]).0, 2);
     assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "info");
-    // The file says so from now on.
+    // Now set the level in the configuration file.
     replace(&setup, "level = \"info\"", "level = \"warn\"");
     assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "warn");
     let quiet = bridge.log().len();
     assert_eq!(reload(&setup, &[]).0, 0);
-    // To the end, so that whatever would be said has been.
+    // Stop the bridge, so that the log is complete.
     bridge.signal("TERM");
     assert!(bridge.wait().success());
     assert_eq!(bridge.log()[quiet..], [Value::Null; 0]);

@@ -1,4 +1,4 @@
-//! What the log says, and how often files are read.
+//! Log events of a reload, and coalescing of reload requests.
 
 use std::fs;
 use std::io::Read;
@@ -39,7 +39,7 @@ fn each_change_has_its_line() {
     }
     let waits = bridge.wait_for(|line| line["event"] == "change_waits_for_restart");
     assert_eq!((waits["level"].as_str(), waits["key"].as_str()), (Some("warn"), Some("log.repeat_limit")));
-    // Nobody sends on what is left in its queue, as at a start.
+    // The bridge warns about messages left in the removed route's queue, as it does at startup.
     let left = bridge.wait_for(|line| line["event"] == "queue_without_route");
     assert_eq!((left["queue"].as_str(), left["count"].as_u64()), (Some("private$\\orders"), Some(1)));
     let shown = status(&setup);
@@ -49,13 +49,13 @@ fn each_change_has_its_line() {
     assert!(bridge.stop().success());
 }
 
-/// One reading serves all who asked before it began, and the last one sees the last change.
+/// One reload serves all requests made before it began, and the last reload sees the last change.
 #[test]
 fn many_signals_are_few_readings_and_the_last_change_counts() {
     let setup = setup("");
     let bridge = setup.start();
     let hang_up = || kill_process(Pid::from_raw(bridge.pid().cast_signed()).unwrap(), Signal::HUP).unwrap();
-    // As a rotation of the keys does, which a reading waits for.
+    // Hold the lock that a key rotation takes, which blocks the reload.
     let identity = fs::File::open(setup.path().join("state/identity")).unwrap();
     identity.lock().unwrap();
     let held = Instant::now();
@@ -68,23 +68,23 @@ fn many_signals_are_few_readings_and_the_last_change_counts() {
     write(&setup, "last", &route("last", "last", "last", "", ""));
     hang_up();
     identity.unlock().unwrap();
-    // A reading gives up after ten seconds: on a machine that stands still that long the next one is the one that waited.
+    // A blocked reload times out after ten seconds, so a stalled test machine can cause extra reloads.
     let given_up = usize::try_from(held.elapsed().as_secs() / 10).unwrap();
     bridge.wait_for_count(2, |line| ["config_reloaded", "config_not_reloaded"].iter().any(|end| line["event"] == *end));
     bridge.wait_for(|line| line["event"] == "route_added" && line["route"] == "last");
-    // One at the end changes nothing more: the last one was seen.
+    // A final reload changes nothing, so the last change was already applied.
     let (_, out, _) = reload(&setup, &[]);
     assert!(out.contains("no route has changed; 3 routes are unchanged"), "{out}");
-    // That one, two, and one more for each place where the last signal may have been on its way when the second began: with the
-    // system, and with whoever hears signals in the bridge.
+    // Expect the final reload and two for the signals. The last signal can add two more if it was pending in the kernel
+    // or in the bridge's signal handler when the second reload began.
     let readings = bridge.wait_for_count(3, |line| line["event"] == "reloading").len();
     assert!((3..=5 + given_up).contains(&readings), "{readings}");
-    // Among signals the end is heard.
+    // The stop signal is handled even right after a SIGHUP.
     hang_up();
     assert!(bridge.stop().success());
 }
 
-/// What is for a name that the bridge was not told of stays with its sender, and the log says so once. A reload is enough.
+/// A message for an unknown machine name stays with its sender and is logged once. A reload is enough to add the name.
 #[test]
 fn a_name_is_added_without_a_restart() {
     let setup = setup("");
@@ -116,7 +116,7 @@ fn a_name_is_added_without_a_restart() {
     assert!(bridge.stop().success());
 }
 
-/// A secret in a file of its own is changed there: the connector that names it is another one.
+/// Changing a secret file counts as a change of the connector that references it.
 #[test]
 fn a_file_that_a_connector_names_counts_as_part_of_it() {
     let setup = setup("");
@@ -142,7 +142,7 @@ fn a_file_that_a_connector_names_counts_as_part_of_it() {
     assert!(bridge.stop().success());
 }
 
-/// Both are read as a part of what runs: whom a route believes, and whom a connector does.
+/// Trusted certificates count as part of the route or connector that references them.
 #[test]
 fn certificates_that_are_others_now_count_as_changes_of_what_names_them() {
     let authorities = Pki::new();
@@ -184,7 +184,7 @@ fn from(sid: [u8; 4], ordinal: u32) -> UserMessage {
     message
 }
 
-/// What the directory says of a queue is in force at once, for a route that has not changed as well.
+/// A queue's access list in the directory takes effect on reload, even if the route is unchanged.
 #[test]
 fn who_may_send_by_the_directory_is_read_anew() {
     let setup = setup("[directory]\nkind = \"file\"");
@@ -206,7 +206,7 @@ fn who_may_send_by_the_directory_is_read_anew() {
     deliver(bridge.address, &[from(first, 3), from(second, 4)]);
     assert_eq!(waiting(), 2);
     bridge.wait_for_exactly(2, |line| line["event"] == "message_refused");
-    // Without the file there would be no list, and everybody could send.
+    // A missing file is an error, because without the access list anyone could send.
     fs::remove_file(setup.path().join("directory.toml")).unwrap();
     let (code, _, err) = reload(&setup, &[]);
     assert!(code == 78 && err.contains("directory.toml: does not exist, but had entries"), "{err}");
@@ -214,13 +214,13 @@ fn who_may_send_by_the_directory_is_read_anew() {
     let again = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]).output().unwrap();
     let err = String::from_utf8_lossy(&again.stderr);
     assert!(again.status.code() == Some(1) && err.contains("does not exist, but had entries"), "{err}");
-    // Somebody who wants none of it says so.
+    // An empty file removes all entries explicitly.
     fs::write(setup.path().join("directory.toml"), "").unwrap();
     assert!(setup.start().stop().success());
 }
 
-/// Whoever sends SIGHUP can't know how far the process is. Here it stands still before it has said all that is wrong with its
-/// configuration, for the pipe holds no more.
+/// SIGHUP can arrive at any point of startup. The test holds the process there by making it print more configuration
+/// errors than its pipe can buffer.
 #[test]
 fn a_signal_before_the_bridge_runs_does_not_end_the_process() {
     const PIPE: usize = 64 << 10;

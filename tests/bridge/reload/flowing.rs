@@ -1,4 +1,4 @@
-//! While messages flow.
+//! Reloads while messages are in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::setup::{RunningBridge, Setup, ordinal, send};
 
-/// All that is to come has come.
+/// Waits until at least `count` messages have arrived at the exchange.
 async fn wait_for(setup: &Setup, exchange: &str, count: usize) {
     until(&format!("{count} messages at {exchange}"), || setup.arrived(exchange).len() >= count).await;
 }
@@ -32,7 +32,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     let setup = Setup::new("");
     setup.route("steady", "steady", "", "");
     setup.route("shifting", "shifting", "", "max_in_flight = 16");
-    // Something is on its way at any moment.
+    // Delay confirms, so that messages are always in flight.
     setup.system.confirm_after(Duration::from_millis(3));
     let mut running = setup.start().await;
     let address = running.address;
@@ -49,7 +49,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     let mut coming = sender::connect(address).await.unwrap();
     let mut came = 0;
     for round in 0..12 {
-        // Its journal, its window, its name: each is another route, and one queue.
+        // Changing the journal, window or name replaces the route but keeps its queue.
         setup.route("shifting", "shifting", "journal = true", &format!("max_in_flight = {}", 16 + round % 5));
         if round % 7 == 3 {
             setup.remove("shifting");
@@ -60,7 +60,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
         assert!(changes.routes.unchanged.contains(&"steady".to_owned()), "{changes:?}");
         send(&mut coming, "coming", came + 1..=came + 100).await;
         came += 100;
-        // What is still there is there when it comes back.
+        // Queued messages survive the removal of their route.
         setup.remove("coming");
         if round % 7 == 3 {
             setup.remove("renamed");
@@ -73,7 +73,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.routes.unchanged, ["shifting", "steady"]);
     for sent in sending {
-        // The session that it was opened with.
+        // The original session was never closed.
         drop(sent.await.unwrap());
     }
     for (exchange, last) in [("steady", MESSAGES), ("shifting", MESSAGES), ("coming", came)] {
@@ -83,7 +83,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     let repeats = setup.system.arrived();
     let repeats = repeats.iter().filter(|message| message.headers.get("msmq-redelivered") == Some(&Value::Bool(true)));
     assert_eq!(repeats.count(), 0);
-    // The last confirms come behind their messages.
+    // The last confirms arrive after their messages.
     let confirmed = || running.route("steady").unwrap().confirmed_messages == u64::from(MESSAGES);
     until("all are confirmed", confirmed).await;
     assert_eq!(running.route("steady").unwrap().received_messages, u64::from(MESSAGES));
@@ -92,7 +92,7 @@ async fn many_changes_lose_double_and_reorder_nothing() {
     running.bridge.stop().await.unwrap();
 }
 
-/// Confirms that are owed are waited for; what comes meanwhile is stored, and goes out behind them.
+/// The old route waits for outstanding confirms. Messages that arrive meanwhile are stored and published afterwards.
 #[tokio::test]
 async fn a_changed_route_begins_when_what_is_on_its_way_has_arrived() {
     let setup = Setup::new("");
@@ -110,7 +110,7 @@ async fn a_changed_route_begins_when_what_is_on_its_way_has_arrived() {
         (&["orders".to_owned()][..], &["other".to_owned()][..])
     );
     send(&mut dialed, "orders", 21..=40).await;
-    // Changed again before the first change is through.
+    // Change the route again before the first change has completed.
     setup.route("orders", "orders", "", "max_in_flight = 2");
     running.reload(&setup).await.unwrap();
     send(&mut dialed, "orders", 41..=60).await;
@@ -125,7 +125,8 @@ async fn a_changed_route_begins_when_what_is_on_its_way_has_arrived() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A broker that never answers must not keep the old route for ever. What it may have is sent again, marked.
+/// An unresponsive broker must not block the route change. Unconfirmed messages are republished and marked as
+/// redelivered.
 #[tokio::test]
 async fn a_route_leaves_a_broker_that_does_not_answer() {
     let setup = Setup::new("shutdown_timeout = \"1s\"");
@@ -134,7 +135,7 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
     let mut dialed = sender::connect(running.address).await.unwrap();
     setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=20).await;
-    // A window that is all but full is not filled up.
+    // The forwarder does not top up a nearly full window.
     eventually("they are handed over", || Some(in_flight(&running)).filter(|count| *count >= 6)).await;
     setup.process(
         "shutdown_timeout = \"1s\"",
@@ -147,7 +148,7 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
     setup.system.unblock();
     until("all are confirmed", || running.route("orders").unwrap().queue_messages == 0).await;
     let mut arrived = setup.system.arrived();
-    // The first broker has taken what it was given, after all.
+    // The first broker did accept the messages that it never confirmed.
     let handed_over = arrived.len() as u32 - 20;
     assert!((6..=8).contains(&handed_over), "{handed_over}");
     let held: Vec<_> = arrived.drain(..handed_over as usize).collect();
@@ -157,7 +158,8 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
         |message: &&connector_api::Message| message.headers.get("msmq-redelivered") == Some(&Value::Bool(true));
     let marked: Vec<_> = arrived.iter().filter(is_marked).map(ordinal).collect();
     assert_eq!(marked, up_to(handed_over), "those that were handed over, and no others");
-    // What was left behind then is settled since, and no stop is unclean for it: what was never handed over is not marked.
+    // The abandoned publishes are settled by now, so the stop is clean and unpublished messages are not marked as
+    // redelivered.
     setup.system.disconnect("the test says so");
     send(&mut dialed, "orders", 21..=22).await;
     running.bridge.stop().await.unwrap();
@@ -171,7 +173,7 @@ async fn a_route_leaves_a_broker_that_does_not_answer() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A connector that goes is closed when the last route has left it, however many changes ago that was stopped.
+/// A removed connector is closed only when its last route has finished, even one stopped by an earlier reload.
 #[tokio::test]
 async fn a_connector_goes_when_nothing_is_on_its_way_on_it() {
     let setup = Setup::new("");
@@ -186,7 +188,7 @@ async fn a_connector_goes_when_nothing_is_on_its_way_on_it() {
     setup.process("", "heartbeat = \"7s\"\n");
     let changes = running.reload(&setup).await.unwrap();
     assert_eq!(changes.connectors.changed, ["memory"]);
-    // Whoever closes it too soon has done so by now.
+    // Allow time for a premature close to happen.
     pass(Duration::from_millis(300)).await;
     setup.system.unblock();
     until("all are confirmed", || running.route("orders").unwrap().queue_messages == 0).await;
@@ -194,7 +196,7 @@ async fn a_connector_goes_when_nothing_is_on_its_way_on_it() {
     running.bridge.stop().await.unwrap();
 }
 
-/// In a window with room for many more: a fuller one may wait for room before it takes the last of them.
+/// Waits until `count` messages are in flight. Needs a much larger window, because a nearly full one is not topped up.
 async fn on_their_way(running: &RunningBridge, count: u32) {
     until("they are handed over", || in_flight(running) == count).await;
 }
@@ -204,13 +206,13 @@ fn in_flight(running: &RunningBridge) -> u32 {
     routes.iter().map(|route| u32::try_from(route.reading.in_flight).unwrap()).sum()
 }
 
-/// A disk whose syncs wait.
+/// Blocks the disk's syncs until it is released.
 struct Held {
     free: mpsc::Sender<()>,
     holding: JoinHandle<()>,
 }
 
-/// Syncs wait from now on, though not for ever: a test whose only thread waits with them must come to an end, too.
+/// Starts blocking syncs. The block times out, so that a deadlocked single-threaded test still ends.
 async fn hold(disk: Arc<MemoryDisk>) -> Held {
     let ((stands, standing), (free, freed)) = (oneshot::channel(), mpsc::channel());
     let holding = std::thread::spawn(move || {
@@ -229,7 +231,7 @@ impl Held {
     }
 }
 
-/// While the disk makes the queue of a new route, whatever shares the thread with the reload goes on.
+/// Other tasks on the same thread keep running while a reload waits for the disk to create a queue.
 #[tokio::test]
 async fn a_reload_that_waits_for_the_disk_holds_up_nothing_else() {
     let setup = Setup::new("");
@@ -248,10 +250,10 @@ async fn a_reload_that_waits_for_the_disk_holds_up_nothing_else() {
     running.bridge.stop().await.unwrap();
 }
 
-/// What is confirmed while a route ends is removed, however long the disk takes to set aside what is not.
+/// Messages confirmed during a route's shutdown are removed, however long it takes to set aside the others.
 #[tokio::test]
 async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed() {
-    // Long enough for a test that is held up between its steps.
+    // Long enough for a busy machine.
     let setup = Setup::new("shutdown_timeout = \"10s\"");
     let orders = |window: u32| {
         let to =
@@ -274,7 +276,7 @@ async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed(
     running.reload(&setup).await.unwrap();
     setup.system.unblock();
     wait_for(&setup, "orders", 7).await;
-    // Longer than the route has patience.
+    // Longer than the shutdown timeout.
     pass(Duration::from_millis(10_500)).await;
     held.give_back();
     until("nothing waits", || running.route("orders").unwrap().queue_messages == 0).await;
@@ -283,7 +285,7 @@ async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed(
     running.bridge.stop().await.unwrap();
 }
 
-/// A stop in the middle of it all ends in order, and what was admitted is there at the next start.
+/// A stop during reloads is clean, and accepted messages are still there at the next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_among_changes_is_harmless() {
     let setup = Setup::new("");

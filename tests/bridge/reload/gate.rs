@@ -1,4 +1,4 @@
-//! A foreign system that lets routes in only when the test says so, although it is connected.
+//! A connector wrapper that stays connected but delays the start of routes until the test allows it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,9 +14,9 @@ use tokio::sync::{Barrier, watch};
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) is_open: watch::Sender<bool>,
-    /// How often each route has begun.
+    /// How often each route has started.
     begun: Mutex<BTreeMap<String, usize>>,
-    /// Connectors close when as many do as meet here.
+    /// If set, each connector waits at this barrier before it closes.
     pub(crate) closing: Mutex<Option<Arc<Barrier>>>,
     closed: AtomicUsize,
 }
@@ -37,7 +37,7 @@ impl Gate {
         })
     }
 
-    /// How many connectors are closed.
+    /// Returns the number of closed connectors.
     pub(crate) fn closed(&self) -> usize {
         self.closed.load(Ordering::Relaxed)
     }

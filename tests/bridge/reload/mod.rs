@@ -1,5 +1,6 @@
-//! A configuration that changes while messages flow: what has not changed is not touched, and nothing is lost, doubled or
-//! reordered; what is faulty changes nothing. In this process with a foreign system in memory, and the process as it is run.
+//! Configuration reloads: unchanged routes are not interrupted, no message is lost, duplicated or reordered, and an
+//! invalid configuration changes nothing. Some tests run the bridge in process with an in-memory broker, others run the
+//! executable.
 
 mod commands;
 mod events;

@@ -1,4 +1,4 @@
-//! The ports close while no route can acknowledge anything, so that senders go to another bridge.
+//! The listening ports close while no route can acknowledge messages, so that senders fail over to another bridge.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
@@ -71,7 +71,7 @@ async fn the_ports_follow_reloads_and_keep_the_number_that_the_system_chose() {
     let mut dialed = sender::connect(running.address).await.unwrap();
     setup.system.disconnect("the cluster is away");
     pass(Duration::from_secs(3)).await;
-    // One route has its disk.
+    // One route can acknowledge from disk, so the ports are open.
     send(&mut dialed, "prices", [1]).await;
 
     setup.remove("prices");

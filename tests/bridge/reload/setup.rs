@@ -1,4 +1,4 @@
-//! A bridge in this process whose configuration changes.
+//! Test fixture: an in-process bridge whose configuration can be reloaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ impl Setup {
         setup
     }
 
-    /// `process` is added below `[queue_manager]`, `connectors` at the end.
+    /// Writes the main file, with `process` added to `[queue_manager]` and `connectors` appended.
     pub(crate) fn process(&self, process: &str, connectors: &str) {
         let text = format!(
             "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:0\"]\nping = []\n{process}\n\
@@ -52,7 +52,7 @@ impl Setup {
         self.directory.path()
     }
 
-    /// A route from `private$\queue` to the exchange of the same name.
+    /// Writes a route from `private$\queue` to the exchange of the same name.
     pub(crate) fn route(&self, name: &str, queue: &str, from: &str, to: &str) {
         let connector = if to.contains("connector") { "" } else { "connector = \"memory\"" };
         let text = format!(
@@ -79,7 +79,7 @@ impl Setup {
         self.start_on(bridge::store(self.path()).await).await
     }
 
-    /// With a disk that does what the test says.
+    /// Starts the bridge on a store that the test controls.
     pub(crate) async fn start_on(&self, store: Store) -> RunningBridge {
         let in_force = self.read();
         let connectors = in_force.config.connectors.keys().map(|name| self.connector(name)).collect();
@@ -88,7 +88,7 @@ impl Setup {
         RunningBridge { bridge, address, in_force }
     }
 
-    /// The numbers of the messages that have arrived at an exchange, and of those that are marked as repeats.
+    /// Returns the ordinals of the messages that have arrived at an exchange.
     pub(crate) fn arrived(&self, exchange: &str) -> Vec<u32> {
         let arrived = self.system.arrived();
         arrived.iter().filter(|message| message.address.exchange == exchange).map(ordinal).collect()
@@ -100,7 +100,7 @@ pub(crate) fn ordinal(message: &Message) -> u32 {
 }
 
 impl RunningBridge {
-    /// What the process does when somebody asks for it.
+    /// Reloads the configuration the way the daemon does.
     pub(crate) async fn reload(&mut self, setup: &Setup) -> Result<ReloadChanges, Vec<Problem>> {
         let next = setup.read();
         let others = self.in_force.other_connectors(&next);
@@ -118,14 +118,14 @@ impl RunningBridge {
         self.bridge.view().report().routes.into_iter().find(|route| route.name == name)
     }
 
-    /// How many sessions are open, and how many messages came on the one that is open longest.
+    /// Returns the peer address and received message count of each open session.
     pub(crate) fn sessions(&self) -> Vec<(String, u64)> {
         let report = self.bridge.view().report();
         report.sessions.into_iter().map(|session| (session.peer, session.received_messages)).collect()
     }
 }
 
-/// Sends these numbers to a queue, at most a window at once, and waits until all are acknowledged.
+/// Sends messages with these ordinals, at most one window at a time, and waits until all are acknowledged.
 pub(crate) async fn send(dialed: &mut OutgoingSession, queue: &str, ordinals: impl IntoIterator<Item = u32>) {
     let acknowledged = async |dialed: &mut OutgoingSession| {
         tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();

@@ -1,4 +1,4 @@
-//! Administration acknowledgments: those that are sent, as their receiver sees them, and those that come.
+//! Administration acknowledgments that the bridge sends and receives.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ use super::{body, eventually, until};
 
 const EVERYTHING: u8 = 0x0F;
 
-/// A message of another machine for a direct name.
+/// Returns a message from another machine to a direct format name.
 pub(crate) fn message(direct: &str, ordinal: u32) -> UserMessage {
     let mut message = test_support::bridge::message(Guid::from_random([9; 16]), direct, ordinal);
     message.properties.label = Some(WideText::from_text("label"));
@@ -57,7 +57,7 @@ async fn setup(process: &str, from: &str) -> (Machine, Setup, RunningBridge) {
 #[tokio::test]
 async fn reached_its_queue_and_was_received() {
     let (machine, setup, bridge) = setup("", "").await;
-    // The broker takes nothing yet.
+    // The broker rejects publishes for now.
     let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
     setup.system.treat(address.clone(), PublishResponse::Nack);
     let mut express = asking(&machine.queue("acks"), r"OS:bridge01\private$\orders", 2);
@@ -84,7 +84,7 @@ async fn reached_its_queue_and_was_received() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// The classes that Windows holds back are sent only when the operator says so.
+/// The classes that Windows withholds by default are sent only with `insecure_nacks`.
 #[tokio::test]
 async fn refusals_are_answered_with_their_class() {
     for (insecure, unknown) in [(false, None), (true, Some(MessageClass::NACK_BAD_DST_Q))] {
@@ -117,7 +117,8 @@ async fn refusals_are_answered_with_their_class() {
     }
 }
 
-/// What is sent asks for acknowledgments as its route says, and they are taken: forwarded when a route has their queue.
+/// Outgoing messages request acknowledgments as configured. The bridge accepts them, and forwards them if their queue
+/// has a route.
 #[tokio::test]
 async fn acknowledgments_for_what_was_sent_are_taken() {
     for forwarded in [false, true] {
@@ -148,7 +149,7 @@ async fn acknowledgments_for_what_was_sent_are_taken() {
     }
 }
 
-/// The store keeps an acknowledgment with what it says: neither is there without the other.
+/// An acknowledgment is stored in the same transaction as the change that it reports.
 #[tokio::test]
 async fn an_acknowledgment_that_can_t_be_delivered_waits() {
     let mut machine = Machine::new("late");
@@ -168,8 +169,8 @@ async fn an_acknowledgment_that_can_t_be_delivered_waits() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Whoever asks for acknowledgments to ever new destinations leaves as many places to others as he has: those who come from
-/// another address still get theirs, whether they are told at once or later.
+/// One address that requests acknowledgments to many destinations gets only half of the destination limit. Senders at
+/// other addresses still get both immediate and later acknowledgments.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_who_names_a_thousand_administration_queues_leaves_places_to_others() {
     const SHARE: usize = 500;

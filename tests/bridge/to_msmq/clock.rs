@@ -1,4 +1,4 @@
-//! Somebody sets this machine's clock, a day forward or a day back, while messages are on their way to other machines.
+//! The wall clock jumps a day forward or back while messages are being sent to other machines.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn messages(bridge: &RunningBridge, queue: &str) -> u64 {
     queues.iter().filter(|found| found.name.starts_with(queue)).map(|found| found.messages).sum()
 }
 
-/// What is on its way is sent again when its time by the monotonic clock has come, and its sequence goes on.
+/// Resends follow the monotonic clock, and the transactional sequence continues.
 #[tokio::test]
 async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
     let (machine, mut setup) = setup("timers", "", "dead_letter = true").await;
@@ -56,7 +56,7 @@ async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
     until("nothing is awaited", || messages(&bridge, "outgoing:") + messages(&bridge, "sent:") == 0).await;
     bridge.bridge.stop().await.unwrap();
 
-    // It began today, and begins again yesterday: what it sends then is new to its receiver all the same.
+    // Restart with the clock a day earlier. The receiver must still see the next sequence as newer.
     let bridge = setup.start().await;
     put(&setup, 5..6);
     let next = machine.wait_for(6).await.remove(5);
@@ -64,8 +64,8 @@ async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// By the clock as it is: a day forward ends everything that had less than a day. What comes once it is right again has the
-/// time that it was given, and is given up when that is over.
+/// Time limits follow the wall clock, so a jump forward expires all messages with less than a day left. After the clock
+/// is corrected, new messages expire on time.
 #[tokio::test]
 async fn limits_in_time_hold_again_when_the_clock_is_right_again() {
     let mut machine = Machine::new("limits");

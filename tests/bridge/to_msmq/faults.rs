@@ -1,5 +1,4 @@
-//! Destinations that fail in every way a machine can: order is kept, nothing is lost, and the foreign system is not kept
-//! waiting.
+//! Sending to failing MSMQ machines: order is preserved, nothing is lost, and broker deliveries are settled in time.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use test_support::setup::{Setup, incoming, route};
 
 use super::{TIMEOUT, body, eventually, leading_away, leading_to, until};
 
-/// The bodies in the order in which they came first.
+/// Returns the message bodies in order of first arrival.
 fn first_arrivals(messages: &[UserMessage]) -> Vec<u32> {
     let mut seen = std::collections::HashSet::new();
     messages.iter().map(|message| body(message).parse().unwrap()).filter(|number| seen.insert(*number)).collect()
@@ -36,7 +35,7 @@ async fn order_is_kept_through_sessions_that_break_in_the_middle() {
     until("all are settled", || setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 0).await;
     let messages = machine.inbox.messages();
     assert_eq!(first_arrivals(&messages), (0..500).collect::<Vec<_>>());
-    // A repeat is the same message: its receiver knows it by its identifier.
+    // A resent message keeps its ID, so the receiver can detect the duplicate.
     let ids: std::collections::HashMap<_, _> = messages.iter().map(|message| (body(message), message.id())).collect();
     assert!(messages.iter().all(|message| ids[&body(message)] == message.id()));
     bridge.bridge.stop().await.unwrap();
@@ -63,7 +62,7 @@ async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_
     bridge.bridge.stop().await.unwrap();
 }
 
-/// The identifier is the same, and the broker does not say that it delivers again: these are two messages.
+/// Two messages with the same ID are distinct unless the broker flags the second as redelivered.
 #[tokio::test]
 async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
     let (machine, setup, bridge) = leading_to("twice", "", "").await;
@@ -71,14 +70,14 @@ async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
     setup.system.put("out", constant("1"));
     setup.system.put("out", constant("2"));
     machine.wait_for(2).await;
-    // This one is delivered again.
+    // This one is a redelivery.
     setup.system.put("out", IncomingMessage { redelivered: true, ..constant("2") });
     until("the repeat is known", || bridge.report().return_routes[0].duplicates == 1).await;
     assert_eq!(machine.inbox.messages().len(), 2);
     bridge.bridge.stop().await.unwrap();
 }
 
-/// The machine is away for longer than the broker would wait: the deliveries are settled, for the messages are on disk.
+/// The outage outlasts `settle_after`, so the bridge acknowledges the deliveries, which are already on disk.
 #[tokio::test]
 async fn deliveries_are_settled_while_the_destination_is_away() {
     let (mut machine, setup, bridge) = leading_away("away", "settle_after = \"1s\"\nprefetch = 10", "").await;
@@ -108,7 +107,7 @@ async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() 
         setup.know(&[&machine]);
         let bridge = setup.start().await;
         setup.system.put("out", incoming("1"));
-        // On a slow disk it has expired when it is there.
+        // On a slow disk the message may expire before it is stored.
         let came = || bridge.report().outgoing.first().is_some_and(|it| it.queue_messages + it.expired_messages == 1);
         until("it waits", came).await;
         setup.system.put("out", incoming("2"));
@@ -122,8 +121,8 @@ async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() 
     }
 }
 
-/// A machine that takes the connection and says nothing, one that answers with another's identifier, one that takes
-/// messages and never acknowledges: the queue waits, says why, and goes on when the machine is itself again.
+/// Covers a machine that stays silent, one that answers with the wrong GUID, and one that never acknowledges. The queue
+/// reports the reason and resumes when the machine recovers.
 #[tokio::test]
 async fn machines_that_misbehave_are_waited_for() {
     let mut machine = Machine::new("misbehaving");
@@ -153,7 +152,7 @@ async fn machines_that_misbehave_are_waited_for() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A private queue is named by its machine's identifier. The machine is found when it has opened a session itself.
+/// A private format name has only the machine's GUID, so the bridge can reach it once that machine opens a session.
 #[tokio::test]
 async fn a_session_that_the_other_side_opened_is_used() {
     let machine = Machine::new("calling");
@@ -172,8 +171,7 @@ async fn a_session_that_the_other_side_opened_is_used() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Whoever calls may claim any identifier. A machine that the directory knows gets its messages where the directory says that
-/// it is, and nowhere else.
+/// A peer can claim any GUID, so messages for a machine in the directory go only to its directory address.
 #[tokio::test]
 async fn an_impostor_gets_nothing() {
     let mut machine = Machine::new("claimed");
@@ -194,7 +192,7 @@ async fn an_impostor_gets_nothing() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Names by numbers are found in the directory; several destinations on one machine share a session.
+/// Public and private format names are resolved through the directory. Destinations on one machine share a session.
 #[tokio::test]
 async fn the_directory_says_where_numbered_queues_are() {
     let mut machine = Machine::new("numbered");

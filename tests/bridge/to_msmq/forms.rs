@@ -1,4 +1,4 @@
-//! What a foreign message is in MSMQ.
+//! Translation of broker messages into MSMQ messages.
 
 use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
@@ -82,7 +82,7 @@ async fn a_plain_message_gets_what_msmq_has_for_it() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Each of these goes to the dead letters of its queue, and the next one proceeds.
+/// Each of these messages is rejected to the broker's dead-letter queue, and the route continues.
 #[tokio::test]
 async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
     let (machine, setup, bridge) = leading_to("refused", "", "").await;
@@ -102,7 +102,7 @@ async fn what_has_no_form_in_msmq_is_refused_and_stops_nothing() {
     for message in bad {
         setup.system.put("out", message);
     }
-    // None of these is a reason to refuse.
+    // None of these properties causes a refusal.
     let mut nested = Headers::new();
     nested.set("deep", Value::List(vec![Value::Table(Headers::new()), Value::Null]));
     setup.system.put(
@@ -177,8 +177,8 @@ async fn each_message_can_name_its_destination() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A request from MSMQ names the queue of the route that leads back to its sender, and a request to MSMQ names the queue
-/// of the route that leads to the foreign sender.
+/// The reply address of a request is translated, in either direction, to the queue of the route that leads back to the
+/// requester.
 #[tokio::test]
 async fn replies_find_their_way_in_both_directions() {
     let mut machine = Machine::new("requester");
@@ -194,11 +194,11 @@ async fn replies_find_their_way_in_both_directions() {
     super::acknowledgments::send(bridge.address, &[request.clone()]).await;
     let arrived = eventually("the request", || setup.system.arrived().pop()).await;
     assert_eq!(arrived.reply_to.as_deref(), Some("out"));
-    // The responder answers as every responder does.
+    // The responder uses the request's message ID as the correlation ID.
     setup.system.put("out", IncomingMessage { correlation_id: Some(arrived.message_id), ..incoming("answer") });
     let answer = machine.wait_for(1).await.remove(0);
     assert_eq!(MessageId::from_wire(answer.properties.correlation_id), request.id());
-    // And a request the other way: its reply-to is the address that the route "in" leads to.
+    // A request in the other direction. Its `reply-to` is the target address of the route "in".
     setup.system.put("out", IncomingMessage { reply_to: Some("x".to_owned()), ..incoming("question") });
     let question = machine.wait_for(2).await.remove(1);
     assert_eq!(question.response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\requests");

@@ -1,4 +1,4 @@
-//! Machines with several addresses, and machines that no directory has.
+//! Finding machines that have several addresses or are not in the directory.
 
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
@@ -11,11 +11,11 @@ use super::acknowledgments::{message, send_as};
 use super::transactional::{final_ack, order_ack, put, setup};
 use super::{body, until};
 
-/// The port where machines are called that nobody has another one for.
+/// The default MSMQ port, used when no other is known for a machine.
 const PORT: u16 = 1801;
 
-/// It has sent one message, of no special kind, and its session is over. That was its last address, and it is called there: now,
-/// and after a restart.
+/// The machine sent one ordinary message and closed its session. The bridge dials its last known address, even after a
+/// restart.
 #[tokio::test]
 async fn a_reply_finds_a_machine_that_is_in_no_directory_and_has_no_session() {
     const OWN: [u8; 4] = [127, 18, 1, 1];
@@ -39,7 +39,7 @@ async fn a_reply_finds_a_machine_that_is_in_no_directory_and_has_no_session() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// ... and that it has another address is said when it first sends something from there.
+/// An address change is logged when the machine first sends from the new address.
 #[tokio::test]
 async fn a_machine_that_has_moved_is_in_the_log_once() {
     thread_log::install();
@@ -64,8 +64,8 @@ fn waiting(bridge: &RunningBridge) -> (u64, u64) {
     (queue.queue_messages, queue.final_acks_awaited)
 }
 
-/// A cluster answers from the address of the node that it runs on. As long as the bridge has a session with it that is the same
-/// machine; without one nobody can tell.
+/// A failover cluster answers from the address of its active node. The bridge trusts that address only while it has a
+/// session with the machine.
 #[tokio::test]
 async fn a_machine_may_acknowledge_from_another_of_its_addresses() {
     let (mut machine, setup) = setup("cluster", "", "dead_letter = true").await;

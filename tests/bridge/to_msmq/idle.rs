@@ -1,4 +1,4 @@
-//! Destinations that nobody uses any more.
+//! Removal of idle outgoing queues.
 
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -15,7 +15,7 @@ use super::{body, eventually, pass, until};
 
 const ORDERS: &str = r"OS:bridge01\private$\orders";
 
-/// Wants to know what becomes of it, in a queue of this name.
+/// Returns a message that requests acknowledgments to the queue `admin` on `machine`.
 fn asking(machine: &Machine, admin: &str, ordinal: u32) -> UserMessage {
     let mut message = message(ORDERS, ordinal);
     let admin: FormatName = machine.queue(admin).parse().unwrap();
@@ -28,7 +28,8 @@ fn outgoing(bridge: &RunningBridge) -> Vec<String> {
     bridge.report().outgoing.into_iter().map(|queue| queue.queue).collect()
 }
 
-/// Waits until only so many queues have messages: what is not acknowledged when time passes is sent again.
+/// Waits until only `with_messages` queues are non-empty. Advancing the clock earlier would resend unacknowledged
+/// messages.
 async fn settled(bridge: &RunningBridge, with_messages: usize) {
     until("the others are empty", || {
         let report = bridge.report().outgoing;
@@ -37,7 +38,7 @@ async fn settled(bridge: &RunningBridge, with_messages: usize) {
     .await;
 }
 
-/// Response queues that are used once would use up all destinations in a year.
+/// Otherwise single-use response queues would eventually exhaust the destination limit.
 #[tokio::test]
 async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew_when_it_is_needed() {
     let mut machine = Machine::new("win01");
@@ -68,7 +69,7 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
     assert!(outgoing(&bridge).contains(&all[1]));
     bridge.crash().await;
 
-    // What waits for a machine waits for it however long that takes, and what was dropped stays so.
+    // After a restart, waiting messages are kept indefinitely and removed queues do not reappear.
     let bridge = setup.start().await;
     settled(&bridge, 1).await;
     pass(Duration::from_hours(3)).await;
@@ -79,7 +80,7 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
     bridge.bridge.stop().await.unwrap();
 }
 
-/// What is held until there is room belongs to the queue, though that is empty: it is not dropped under it.
+/// A queue must not be removed while messages wait for space in it, even if it is momentarily empty.
 #[tokio::test]
 async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
     const COUNT: usize = 40;
@@ -99,7 +100,7 @@ async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
         let messages = away.inbox.messages();
         (messages.len() >= COUNT).then_some(messages)
     });
-    // Retries wait for minutes by now.
+    // The retry interval has grown to minutes by now.
     let hurry = async {
         loop {
             pass(Duration::from_secs(5)).await;
@@ -124,7 +125,7 @@ async fn a_queue_that_was_made_anew_is_counted_from_the_beginning() {
     send(bridge.address, &[asking(&machine, "once", 1), asking(&machine, "once", 2), asking(&machine, "once", 3)])
         .await;
     machine.wait_for(3).await;
-    // A summary sees three.
+    // Let a summary record three messages.
     pass(Duration::from_secs(11)).await;
     settled(&bridge, 0).await;
     for _ in 0..75 {
@@ -140,7 +141,7 @@ async fn a_queue_that_was_made_anew_is_counted_from_the_beginning() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// In memory, and fails for a while.
+/// An in-memory disk whose syncs can be made to fail.
 #[derive(Debug, Default)]
 struct Moody {
     data: Mutex<Vec<u8>>,
@@ -169,7 +170,7 @@ impl Medium for Moody {
 
     fn sync(&self) -> io::Result<()> {
         if self.failures.fetch_sub(1, Ordering::SeqCst) > 0 {
-            // So long that others come in between.
+            // Fail slowly, so that other operations overlap with the failure.
             std::thread::sleep(Duration::from_millis(300));
             return Err(io::Error::other("the test says so"));
         }

@@ -1,5 +1,5 @@
-//! From a foreign system to other MSMQ machines, and acknowledgments both ways. The foreign system is in memory, the
-//! machines are on loopback addresses of their own; everything between is the bridge as it runs.
+//! Routes from the broker to MSMQ machines, and acknowledgments in both directions. The tests use an in-memory broker
+//! and fake machines on loopback addresses.
 
 mod acknowledgments;
 mod clock;
@@ -29,7 +29,7 @@ fn body(message: &mqbridge::mqqb::wire::UserMessage) -> String {
     String::from_utf8(message.properties.body.to_vec()).unwrap()
 }
 
-/// A machine, and a bridge with a route from the queue `out` to the machine's queue `q`. The machine is off.
+/// Starts a bridge with a route from the broker queue `out` to the queue `q` of an offline machine.
 async fn leading_away(name: &str, from: &str, to: &str) -> (Machine, Setup, RunningBridge) {
     let machine = Machine::new(name);
     let setup = Setup::new("", &[("back", setup::route(&machine.queue("q"), from, to))]);
@@ -38,7 +38,7 @@ async fn leading_away(name: &str, from: &str, to: &str) -> (Machine, Setup, Runn
     (machine, setup, bridge)
 }
 
-/// The same with the machine on.
+/// Like `leading_away`, but the machine is online.
 async fn leading_to(name: &str, from: &str, to: &str) -> (Machine, Setup, RunningBridge) {
     let (mut machine, setup, bridge) = leading_away(name, from, to).await;
     machine.switch_on().await;
