@@ -1,4 +1,4 @@
-//! Bad input: each closes its session with one log line, and disturbs nobody else.
+//! Invalid input closes its own session with one log line and does not affect other sessions.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use testkit::SharedBroker;
 use crate::broker::unique;
 
 fn setup(process: &str) -> Setup {
-    // A broker is of no interest here: messages are acknowledged once they are on disk.
+    // The broker is irrelevant here, because messages are acknowledged once they are stored.
     let uri = SharedBroker::uri().unwrap();
     Setup::new(&uri, process, &[("orders", &route("orders", &unique("nowhere"), "x", "", ""))])
 }
 
-/// The one line about a connection.
+/// Returns the single `session_closed` log line of a connection.
 fn closing_line(bridge: &BridgeProcess, local: SocketAddr) -> Value {
     let peer = local.to_string();
     let line = bridge.wait_for(|line| line["event"] == "session_closed" && line["peer"] == peer);
@@ -31,7 +31,7 @@ fn closing_line(bridge: &BridgeProcess, local: SocketAddr) -> Value {
 fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field() {
     let setup = setup("");
     let bridge = setup.start();
-    // This session stays open through all of it.
+    // This session must stay open throughout the test.
     let mut witness = RawConnection::open(bridge.address);
     let mut tried = 0;
     let mut vectors: Vec<_> =
@@ -64,7 +64,7 @@ fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field(
     assert!(bridge.stop().success());
 }
 
-/// What it is, what is sent, and what the reason says.
+/// A description, a function that sends the input, and the expected text of the close reason.
 type Case<'a> = (&'a str, &'a dyn Fn(&mut RawConnection), &'a str);
 
 #[test]
@@ -81,7 +81,7 @@ fn packets_at_the_wrong_time_close_the_session() {
         raw.write(&establish);
         raw.write(&establish);
     };
-    // Its claim alone is enough: nothing of it is waited for.
+    // The declared size alone must close the session, before the rest of the packet arrives.
     let large = b"\x10\0\x03\0LIOR\0\0\x40\0\xFF\xFF\xFF\xFF";
     let cases: [Case<'_>; 5] = [
         ("a message before the session is open", &user_first, "unexpected"),
@@ -106,7 +106,7 @@ fn packets_at_the_wrong_time_close_the_session() {
 
 #[test]
 fn slow_and_silent_senders_are_sent_away() {
-    // Each limit for those alone that are to meet it: the handshake of another might take longer than the one of the second.
+    // Use one bridge for each timeout, so that the short handshake timeout cannot hit the slow sender.
     let (slow, mute) = (setup("slow_sender_timeout = \"1s\""), setup("handshake_timeout = \"1s\""));
     let bridge = slow.start();
     let mut half = RawConnection::open(bridge.address);
@@ -117,7 +117,7 @@ fn slow_and_silent_senders_are_sent_away() {
     let mut drip = RawConnection::connect(bridge.address);
     let drip_address = drip.0.local_addr().unwrap();
     let dripping = std::thread::spawn(move || {
-        // The bridge hangs up long before the packet is whole.
+        // The bridge closes the connection long before the packet is complete.
         for byte in &packet {
             if std::io::Write::write_all(&mut drip.0, &[*byte]).is_err() {
                 return true;
@@ -165,11 +165,11 @@ fn connections_stay_within_the_limit_of_open_files() {
     let silent: Vec<_> = (0..400).map(|_| std::net::TcpStream::connect(bridge.address).unwrap()).collect();
     let sessions: Vec<_> = (0..100).map(|_| RawConnection::open(bridge.address)).collect();
     let mut message = message("orders", 1);
-    // The last of them still finds an open file for everything that a message needs.
+    // The last session still has enough file descriptors to deliver a message.
     message.properties.body = vec![1; 100_000].into();
     deliver(bridge.address, &[message]);
-    // One that was sent away closes a moment later: on a busy machine the next may come before. Without the limit there would
-    // be no file for half of them.
+    // Rejected connections close with a short delay, so a few accepts may fail on a busy machine. Without the limit,
+    // half of them would fail.
     let failed = bridge.log().iter().filter(|line| line["event"] == "accept_failed").count();
     assert!(failed < 100, "{failed}");
     drop((silent, sessions));

@@ -1,5 +1,5 @@
-//! Which messages are taken, by every name of a queue, and how the others are refused: one WARN line each, with class
-//! and reason, and nothing of them in the store.
+//! Message admission: every name of a queue is accepted, and each refused message produces one warning with class and
+//! reason and is not stored.
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{
@@ -61,7 +61,7 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
     assert_eq!(keys.iter().collect::<Vec<_>>(), expected);
 }
 
-/// What is refused, and how.
+/// A message that must be refused, and the expected refusal.
 struct Refused {
     what: &'static str,
     message: UserMessage,
@@ -78,7 +78,7 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
     let refusals = refusals();
     let bridge = setup.start();
     for refused in &refusals {
-        // Acknowledged to the session all the same: MSMQ's sender has done its part.
+        // The session acknowledges refused messages too.
         deliver(bridge.address, std::slice::from_ref(&refused.message));
     }
     for refused in &refusals {
@@ -93,7 +93,7 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
         assert_eq!(lines_about(&bridge, &id), 1, "{what}");
     }
     let status = status(&setup);
-    // Transactional ones leave an acknowledgment each, for their machine.
+    // Exclude the outgoing queues, which hold the acknowledgments of refused transactional messages.
     let queues = status["queues"].as_array().unwrap().iter();
     let queues = queues.filter(|queue| !queue["name"].as_str().unwrap().starts_with("outgoing:"));
     let waiting: u64 = queues.map(|queue| queue["messages"].as_u64().unwrap()).sum();
@@ -177,8 +177,7 @@ fn a_message_that_comes_again_is_published_once() {
         application.receive(1).await;
         eventually("it has left", || (status(&setup)["routes"][0]["queue_messages"] == 0).then_some(()));
         bridge.kill();
-        // It is remembered although it has long been forwarded and the bridge was killed; by source and number, not by
-        // number alone.
+        // Duplicate detection survives forwarding and a crash, and uses both the source GUID and the ordinal.
         let bridge = setup.start();
         let address = bridge.address;
         let mut elsewhere = first.clone();

@@ -10,7 +10,7 @@ use testkit::{Release, SharedBroker};
 
 const WINDOWS_QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
 
-/// Its connector speaks 1.0. `more` follows the connector's `uris`.
+/// Returns a setup with an AMQP 1.0 connector. `more` is inserted after the connector's `uris`.
 fn setup(uri: &str, more: &str, routes: &[(&str, &str)]) -> Setup {
     let setup = Setup::new(uri, RETURNING, routes);
     let text = fs::read_to_string(setup.config()).unwrap().replace("amqp091", "amqp10");

@@ -1,4 +1,4 @@
-//! `mqbridge store`, and the commands of docs/backup.md as they stand there.
+//! `mqbridge store`, and the commands in `docs/backup.md` exactly as written.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -19,7 +19,7 @@ use crate::broker::{Publisher, Received, unique};
 
 const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
 
-/// The exit code, and all that was printed.
+/// Runs a command. Returns its exit code and combined output.
 fn run(config: &Path, words: &[&str]) -> (i32, String) {
     let output = mqbridge(words).arg("--config").arg(config).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
@@ -64,7 +64,7 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Zeroes every page that has a part of this order.
+/// Zeroes every store page that contains the body of order `number`.
 fn zero_pages_of(store: &Path, number: u32) {
     let (mut bytes, marker) = (fs::read(store).unwrap(), format!("order {number:06};"));
     let has_order = |page: &&mut [u8]| page.windows(marker.len()).any(|window| window == marker.as_bytes());
@@ -135,7 +135,7 @@ fn the_manual_backs_up_restores_and_salvages() {
     assert!(bridge.unwrap().stop().success());
 }
 
-/// Each round goes back to an earlier state, and sends one message to a receiver that drops known ids.
+/// Each round restores an earlier state and sends one message to a receiver that drops known IDs.
 #[test]
 fn windows_gets_new_messages_however_the_state_goes_back() {
     for delivery in ["recoverable", "transactional"] {
@@ -261,7 +261,7 @@ fn what_is_refused_changes_nothing() {
     fails(&config, &["store", "backup", text(&config)], "is not a backup");
     fails(&config, &["store", "restore", text(&config)], "is not a file made by");
 
-    // A full volume: the earlier backup stays.
+    // A backup that fails for lack of space leaves the earlier backup intact.
     let (good, before) = (fs::read(&file).unwrap(), files_below(setup.path()));
     let script = "trap '' XFSZ; ulimit -f 100; exec \"$0\" store backup \"$1\" --config \"$2\"";
     let output = Command::new("sh")

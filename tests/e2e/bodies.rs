@@ -146,7 +146,7 @@ fn commands_write_and_show_bodies() {
     assert!(!decode(&["decode"]).contains("readable body"));
 }
 
-/// A consumer runs until it is ended.
+/// A consumer process that is killed on drop.
 struct Consumer(Child);
 
 impl Drop for Consumer {

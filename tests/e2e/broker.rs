@@ -1,4 +1,4 @@
-//! RabbitMQ as an application sees it: an exchange with a queue behind it, and what arrives there.
+//! RabbitMQ test clients that declare queues, publish and consume.
 
 use std::time::{Duration, Instant};
 
@@ -19,14 +19,14 @@ pub(crate) struct Application {
     queue: String,
 }
 
-/// A name that no other test has.
+/// Returns a name that no other test uses.
 pub(crate) fn unique(what: &str) -> String {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{what}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// What comes in time.
+/// Awaits `comes`, and panics on timeout.
 async fn in_time<T>(what: &str, comes: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, comes).await.unwrap_or_else(|_| panic!("not in {TIMEOUT:?}: {what}"))
 }
@@ -35,8 +35,7 @@ async fn connect(uri: &str) -> Connection {
     in_time("a connection to the broker", Connection::connect(uri, ConnectionProperties::default())).await.unwrap()
 }
 
-/// A durable queue, of the kind that people are told to use with the RabbitMQ of this run: classic with the oldest one,
-/// quorum with the newest.
+/// Declares a durable queue of the recommended type: classic on the oldest supported RabbitMQ, quorum on the newest.
 pub(crate) async fn declare_durable(channel: &Channel, queue: &str, arguments: &[(&str, AMQPValue)]) {
     let mut table = FieldTable::default();
     if Release::of_this_run() == Release::Newest {
@@ -50,7 +49,7 @@ pub(crate) async fn declare_durable(channel: &Channel, queue: &str, arguments: &
 }
 
 impl Application {
-    /// A durable topic exchange `name` with a durable queue of the same name behind it.
+    /// Declares a durable topic exchange `name` and binds a durable queue of the same name to it.
     pub(crate) async fn declare(uri: &str, name: &str) -> Self {
         let connection = connect(uri).await;
         let channel = connection.create_channel().await.unwrap();
@@ -62,8 +61,8 @@ impl Application {
         Self { _connection: connection, channel, queue: name.to_owned() }
     }
 
-    /// Everything that waits in the queue, which is at least so many messages. What the broker's lists say is some
-    /// seconds old, and one that has just been started counts while it reads its log.
+    /// Receives all queued messages, expecting at least `at_least`. The broker's counts lag by seconds, and keep rising
+    /// while a restarted broker reads its log.
     pub(crate) async fn receive_all(&self, at_least: usize) -> Vec<Received> {
         let deadline = Instant::now() + TIMEOUT;
         let (mut counted, mut since) = (0, Instant::now());
@@ -80,20 +79,20 @@ impl Application {
         self.receive(counted).await
     }
 
-    /// Takes the queue away from the exchange.
+    /// Unbinds the queue from the exchange.
     pub(crate) async fn unbind(&self) {
         let queue = self.queue.as_str();
         self.channel.queue_unbind(queue.into(), queue.into(), "#".into(), FieldTable::default()).await.unwrap();
     }
 
-    /// The next messages, in the order of the queue.
+    /// Receives the next `count` messages in queue order.
     pub(crate) async fn receive(&self, count: usize) -> Vec<Received> {
         let mut received = Vec::new();
         self.receive_until(|messages| messages.len() >= count, &mut received).await;
         received
     }
 
-    /// Takes messages until there are enough of them.
+    /// Receives messages until `enough` returns true.
     pub(crate) async fn receive_until(&self, enough: impl Fn(&[Received]) -> bool, received: &mut Vec<Received>) {
         consume(&self.channel, &self.queue, enough, received).await;
     }
@@ -114,7 +113,7 @@ async fn consume(channel: &Channel, queue: &str, enough: impl Fn(&[Received]) ->
     channel.basic_cancel(consumer.tag(), BasicCancelOptions::default()).await.unwrap();
 }
 
-/// A program that publishes into queues as they come, with confirms, and makes them.
+/// A client that declares queues and publishes directly to them, with confirms.
 pub(crate) struct Publisher {
     _connection: Connection,
     pub(crate) channel: Channel,
@@ -128,14 +127,14 @@ impl Publisher {
         Self { _connection: connection, channel }
     }
 
-    /// A durable queue that gives its messages to one consumer at a time. A bridge that was killed and the one that comes
-    /// after it are two to RabbitMQ for a moment, and what the first had comes back behind what the second is given.
+    /// Declares a durable queue with a single active consumer. Otherwise a killed bridge and its successor briefly
+    /// overlap, and requeued messages arrive out of order.
     pub(crate) async fn declare_for_one_consumer(&self, queue: &str) {
         let arguments = [("x-single-active-consumer", AMQPValue::Boolean(true))];
         declare_durable(&self.channel, queue, &arguments).await;
     }
 
-    /// A durable queue; refused messages go to the queue `dead_letters`, when there is one.
+    /// Declares a durable queue that sends rejected messages to the queue `dead_letters`, if given.
     pub(crate) async fn declare(&self, queue: &str, dead_letters: Option<&str>) {
         let text = |text: &str| AMQPValue::LongString(text.into());
         let arguments = dead_letters.map(|dead_letters| {
@@ -148,7 +147,7 @@ impl Publisher {
         declare_durable(&self.channel, queue, &[("x-queue-type", AMQPValue::LongString("stream".into()))]).await;
     }
 
-    /// Messages that wait in a queue and are with nobody.
+    /// Returns the number of ready messages, excluding unacknowledged deliveries.
     pub(crate) async fn depth(&self, queue: &str) -> u32 {
         let passive = QueueDeclareOptions { passive: true, ..Default::default() };
         self.channel.queue_declare(queue.into(), passive, FieldTable::default()).await.unwrap().message_count()
@@ -161,7 +160,7 @@ impl Publisher {
         assert!(matches!(confirmed, Confirmation::Ack(None)), "nobody has {queue}");
     }
 
-    /// Takes what is in the queue, until it has so many.
+    /// Consumes `count` messages from the queue.
     pub(crate) async fn take(&self, queue: &str, count: usize) -> Vec<Received> {
         let mut received = Vec::new();
         consume(&self.channel, queue, |messages| messages.len() >= count, &mut received).await;
@@ -176,7 +175,7 @@ impl Received {
         self.0.properties.message_id().as_ref().expect("a message id").to_string()
     }
 
-    /// The sender's running number.
+    /// Returns the ordinal of the MSMQ message ID.
     pub(crate) fn ordinal(&self) -> u32 {
         self.id().rsplit_once('\\').unwrap().1.parse().unwrap()
     }

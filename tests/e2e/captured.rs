@@ -1,4 +1,4 @@
-//! A message as a Windows machine sent it, replayed byte for byte.
+//! Replays a message captured from a Windows machine, byte for byte.
 
 use bytes::Bytes;
 use test_support::process::{Setup, TIMEOUT};
@@ -17,7 +17,7 @@ fn captured() -> Bytes {
 fn the_captured_message_arrives_with_everything_it_carried() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("captured");
-    // The capture names the queue `a04bm02\q` and is of 2013 by its sent time: the machine is accepted, the age too.
+    // The capture is addressed to `a04bm02\q` and dates from 2013, so accept that machine name and ignore expiry.
     let routing = format!(
         r#"
 [from]

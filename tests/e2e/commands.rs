@@ -1,4 +1,4 @@
-//! The command line and the operator's view, and what the bridge does when the broker is not as it should be.
+//! The command line, status output, and the bridge's behaviour when the broker is unavailable or misconfigured.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -32,7 +32,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
     assert_eq!(kinds, ["not-ready", "connector", "refused"]);
 }
 
-/// The text of `status` for a bridge that sends this answer.
+/// Returns the output of `status` for a mock bridge that sends `answer`.
 fn status_text(answer: &Value) -> String {
     let setup = Setup::new(NO_BROKER, "", &[]);
     let listener = UnixListener::bind(setup.path().join("admin.sock")).unwrap();
@@ -204,7 +204,7 @@ fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged()
     deliver(bridge.address, &[message("orders", 1)]);
     let (state, elsewhere) = (setup.path().join("state"), setup.path().join("elsewhere"));
     std::fs::rename(&state, &elsewhere).unwrap();
-    // Nobody sends: it is noticed all the same.
+    // The missing store is detected even without traffic.
     let line = bridge.wait_for(|line| line["event"] == "store_missing");
     assert_eq!(line["level"], "error");
     let (code, why) = http(health["address"].as_str().unwrap(), "/readyz");
@@ -243,7 +243,7 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
     let bridge = setup.start();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let health = health["address"].as_str().unwrap();
-    // Messages are taken and acknowledged meanwhile.
+    // Messages are accepted and acknowledged while the broker is down.
     deliver(bridge.address, &(1..=100).map(|ordinal| message("orders", ordinal)).collect::<Vec<_>>());
     assert_eq!(http(health, "/livez").0, 200);
     let (code, why) = http(health, "/readyz");
@@ -254,7 +254,7 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
     assert_eq!(report["routes"][0]["queue_messages"], 100);
 
     broker.restart().unwrap();
-    // The exchange is missing: the route fails, loudly, and nothing is lost.
+    // The exchange is missing, so the route logs a failure and keeps its messages.
     let line = bridge.wait_for(|line| line["event"] == "route_failing");
     assert!(line["reason"].as_str().unwrap().contains("orders"), "{line}");
     assert_eq!(http(health, "/readyz").0, 503);
@@ -297,7 +297,7 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
     let setup = Setup::new(&uri, "", &[("waits", &waits), ("aside", &aside)]);
     let bridge = setup.start();
     runtime().block_on(async {
-        // An exchange without a queue behind it.
+        // An exchange with no bound queue.
         let application = Application::declare(&uri, &exchange).await;
         application.unbind().await;
         let address = bridge.address;
@@ -308,7 +308,7 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
         assert!(line["reason"].as_str().unwrap().contains("NO_ROUTE"), "{line}");
         bridge.wait_for(|line| line["event"] == "route_failing" && line["route"] == "waits");
         assert_eq!(status(&setup)["routes"].as_array().unwrap().iter().find(|r| r["name"] == "waits").unwrap()["queue_messages"], 1);
-        // Somebody binds a queue, and the one that waited arrives.
+        // Once a queue is bound, the waiting message arrives.
         let application = Application::declare(&uri, &exchange).await;
         let received = application.receive(1).await;
         assert_eq!(received[0].ordinal(), 1);
@@ -343,7 +343,7 @@ fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
     assert_eq!(bridge.wait_for(|line| line["event"] == "message_held")["route"], "hold");
 }
 
-/// A route is taken away while its queue holds messages: that is said, and they are forwarded when it is back.
+/// If a removed route's queue still holds messages, the bridge logs that and forwards them when the route returns.
 #[test]
 fn messages_whose_route_is_gone_are_not_forgotten() {
     let uri = SharedBroker::uri().unwrap();

@@ -1,4 +1,4 @@
-//! Different messages are never taken for repeats, by the bridge or by Windows, and failures leave a dead letter.
+//! Neither the bridge nor Windows mistakes distinct messages for duplicates, and failed deliveries leave a dead letter.
 
 use std::collections::HashSet;
 
@@ -17,7 +17,7 @@ fn from_msmq(ordinal: u32, body: &str) -> IncomingMessage {
     IncomingMessage { message_id: Some(format!(r"{SENDER}\{ordinal}")), ..incoming(body) }
 }
 
-/// Windows drops a message whose id it has seen, whatever the queue (MS-MQQB 3.1.5.8.1).
+/// Counts distinct IDs. Windows drops a message whose ID it has seen in any queue (MS-MQQB 3.1.5.8.1).
 fn distinct_ids(messages: &[UserMessage]) -> usize {
     messages.iter().map(UserMessage::id).collect::<HashSet<_>>().len()
 }
@@ -38,7 +38,7 @@ async fn copies_of_a_message_get_different_ids_only_on_one_machine() {
     setup.know(&[&one, &other, &alias]);
     let publish = |queue| (1..=10).for_each(|ordinal| setup.system.put(queue, from_msmq(ordinal, "event")));
     let bridge = setup.start().await;
-    // The bridge tells machines apart by their sessions.
+    // The bridge distinguishes machines by their sessions, so open those first.
     for queue in ["a", "b", "c"] {
         setup.system.put(queue, incoming("first"));
     }

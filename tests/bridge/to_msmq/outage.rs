@@ -1,4 +1,4 @@
-//! A destination that is away for longer than the foreign system waits for an answer.
+//! Destination outages that outlast the broker's acknowledgment timeout.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use test_support::thread_log;
 
 use super::{body, eventually, leading_away, pass, until};
 
-/// RabbitMQ drops a message of a quorum queue that has come back twenty times. So what there is no room for goes back once, and
-/// nothing is taken until there is room.
+/// A RabbitMQ quorum queue drops a message after 20 requeues. The bridge therefore requeues excess messages once and
+/// stops consuming until it has free space.
 #[tokio::test]
 async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_is_away() {
     let mut machine = Machine::new("weekend");
@@ -23,7 +23,7 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
         let message = incoming(&format!("{number}{large}"));
         setup.system.put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..message });
     }
-    // Three are on our disk; the others wait where they were.
+    // Three messages are in the store; the others are back in the broker's queue.
     let are_back = || (setup.system.unsettled("out") == 0 && setup.system.waiting("out") == 3).then_some(());
     eventually("the others are back", are_back).await;
     for _ in 0..20 {

@@ -1,5 +1,5 @@
-//! Two bridges back to back: what the one takes from its foreign system as transactional messages arrives in the foreign
-//! system of the other exactly once and in order, whatever breaks between them and however often either dies.
+//! Two bridges back to back: transactional messages travel from one broker to the other exactly once and in order,
+//! despite connection failures and crashes.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::{eventually, until};
 
-/// A line between two machines that can be cut.
+/// A TCP proxy whose connections the test can cut.
 struct Line {
     address: SocketAddr,
     connections: Arc<Mutex<Vec<JoinHandle<()>>>>,
@@ -55,12 +55,12 @@ impl Drop for Line {
     }
 }
 
-/// A sender, a receiver, and the line between.
+/// A sending and a receiving bridge, connected through a proxy.
 struct Pair {
     sender: Setup,
     receiver: Setup,
     line: Line,
-    /// The receiver's own while it is dead, too.
+    /// Keeps the receiver's port reserved while it is down.
     _ports: PortBlock,
 }
 
@@ -149,7 +149,7 @@ async fn order_holds_though_the_line_breaks_and_the_sender_dies() {
     receiver.bridge.stop().await.unwrap();
 }
 
-/// A receiver that dies publishes again what it does not know to be confirmed, and says so. Nothing is in its store twice.
+/// After a crash the receiver republishes unconfirmed messages, marked as redelivered. It never stores a message twice.
 #[tokio::test]
 async fn order_holds_though_everything_breaks() {
     let pair = Pair::new("dead_letter = true").await;

@@ -15,7 +15,7 @@ fn put(setup: &Setup, numbers: Range<u32>) {
     numbers.for_each(|number| setup.system.put("out", incoming(&number.to_string())));
 }
 
-/// The bodies that a receiver keeps: one for each sequence number.
+/// Returns the bodies that a receiver would accept: one for each sequence number.
 fn accepted(machine: &Machine) -> Vec<u32> {
     let mut seen = HashSet::new();
     let mut messages = machine.inbox.messages();

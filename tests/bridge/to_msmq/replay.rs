@@ -1,4 +1,4 @@
-//! An operator sends dead letters to their destination again.
+//! An operator resends dead letters to their original destination.
 
 use mqbridge::bridge::{MoveRequest, OperationCounts};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};

@@ -1,4 +1,4 @@
-//! The state goes back in time, by plain file copies. The receiver follows MS-MQQB and remembers everything.
+//! The bridge's state is rolled back by restoring file copies. The receiver follows MS-MQQB and keeps its full history.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use super::until;
 const STORE: &str = "store.redb";
 const STATE: [&str; 2] = [STORE, "store.watermark"];
 
-/// How often each of these events was logged since the last call.
+/// Returns how often each event was logged since the last call.
 fn logged<const N: usize>(events: [&str; N]) -> [usize; N] {
     let lines = thread_log::take_lines("");
     events.map(|event| lines.iter().filter(|line| line.contains(event)).count())
@@ -46,7 +46,7 @@ impl Rig {
         }
     }
 
-    /// Waits until the bridge has nothing left to send.
+    /// Publishes the messages and waits until the bridge has nothing left to send.
     async fn send(&self, bridge: &RunningBridge, numbers: Range<u32>) {
         self.put(numbers.clone());
         let is_done = || self.accepted().last() == Some(&(numbers.end - 1)) && depth(bridge, "outgoing:") == 0;
@@ -69,7 +69,7 @@ impl Rig {
         }
     }
 
-    /// Makes a copy in which messages 1 to `count` wait. The bridge is stopped, and the receiver is on again.
+    /// Copies the state while messages 1 to `count` are queued. Leaves the bridge stopped and the receiver online.
     async fn copy_with_waiting(&mut self, count: u32, is_settled: bool) {
         self.windows.switch_off();
         let bridge = self.setup.start().await;
@@ -122,7 +122,7 @@ async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothi
     }
 }
 
-/// A hard link brings back the very same watermark, as a snapshot of the disk does.
+/// A hard link restores the identical watermark file, as a disk snapshot would.
 #[tokio::test]
 async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obsolete() {
     let mut rig = Rig::new("transactional", "1s");
@@ -136,7 +136,7 @@ async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obso
     assert_eq!((rig.accepted(), logged(["store_restored", "message_in_doubt"])), (vec![1, 2, 3, 4], [0, 1]));
 }
 
-/// RabbitMQ has forgotten the message since the copy was made, so the copy is the only one.
+/// RabbitMQ deleted the message after the backup was made, so only the restored store has it.
 #[tokio::test]
 async fn a_restored_message_that_never_arrived_is_sent() {
     let mut rig = Rig::new("transactional", "20m");
@@ -183,7 +183,7 @@ async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// What a process sees that is resumed from a memory snapshot.
+/// Simulates a process that is resumed from a memory snapshot.
 #[tokio::test]
 async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
     let (machine, setup) = super::transactional::setup("resumed", "", "").await;

@@ -7,7 +7,7 @@ use test_support::setup::{RunningBridge, Setup, inward};
 
 use super::until;
 
-/// Runs `mqbridge send` with these arguments: how it ends, and what it says.
+/// Runs `mqbridge send` with these arguments. Returns its exit status and output.
 async fn send(bridge: &RunningBridge, queue: &str, arguments: &str) -> (Exit, String) {
     let destination = format!(r"DIRECT=OS:bridge01\private$\{queue}");
     let port = bridge.address.port().to_string();
@@ -44,7 +44,7 @@ async fn it_says_what_became_of_its_messages() {
     until("nothing waits for machines that were never there", || bridge.report().final_acks_owed == 0).await;
 
     setup.system.block("the test says so");
-    // Long enough for the machine to take the message, whatever else it does.
+    // The timeout is long enough for the message to be accepted on a busy machine.
     let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --timeout 10s").await;
     assert_eq!(exit, Exit::Failed, "{text}");
     assert!(text.contains("not all order and final acknowledgments arrived within 10s"), "{text}");
@@ -55,7 +55,7 @@ async fn it_says_what_became_of_its_messages() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// The session acknowledges refused messages, too.
+/// A session acknowledgment also covers refused messages, so it does not prove delivery.
 #[tokio::test]
 async fn a_message_that_no_route_takes_does_not_look_like_a_success() {
     let setup = Setup::new("", &[("plain", inward("plain", "x", ""))]);
@@ -79,7 +79,7 @@ async fn a_message_that_no_route_takes_does_not_look_like_a_success() {
     assert_eq!(exit, Exit::Done, "{text}");
     assert!(text.contains(r#""final_acknowledgment": "ACK_REACH_QUEUE""#), "{text}");
 
-    // Refusals of this kind are withheld, unless the configuration says otherwise.
+    // This class of negative acknowledgment is withheld by default.
     let (exit, text) = send(&bridge, "nothing", "--wait-final --timeout 2s").await;
     assert_eq!(exit, Exit::Failed, "{text}");
     assert!(text.contains("does not confirm the arrival in the queue") && text.contains("message_refused"), "{text}");

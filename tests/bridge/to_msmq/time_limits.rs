@@ -1,4 +1,4 @@
-//! How long a message from RabbitMQ may take to be read in MSMQ.
+//! Translation of the AMQP `expiration` property into MSMQ time limits.
 
 use connector_api::IncomingMessage;
 use test_support::machine::Machine;
@@ -9,15 +9,15 @@ use super::eventually;
 
 const EXPIRATION: u64 = 90_000;
 
-/// RabbitMQ drops what is too old in its queue, and never changes the `expiration` that a message brings: whatever it waited
-/// there, it has all of its time when it is taken here. From then on it runs.
+/// RabbitMQ drops expired messages itself and never reduces `expiration`, so the full time limit starts when the bridge
+/// receives the delivery.
 #[tokio::test]
 async fn the_time_begins_when_the_delivery_is_taken() {
     let mut machine = Machine::new("limits-begin");
     let setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", "dead_letter = true"))]);
     setup.know(&[&machine]);
     let put = |body: &str| setup.system.put("out", IncomingMessage { expiration: Some(EXPIRATION), ..incoming(body) });
-    // By the clock of this machine it waits there for a minute.
+    // The message waits for a minute in the broker.
     put("waited there");
     setup.set_forward(60);
     let bridge = setup.start().await;
@@ -27,7 +27,7 @@ async fn the_time_begins_when_the_delivery_is_taken() {
     };
     stored(1).await;
     let taken = now() + 60;
-    // And here for another one.
+    // It then waits for another minute in the bridge.
     setup.set_forward(120);
     put("fresh");
     stored(2).await;

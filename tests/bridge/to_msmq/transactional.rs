@@ -1,5 +1,5 @@
-//! Transactional messages as their receiver sees them, and what its order and final acknowledgments bring about: nothing
-//! leaves before its time, and nothing is believed that others say.
+//! Sending transactional messages: a message is kept until its order or final acknowledgment arrives, and
+//! acknowledgments from other machines are ignored.
 
 use std::time::{Duration, Instant};
 
@@ -18,13 +18,14 @@ use super::{body, eventually, pass, until};
 const POSITIVE: MessageClass = MessageClass::ACK_RECEIVE;
 const NEGATIVE: MessageClass = MessageClass::NACK_ACCESS_DENIED;
 
-/// A machine that takes transactional messages and says nothing of them, and a bridge that sends it some.
+/// Returns a machine that receives transactional messages without acknowledging them, and a bridge setup with a route
+/// to it.
 pub(crate) async fn setup(name: &str, process: &str, to: &str) -> (Machine, Setup) {
     let mut machine = Machine::new(name);
     machine.switch_on().await;
     let dead_letter = if to.contains("dead_letter") { "" } else { "dead_letter = false" };
     let to = format!("delivery = \"transactional\"\n{dead_letter}\n{to}");
-    // A stop would wait for the order acknowledgments.
+    // Use a short timeout, because a stop waits for order acknowledgments.
     let process = format!("shutdown_timeout = \"1s\"\n{process}");
     let setup = Setup::new(&process, &[("back", route(&machine.queue("q"), "settle_after = \"20m\"", &to))]);
     setup.know(&[&machine]);
@@ -47,12 +48,12 @@ fn bridge_queue(message: &UserMessage) -> u32 {
     header(message).sequence_id.ordinal
 }
 
-/// An acknowledgment of `machine` for the bridge's order queue.
+/// Returns an acknowledgment from `machine`, addressed to the bridge's order queue.
 fn ordering(machine: Guid, ordinal: u32, bridge: Guid, class: MessageClass, content: Bytes) -> UserMessage {
     let id = MessageId { source: machine, ordinal };
     let destination = QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
     let mut message = UserMessage::new(id, 1, bridge, destination);
-    // Order acknowledgments, too: their sessions' acknowledgments come sooner then.
+    // Send order acknowledgments as recoverable too, so that the session acknowledges them sooner.
     message.delivery = DeliveryMode::Recoverable;
     message.properties.class = class;
     message.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
@@ -87,7 +88,7 @@ pub(crate) fn depth(bridge: &RunningBridge, name: &str) -> u64 {
     queues.iter().filter(|queue| queue.name.starts_with(name)).map(|queue| queue.messages).sum()
 }
 
-/// Messages in the outgoing queue, of those kept until their final acknowledgment, in the journal, and dead ones.
+/// Returns the depths of the outgoing, sent (awaiting a final acknowledgment), journal and dead-letter queues.
 fn depths(bridge: &RunningBridge) -> [u64; 4] {
     ["outgoing:", "sent:", "system$;journal", "system$;deadxact"].map(|name| depth(bridge, name))
 }
@@ -134,7 +135,7 @@ async fn each_message_is_a_transaction_and_names_the_one_before_it() {
     }
 }
 
-/// The session's own acknowledgment is not enough; and what is sent again after it broke is the same, but for the gaps.
+/// A session acknowledgment is not enough. Resent messages are identical except for their previous sequence number.
 #[tokio::test]
 async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_session() {
     const COUNT: usize = 6;
@@ -148,7 +149,7 @@ async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_se
         machine.switch_off().await;
         machine.inbox.break_after(0);
         let before = machine.inbox.messages();
-        // The first of them was taken, and that it was is lost, or not.
+        // In every other round, the order acknowledgment of the first message reaches the bridge.
         let acknowledged = usize::from(breaks_after % 2 == 0 && !before.is_empty());
         if acknowledged == 1 {
             send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &before[0])]).await;
@@ -201,7 +202,8 @@ async fn a_receiver_that_says_nothing_gets_everything_again_when_the_time_has_co
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Waits until the session has acknowledged what was sent last, so that its time runs; how many seconds are left of that.
+/// Waits until the session has acknowledged all messages, which starts the resend timer. Returns the seconds until the
+/// resend.
 async fn next_resend(bridge: &RunningBridge, messages: u64) -> u64 {
     eventually("the session is settled", || {
         let queue = bridge.report().outgoing.remove(0);
@@ -210,7 +212,7 @@ async fn next_resend(bridge: &RunningBridge, messages: u64) -> u64 {
     .await
 }
 
-/// A session on which nothing comes and goes is closed, and what was sent on it waits for its time all the same.
+/// Closing an idle session does not shorten the resend timer.
 #[tokio::test]
 async fn the_end_of_an_idle_session_is_no_reason_to_send_again() {
     let (machine, setup) = setup("idle", "idle_timeout = \"15s\"", "").await;
@@ -222,7 +224,7 @@ async fn the_end_of_an_idle_session_is_no_reason_to_send_again() {
         advance(next_resend(&bridge, 2).await + 1).await;
         machine.wait_for(2 * round).await;
     }
-    // Now they wait for five minutes.
+    // The resend interval is now five minutes.
     next_resend(&bridge, 2).await;
     for _ in 0..2 {
         advance(16).await;
@@ -276,7 +278,7 @@ async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_no
     ];
     send_as(machine.guid, bridge.address, &wrong).await;
     stays(&bridge, [3, 0, 0, 0]).await;
-    // Of the past, and of the future: it says nothing of what was not sent.
+    // Order acknowledgments that are outdated, or refer to unsent messages, have no effect.
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[1])]).await;
     assert_eq!(depths(&bridge), [1, 2, 0, 0]);
     send_as(machine.guid, bridge.address, &[0, 1].map(|n| order_ack(machine.guid, &setup, &messages[n]))).await;
@@ -292,7 +294,8 @@ async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_no
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Whoever has called since a restart is the destination's machine when that is where the directory has it.
+/// After a restart, the bridge trusts acknowledgments from a peer whose address matches the destination's directory
+/// entry.
 #[tokio::test]
 async fn after_a_restart_the_address_says_who_may_acknowledge() {
     for known in [false, true] {
@@ -314,8 +317,7 @@ async fn after_a_restart_the_address_says_who_may_acknowledge() {
     }
 }
 
-/// What becomes of a message: by what its route keeps, by what its receiver says of it, by when that comes, and with the
-/// bridge dying in between or not.
+/// Covers each combination of route settings, acknowledgment class, acknowledgment order, and a crash in between.
 #[tokio::test]
 async fn a_final_acknowledgment_decides_whenever_it_comes() {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -333,7 +335,7 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
         ("journal = true\ndead_letter = true", POSITIVE, [0, 0, 1, 0]),
         ("journal = true\ndead_letter = true", NEGATIVE, [0, 0, 0, 1]),
     ] {
-        // Side by side: most of it is waiting for sessions to acknowledge.
+        // Run the cases concurrently, because they mostly wait for session acknowledgments.
         let cases = [AfterTheOrderAck, BeforeIt, Together].into_iter().flat_map(|when| [(when, false), (when, true)]);
         futures_util::future::join_all(cases.map(async |(when, dies)| {
             let (mut machine, setup) = setup("deciding", "", keep).await;
@@ -363,7 +365,7 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
                 Together => send_as(machine.guid, bridge.address, &[order.clone(), last.clone()]).await,
             }
             assert_eq!(depths(&bridge), expected, "{keep} {class} {when:?} {dies}");
-            // Again, and after another death.
+            // Duplicate acknowledgments change nothing, even after another crash.
             send_as(machine.guid, bridge.address, &[last.clone(), order.clone()]).await;
             bridge.crash().await;
             let bridge = setup.start().await;
@@ -376,8 +378,8 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
     }
 }
 
-/// Between any two steps the bridge may die: nothing is lost, nothing gets another number. What comes in its next life is
-/// of a sequence of its own, which begins when the one before is acknowledged.
+/// A crash at any step neither loses nor renumbers a message. New messages after the restart use a new sequence, which
+/// starts once the previous one is acknowledged.
 #[tokio::test]
 async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
     let (mut machine, setup) = setup("dying", "", "").await;
@@ -396,7 +398,7 @@ async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
     for (before, after) in first.iter().zip(&messages[4..]) {
         assert_eq!((before.id(), header(before)), (after.id(), header(after)));
     }
-    // It dies with the acknowledgment on disk.
+    // Crash after the acknowledgment is stored.
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[6])]).await;
     machine.switch_off().await;
     bridge.crash().await;
@@ -418,7 +420,8 @@ async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// The state directory is put back as it was: what is sent then is new to a receiver that has seen the days between.
+/// After the state directory is restored, new messages must not look like duplicates to a receiver that has seen later
+/// traffic.
 #[tokio::test]
 async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
     let (machine, setup) = setup("restored", "", "").await;
@@ -428,7 +431,7 @@ async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
     send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &messages[1])]).await;
     bridge.bridge.stop().await.unwrap();
     let (store, copy) = (setup.path().join("store.redb"), setup.path().join("copy"));
-    // Nobody writes to it any more once its lock is free.
+    // The store is closed once its lock is released.
     let is_free = || std::fs::File::open(&store).unwrap().try_lock().is_ok().then_some(());
     eventually("the store is closed", is_free).await;
     std::fs::copy(&store, &copy).unwrap();
@@ -505,7 +508,8 @@ async fn a_dead_letter_without_room_stays_where_it_is() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// What waits for final acknowledgments counts as waiting for the destination: a reader that is away does not fill the disk.
+/// Messages that await a final acknowledgment count against the destination's quota, so an absent reader cannot fill
+/// the disk.
 #[tokio::test]
 async fn messages_that_nobody_reads_keep_to_the_quota_of_their_destination() {
     let (machine, setup) = setup("unread", "", "dead_letter = true\nquota = \"1 MiB\"").await;

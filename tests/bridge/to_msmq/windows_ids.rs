@@ -1,4 +1,4 @@
-//! Identifiers as Windows prints them: .NET with the ordinal as a signed number, COM with braces and in upper case.
+//! Message IDs as Windows prints them: .NET uses a signed ordinal, COM uses braces and upper case.
 
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageId, UserMessage};
@@ -9,7 +9,7 @@ use super::{body, eventually, leading_to};
 
 const SOURCE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
-/// What .NET prints for an ordinal.
+/// Ordinals as text, signed as in .NET or unsigned, and their values.
 const ORDINALS: [(&str, u32); 5] =
     [("7", 7), ("2147483647", 0x7FFF_FFFF), ("-2147483648", 0x8000_0000), ("-1", u32::MAX), ("4294967295", u32::MAX)];
 
@@ -38,7 +38,7 @@ fn every_spelling_is_read_and_one_is_written() {
 async fn identifiers_keep_their_value_on_the_way_to_msmq() {
     let (machine, setup, bridge) = leading_to("ids", "", "").await;
     for (printed, ordinal) in ORDINALS {
-        // The source says which one it is: a repeat would be known.
+        // Use a distinct source GUID for each case, so that none is dropped as a duplicate.
         let source = format!("{{{ordinal:08X}-7C5A-4060-80C0-{:012X}}}", printed.len());
         let id = format!(r"{source}\{printed}");
         setup.system.put(
@@ -64,7 +64,7 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// An endpoint on RabbitMQ knows its request by the text that it gave it.
+/// An endpoint on RabbitMQ matches replies by the exact text of its request ID.
 #[tokio::test]
 async fn a_framework_gets_its_own_spelling_back() {
     let route = inward("orders", "orders", "") + "unpack = \"nservicebus\"\n";

@@ -1,4 +1,4 @@
-//! What is taken, and what its sender is told.
+//! Acceptance of transactional messages, and the acknowledgments that their sender receives.
 
 use connector_api::Value;
 use mqbridge::mqqb::wire::{
@@ -19,7 +19,7 @@ pub(crate) async fn setup(process: &str, from: &str) -> (Setup, RunningBridge) {
     (setup, running)
 }
 
-/// The same, and a sender that has called it.
+/// Like `site`, and also returns a connected sender.
 pub(crate) async fn called(process: &str, from: &str) -> (Setup, RunningBridge, Sender) {
     let (setup, bridge) = setup(process, from).await;
     let mut sender = Sender::new("win01", QUEUE);
@@ -48,7 +48,7 @@ async fn each_message_is_ordered_and_then_read() {
     sender.wait_for_finals(&read(1..=5)).await;
     assert_eq!(arrived(&setup), numbers(1..=5));
 
-    // They were gathered: one for all, unless the disk took longer for one of them than the others are waited for.
+    // Order acknowledgments are batched: one covers all messages unless the disk is slower than the batching delay.
     let orders = sender.order_acks();
     assert!(orders.len() < 5, "one for each");
     let order = orders.last().unwrap();
@@ -80,7 +80,7 @@ async fn what_comes_again_is_acknowledged_again_and_not_delivered_again() {
     sender.wait_for_order(3).await;
     sender.disconnect();
     sender.connect(bridge.address).await;
-    // Its sender has lost both acknowledgments.
+    // Resend, as if both acknowledgments had been lost.
     sender.send_numbers(1..=4).await;
     sender.wait_for_order(4).await;
     sender.wait_for_finals(&read(1..=4)).await;
@@ -102,7 +102,7 @@ async fn nothing_overtakes_a_message_that_is_missing() {
     sender.send_numbers(2..=4).await;
     sender.wait_for_order(4).await;
     sender.wait_for_finals(&read(1..=4)).await;
-    // 5 and 6 have expired with their sender; then it begins another sequence.
+    // Messages 5 and 6 expire at the sender, which then starts a new sequence.
     let next = |previous, number| {
         let mut message = sender.message(previous, number);
         let DeliveryMode::Transactional(header) = &mut message.delivery else { panic!("it is transactional") };
@@ -111,13 +111,13 @@ async fn nothing_overtakes_a_message_that_is_missing() {
         message
     };
     sender.send(&[sender.message(4, 7), next(0, 1)]).await;
-    // What is left of the old one is of no use to anybody.
+    // A late message of the old sequence is ignored.
     sender.send(&[sender.message(7, 8), next(1, 2)]).await;
     until("those of both", || arrived(&setup) == numbers([1, 2, 3, 4, 7, 1, 2])).await;
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A sender counts for each name that it sends to, and each machine for itself.
+/// There is one sequence for each sending machine and destination name.
 #[tokio::test]
 async fn sequences_of_other_names_and_machines_are_their_own() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -134,7 +134,7 @@ async fn sequences_of_other_names_and_machines_are_their_own() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// On one session, too, by turns.
+/// The two sequences are interleaved on one session.
 #[tokio::test]
 async fn a_session_to_two_names_has_two_sequences() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -151,7 +151,7 @@ async fn a_session_to_two_names_has_two_sequences() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Each in the order of its sender, whatever priority a message names; and those without a transaction beside them.
+/// Transactional messages keep their order regardless of priority, alongside non-transactional ones.
 #[tokio::test]
 async fn a_queue_for_both_keeps_the_order_of_transactions() {
     let (setup, bridge, sender) = called("", "transactional = \"both\"").await;
@@ -170,7 +170,7 @@ async fn a_queue_for_both_keeps_the_order_of_transactions() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Whoever traces a message is told where it has come.
+/// A message with tracing enabled produces a report message on arrival.
 #[tokio::test]
 async fn a_traced_message_is_reported() {
     let (setup, bridge) = setup("", "transactional = \"both\"").await;

@@ -1,11 +1,11 @@
-//! What senders are told only when they ask for it, and where.
+//! Which acknowledgments are sent only on request, and where they are sent.
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, QueueField, TransactionHeader, UserHeader, UserMessage};
 use test_support::transactional_sender::Sender;
 
 use super::acknowledged::{arrived, called, numbers, read, setup};
 
-/// A message that does not ask for final acknowledgments, unless by these flags.
+/// Returns a message that requests no final acknowledgment, except through `flags`.
 fn quiet(sender: &Sender, number: u32, flags: u32) -> UserMessage {
     let mut message = sender.message(number - 1, number);
     let DeliveryMode::Transactional(header) = &mut message.delivery else { panic!("it is transactional") };
@@ -14,7 +14,7 @@ fn quiet(sender: &Sender, number: u32, flags: u32) -> UserMessage {
     message
 }
 
-/// Either kind of journaling at the source asks, too: what becomes of the copy there depends on it.
+/// Either kind of source journaling implies a request, because the sender needs the result to settle its copy.
 #[tokio::test]
 async fn that_a_message_was_read_is_said_to_those_who_ask() {
     let (setup, bridge, sender) = called("", "transactional = true").await;
@@ -27,15 +27,15 @@ async fn that_a_message_was_read_is_said_to_those_who_ask() {
     ];
     sender.send(&messages).await;
     sender.wait_for_order(5).await;
-    // One more that asks: whatever is said of the others has been said before.
+    // Send one more that requests an acknowledgment. Any acknowledgment for the others would arrive before it.
     sender.send(&[sender.message(5, 6)]).await;
     sender.wait_for_finals(&read([2, 3, 4, 6])).await;
     assert_eq!(arrived(&setup), numbers(1..=6));
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A refusal is told to everybody, and the order acknowledgment goes to the same queue: that of the address which the sender has
-/// used, for it has named the queue by one.
+/// A refusal is always reported. Both acknowledgments go to the sender's address, because it named the destination by
+/// address.
 #[tokio::test]
 async fn a_refusal_needs_no_asking_and_both_acknowledgments_go_to_one_queue() {
     let (_site, bridge) = setup("", "transactional = true").await;

@@ -1,4 +1,4 @@
-//! While much goes through, final acknowledgments go out before they are stored. None is lost for that.
+//! Under load, final acknowledgments are sent before they are stored. None of them may be lost.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ const LAST: u32 = 600;
 #[tokio::test]
 async fn a_busy_sender_is_told_of_each_message() {
     let (setup, bridge, sender) = called("", "transactional = true").await;
-    // So that many wait in the window.
+    // Delay confirms, so that many messages are in flight.
     setup.system.confirm_after(Duration::from_millis(1));
     sender.send_numbers(1..=LAST).await;
     sender.wait_for_order(LAST).await;
@@ -23,12 +23,13 @@ async fn a_busy_sender_is_told_of_each_message() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Its session is open, and it acknowledges nothing: the messages do not wait for it, and what it has to be told does.
+/// The sender keeps its session open but acknowledges nothing. Forwarding continues, and its final acknowledgments are
+/// stored.
 #[tokio::test]
 async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
     let (setup, bridge, mut sender) = called("", "transactional = true").await;
     setup.system.confirm_after(Duration::from_millis(1));
-    // With these the session becomes the one for acknowledgments.
+    // These messages make the bridge use this session for acknowledgments.
     sender.send_numbers(1..=10).await;
     sender.wait_for_finals(&read(1..=10)).await;
     until("nothing is owed", || bridge.report().final_acks_owed == 0).await;
@@ -36,7 +37,7 @@ async fn what_a_frozen_sender_does_not_acknowledge_waits_on_disk() {
     let began = Instant::now();
     sender.send_numbers(11..=LAST).await;
     until("the messages are gone", || bridge.report().routes[0].queue_messages == 0).await;
-    // A session whose acknowledgments do not come ends after 40 s.
+    // Without acknowledgments the session would time out after 40 s.
     assert!(began.elapsed() < Duration::from_secs(30), "they waited for their sender");
     let owed = u64::from(LAST) - 10;
     until("they are owed", || bridge.report().final_acks_owed >= owed).await;

@@ -1,5 +1,5 @@
-//! Every class that MS-MQMQ 2.2.18.1.6 has: by what this queue manager comes to send it, as its receiver reads it from the
-//! packet that came, or why it never does.
+//! For every message class in MS-MQMQ 2.2.18.1.6, either triggers it and checks the packet that the sender receives, or
+//! states why the bridge never sends it.
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,19 @@ use test_support::transactional_sender::{Sender, final_body};
 use super::acknowledged::QUEUE;
 use super::{eventually, until};
 
-/// What brings a class about.
+/// A scenario that triggers one message class.
 struct Situation {
-    /// The number is that of the specification; the name is that of the code.
+    /// The class value from the specification. `name` is the name of its constant.
     class: u16,
     name: &'static str,
     when: &'static str,
-    /// The `[queue_manager]` section, the `[from]` section of the route, and what is behind its `[to]`.
+    /// Keys for `[queue_manager]`. `from` and `rest` are the route's `[from]` keys and the text after `[to]`.
     process: &'static str,
     from: &'static str,
     rest: &'static str,
-    /// What is peculiar about the message, which asks for all acknowledgments.
+    /// Modifies the test message, which requests all acknowledgments.
     message: fn(UserMessage) -> UserMessage,
-    /// What happens beside it.
+    /// What happens to the message after it is sent.
     meanwhile: Meanwhile,
     told: Told,
 }
@@ -36,30 +36,30 @@ struct Situation {
 #[derive(PartialEq, Eq)]
 enum Meanwhile {
     Nothing,
-    /// The broker does this with it.
+    /// The broker responds to the publish this way.
     Treated(PublishResponse),
-    /// The broker is away for longer than the message has.
+    /// The broker is unreachable until the message expires.
     Expires,
     /// An operator purges the queue.
     Purged,
 }
 
-/// By which packets a sender hears of it.
+/// The acknowledgments that the sender should receive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Told {
-    /// An administration acknowledgment; and a final one when the message is transactional.
+    /// An administration acknowledgment, plus a final acknowledgment for a transactional message.
     Both,
-    /// Only the first, and the message can't be transactional.
+    /// Only an administration acknowledgment. The scenario applies only to non-transactional messages.
     Plain,
-    /// As `Both`, and only transactional messages come to it.
+    /// Like `Both`, but the scenario applies only to transactional messages.
     TransactionalOnly,
-    /// As `Both`; the first only with `insecure_nacks = true`.
+    /// Like `Both`, but the administration acknowledgment needs `insecure_nacks = true`.
     HeldBack,
-    /// An administration acknowledgment, which is all that there is to say yet.
+    /// An administration acknowledgment of arrival; no final acknowledgment is due yet.
     Arrival,
     /// The order acknowledgment of a transactional message.
     Order,
-    /// A report to whoever traces it.
+    /// A report message for a traced message.
     Report,
 }
 
@@ -90,7 +90,7 @@ const TABLE: &[Situation] = &[
     },
     Situation {
         message: |message| addressed(message, r"OS:elsewhere\private$\orders"),
-        // A transactional one stays with its sender.
+        // A transactional message would stay with its sender instead.
         ..situation(0x8000, "NACK_BAD_DST_Q", "it is for another machine", Told::Plain)
     },
     Situation {
@@ -193,7 +193,7 @@ const TABLE: &[Situation] = &[
     },
 ];
 
-/// Those that no situation brings this queue manager to send.
+/// The classes that the bridge never sends, with the reason.
 const NEVER: [(u16, &str, &str); 5] = [
     (0x0000, "NORMAL", "is that of messages that applications send, and answers none"),
     (
@@ -234,7 +234,7 @@ fn every_class_is_provoked_or_has_a_reason_never_to_be_sent() {
 
 #[tokio::test]
 async fn each_class_comes_over_the_wire_when_it_should() {
-    // Side by side: most of it is waiting.
+    // Run the scenarios concurrently, because they mostly wait.
     futures_util::future::join_all(TABLE.iter().map(async |row| {
         match row.told {
             Told::Both | Told::HeldBack => tokio::join!(provoke(row, false), provoke(row, true)).1,
@@ -248,7 +248,7 @@ async fn each_class_comes_over_the_wire_when_it_should() {
     .await;
 }
 
-/// Provokes it and reads what comes.
+/// Runs a scenario and checks the resulting acknowledgments.
 async fn provoke(row: &Situation, transactional: bool) {
     let what = format!(
         "0x{:04X} {} of a message that is {}transactional: {}",
@@ -292,12 +292,12 @@ async fn provoke(row: &Situation, transactional: bool) {
     scene.running.bridge.stop().await.unwrap();
 }
 
-/// Without `insecure_nacks` there is no administration acknowledgment of it, and the final one all the same.
+/// Checks that without `insecure_nacks` only the final acknowledgment is sent.
 async fn hold_back(row: &Situation) {
     let scene = Scene::play(row, true, false).await;
     let last = eventually(row.name, || scene.received(UserKind::FinalAck).pop()).await;
     assert_eq!(last.properties.class.0, row.class);
-    // An expired message is always answered, and its answer comes behind in the same queue.
+    // An expired message is always acknowledged, so it serves as an end marker in the same queue.
     let mut sentinel = UserMessage { delivery: DeliveryMode::Recoverable, ..scene.sender.message(1, 2) };
     sentinel.user.admin = scene.sent.user.admin.clone();
     sentinel.properties.ack_request = AckRequest(0x0F);
@@ -364,7 +364,7 @@ impl Scene {
         Self { sender, sent: message, running, _site: setup }
     }
 
-    /// Each once: what a session has not acknowledged comes again.
+    /// Returns the received messages of one kind, without duplicates from session resends.
     fn received(&self, kind: UserKind) -> Vec<UserMessage> {
         let mut seen = BTreeSet::new();
         let mut new = |id: MessageId| seen.insert((id.source.to_string(), id.ordinal));

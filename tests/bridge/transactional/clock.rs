@@ -1,5 +1,5 @@
-//! Somebody sets this machine's clock, a day forward or a day back. What has its turn, and every timer, goes on as if nothing
-//! had been; what has a limit in time is judged by the clock as it is, and its sender is told.
+//! The wall clock jumps a day forward or back. Sequences and timers are unaffected; time limits follow the wall clock,
+//! and senders are notified of expiry.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -14,7 +14,7 @@ use super::until;
 const DAY: i64 = 86_400;
 const HOUR: u32 = 3600;
 
-/// The clock of the wall, which can be set.
+/// A wall clock that the test can set.
 struct WallClock(&'static AtomicI64);
 
 impl WallClock {
@@ -24,7 +24,7 @@ impl WallClock {
         Self(seconds)
     }
 
-    /// Right, but for so many days.
+    /// Offsets the clock from the real time by `days`.
     fn set(&self, days: i64) {
         self.0.store(days * DAY, Ordering::Relaxed);
     }
@@ -42,7 +42,7 @@ async fn sequences_and_sessions_go_on() {
     let bridge = setup.start().await;
     let mut sender = Sender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
-    // Forward, back by two days, and right again; each time with messages that wait and with some that come after it.
+    // Jump forward, back by two days, and to the correct time, with messages sent before and after each jump.
     for (first, days) in [(1, 1), (11, -1), (21, 0)] {
         setup.system.disconnect("away");
         sender.send_numbers(first..=first + 4).await;
@@ -58,7 +58,7 @@ async fn sequences_and_sessions_go_on() {
     until("nothing waits", || bridge.report().routes[0].queue_messages == 0).await;
     bridge.crash().await;
 
-    // Neither a clock that goes back while the bridge is down, nor one that goes forward, makes it forget its place.
+    // The sequence position survives a clock jump in either direction while the bridge is down.
     for (last, days) in [(32, -1), (34, 1)] {
         wall.set(days);
         let bridge = setup.start().await;
@@ -96,7 +96,7 @@ async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() 
     let dead = bridge.report().queues.into_iter().find(|queue| queue.name == "system$;deadxact").unwrap();
     assert_eq!(dead.messages, 1, "what was acknowledged is kept when it expires");
 
-    // A sender of tomorrow is as young as can be.
+    // A message whose sent time is in the future counts as just sent.
     wall.set(-1);
     sender.send(&[for_an_hour(4)]).await;
     until("it is forwarded", || arrived(&setup) == numbers([2, 4])).await;

@@ -1,5 +1,5 @@
-//! Transactional messages from other machines: each once, in order, and its sender told what became of it. The foreign
-//! system is in memory, the machines are on loopback addresses of their own; everything between is the bridge as it runs.
+//! Receiving transactional messages: exactly once, in order, and with the outcome acknowledged to the sender. The tests
+//! use an in-memory broker and fake machines on loopback addresses.
 
 mod acknowledged;
 mod asked;

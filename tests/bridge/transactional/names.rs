@@ -1,4 +1,4 @@
-//! What is for another machine, or for a name of this one that it was not told of, stays with its sender.
+//! A transactional message for another machine, or for an unconfigured name of this one, stays with its sender.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use test_support::transactional_sender::Sender;
 use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
 use super::until;
 
-/// As the process does when it reads its configuration anew.
+/// Changes `accept_as` and reloads the configuration the way the daemon does.
 async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
     let path = setup.path().join("mqbridge.toml");
     let text = std::fs::read_to_string(&path).unwrap();
@@ -22,7 +22,7 @@ async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
     refit.carry_out(plan).await.unwrap();
 }
 
-/// Told of a refusal, its sender would delete it. Once the name is known, the sender begins anew with what it has kept.
+/// A refusal would make the sender delete the message. Once the name is configured, the sender's resend is accepted.
 #[tokio::test]
 async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours() {
     let (setup, bridge) = setup("accept_as = []", "transactional = true").await;
@@ -32,7 +32,7 @@ async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours
     sender.send_numbers(1..=2).await;
     let mut routed = sender.message(2, 3);
     routed.user.queue_manager_address = Guid::from_random([9; 16]);
-    // What is said of this one would come behind what is said of those before it.
+    // Acknowledgments for the earlier messages would arrive before the one for this message.
     let mut taken = known.message(0, 50);
     taken.user.message_id += 100;
     sender.send(&[routed, taken]).await;
@@ -52,7 +52,7 @@ async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Windows knows itself by its full DNS name, too.
+/// Windows also accepts its own fully qualified DNS name.
 #[tokio::test]
 async fn the_machine_is_known_with_any_domain_behind_its_name() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -64,16 +64,17 @@ async fn the_machine_is_known_with_any_domain_behind_its_name() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A bridge with a new state, or another one behind the same name: a sender has nothing older than what it begins with.
+/// A bridge with fresh state, or another bridge with the same name, accepts any first sequence number: the sender has
+/// no older message.
 #[tokio::test]
 async fn a_sender_goes_on_before_a_bridge_that_does_not_know_it() {
     let (setup, bridge, mut sender) = called("", "transactional = true").await;
     sender.send(&[sender.message(100, 101), sender.message(101, 102), sender.message(103, 104)]).await;
     sender.wait_for_order(102).await;
-    // Within a session a gap is one: 103 comes again.
+    // A gap within a session is not accepted, so 103 is resent.
     sender.send(&[sender.message(102, 103), sender.message(103, 104)]).await;
     sender.wait_for_order(104).await;
-    // What it has given up in the meantime is missing.
+    // A new session may skip messages that the sender has abandoned.
     sender.disconnect();
     sender.connect(bridge.address).await;
     sender.send(&[sender.message(103, 104), sender.message(109, 110), sender.message(110, 111)]).await;

@@ -1,4 +1,4 @@
-//! What is refused has its turn, and its sender is told always.
+//! A refused transactional message consumes its sequence number, and its sender is always notified.
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
@@ -7,7 +7,7 @@ use test_support::transactional_sender::Sender;
 use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
 use super::{eventually, until};
 
-/// Whether or not Windows would send the administration acknowledgment: final ones are never held back.
+/// Final acknowledgments are never withheld, even for classes whose administration acknowledgment is.
 #[tokio::test]
 async fn every_refusal_is_final_and_those_behind_it_go_on() {
     for (from, spoil, class) in [
@@ -24,7 +24,8 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
         sender.wait_for_order(3).await;
         sender.wait_for_finals(&[(1, class), (2, class), (3, class)]).await;
         assert_eq!(arrived(&setup), numbers([]), "{from}");
-        // Sent again it is acknowledged again, and not refused again; but of names that no queue has nothing is kept.
+        // A resent message is acknowledged without a second refusal, except for unknown queues, for which no state is
+        // kept.
         let before = sender.ordered().len();
         sender.send_numbers(1..=3).await;
         until("again", || sender.ordered().len() > before).await;
@@ -35,7 +36,7 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
     }
 }
 
-/// Some of a session are examined, some are refused at once: each has its turn in the order in which it came.
+/// Some messages need a security check and others are refused immediately, but all are sequenced in arrival order.
 #[tokio::test]
 async fn a_refusal_does_not_overtake_what_is_examined() {
     let (setup, bridge, sender) =
@@ -43,14 +44,14 @@ async fn a_refusal_does_not_overtake_what_is_examined() {
     let spoilt = |number: u32| {
         let mut message: UserMessage = sender.message(number - 1, number);
         match number % 3 {
-            // Examined, and refused for its signature.
+            // Refused by the security check for its invalid signature.
             0 => {
                 let security = message.security.get_or_insert_default();
                 security.signature.data = Bytes::from_static(&[1; 128]);
                 security.sender_certificate.data = Bytes::from_static(b"no certificate");
                 message.properties.hash_algorithm = 0x800C;
             }
-            // Refused at once.
+            // Refused immediately for its size.
             1 => message.properties.set_body(Bytes::from(vec![b'x'; 7000]), 8),
             _ => {}
         }
@@ -98,7 +99,7 @@ async fn a_message_without_a_transaction_is_refused_by_a_queue_that_wants_one() 
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Its sender gives up what came too late to reach its queue, and bridges the gap.
+/// The sender discards a message that missed its time to reach the queue, and skips its sequence number.
 #[tokio::test]
 async fn what_came_too_late_to_reach_its_queue_has_no_turn() {
     let (setup, bridge, sender) = called("", "transactional = true").await;
@@ -145,7 +146,8 @@ async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A queue that holds takes nothing behind what it could not take, and all of it in order once there is room.
+/// A full queue in hold mode accepts nothing after the first held message, and accepts all of them in order once it has
+/// space.
 #[tokio::test]
 async fn a_full_queue_that_holds_loses_no_turn() {
     let (setup, bridge, mut sender) = called("", "transactional = true\nquota = \"1 MiB\"").await;
@@ -168,8 +170,8 @@ async fn a_full_queue_that_holds_loses_no_turn() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Whoever has messages refused in the names of many machines takes no more than half of the places for acknowledgments, and
-/// keeps no machine from getting its own.
+/// Refusals for one peer that claims many GUIDs use at most half of the destination limit, so other machines still get
+/// their acknowledgments.
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     const SHARE: usize = 500;
@@ -189,7 +191,7 @@ async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
     sender.wait_for_finals(&read(1..=2)).await;
-    // Order acknowledgments are gathered; they take no places either.
+    // Order acknowledgments are batched and use no additional destinations.
     let own = sender.machine.guid.to_string().to_uppercase();
     let outgoing = bridge.report().outgoing;
     assert_eq!(outgoing.iter().filter(|queue| !queue.destination.to_uppercase().contains(&own)).count(), SHARE);
@@ -197,7 +199,7 @@ async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Acknowledgments for a machine go where its own messages came from, whatever others send in its name.
+/// Acknowledgments go to the address that the machine's own messages came from, even if another peer claims its GUID.
 #[tokio::test]
 async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
     let (setup, bridge) = setup("", "transactional = true").await;

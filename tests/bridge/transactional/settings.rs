@@ -27,7 +27,7 @@ struct Scene {
 
 fn route(acknowledge: &str) -> String {
     let from = format!("transactional = true\nacknowledge = \"{acknowledge}\"");
-    // The rules are tested with a whole window in flight.
+    // Turn off `transactional_order`, so that a whole window is in flight.
     inward("orders", "orders", &from) + "transactional_order = false\n[on_failure]\nrefused = \"exchange:refused\"\n"
 }
 
@@ -43,7 +43,7 @@ impl Scene {
         Self { setup, running, store, sender }
     }
 
-    /// With so many messages that a silent broker has.
+    /// Sets up `messages` published messages that the broker does not confirm.
     async fn with_head(acknowledge: &str, messages: u32) -> Self {
         let scene = Self::new(acknowledge, &[]).await;
         scene.setup.system.block("no majority");
@@ -55,7 +55,7 @@ impl Scene {
         scene
     }
 
-    /// Longer than rows and order acknowledgments wait.
+    /// Asserts that no order acknowledgment arrives, waiting longer than the write and acknowledgment delays.
     async fn assert_no_order_ack(&self) {
         for _ in 0..10 {
             pass(Duration::from_millis(300)).await;
@@ -107,7 +107,7 @@ async fn rule_2_the_order_acknowledgment_of_a_refused_message_waits_for_those_be
     assert!(scene.sender.finals().contains(&(3, MessageClass::NACK_REACH_QUEUE_TIMEOUT)));
 }
 
-/// It has been with another bridge for an hour; and then it talks to both at once.
+/// The sender first used another bridge for an hour, and then sends to both at once.
 #[tokio::test]
 async fn rule_4_a_sender_goes_on_where_it_is_and_a_later_gap_closes_its_session() {
     let Scene { setup, running, mut sender, .. } = Scene::new("confirmed", &[]).await;

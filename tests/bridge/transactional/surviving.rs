@@ -1,4 +1,4 @@
-//! Sequences and acknowledgments outlive the bridge, its sessions and its senders.
+//! Sequence state and pending acknowledgments survive crashes and disconnects.
 
 use mqbridge::mqqb::wire::{FormatName, QueueField};
 use test_support::transactional_sender::Sender;
@@ -14,7 +14,7 @@ async fn a_sequence_goes_on_after_a_crash() {
     bridge.crash().await;
     let bridge = setup.start().await;
     sender.connect(bridge.address).await;
-    // The order acknowledgment was lost with the process: all is sent again, and one more.
+    // The order acknowledgment was lost in the crash, so the sender resends everything and adds one message.
     sender.send_numbers(1..=4).await;
     sender.wait_for_order(4).await;
     until("four", || arrived(&setup).len() >= 4).await;
@@ -24,7 +24,8 @@ async fn a_sequence_goes_on_after_a_crash() {
     })
     .await;
     finals.sort_by_key(|(number, _)| *number);
-    // A confirm that had come before the crash may not have been on disk: then it is published again, and told again.
+    // A confirm received just before the crash may not have been stored. That message is then published and
+    // acknowledged again.
     finals.dedup();
     assert_eq!(finals, read(1..=4));
     let mut published = arrived(&setup);
@@ -34,7 +35,7 @@ async fn a_sequence_goes_on_after_a_crash() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Acknowledgments that are owed wait on disk for their machine: for a session that it opens itself.
+/// Pending acknowledgments wait on disk until their machine opens a session.
 #[tokio::test]
 async fn final_acknowledgments_wait_for_their_sender() {
     let (setup, bridge, mut sender) = called("", "transactional = true").await;
@@ -43,7 +44,7 @@ async fn final_acknowledgments_wait_for_their_sender() {
     sender.wait_for_order(3).await;
     sender.disconnect();
     setup.system.reconnect();
-    // The order acknowledgment too, when its session had not acknowledged it.
+    // The count may include the order acknowledgment, if the session had not acknowledged it.
     until("they are owed", || bridge.report().final_acks_owed >= 3).await;
     bridge.crash().await;
     let bridge = setup.start().await;
@@ -55,7 +56,7 @@ async fn final_acknowledgments_wait_for_their_sender() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// ... or for one to its port, where the directory has that.
+/// If the directory has the sender's address, the bridge dials it to deliver pending acknowledgments.
 #[tokio::test]
 async fn a_sender_that_does_not_call_is_called() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -74,7 +75,7 @@ async fn a_sender_that_does_not_call_is_called() {
     bridge.bridge.stop().await.unwrap();
 }
 
-/// A session under a name with an identifier is answered under one.
+/// If the sender uses a GUID-based format name, its acknowledgments are addressed by GUID too.
 #[tokio::test]
 async fn a_name_that_is_not_direct_is_answered_by_the_machine_s_identifier() {
     let (setup, bridge, sender) = called("", "transactional = true\nprivate_id = 7").await;

@@ -1,4 +1,4 @@
-//! Senders that come from another address than somebody thinks, and strangers who call themselves as they do.
+//! Senders that connect from an unexpected address, and impostors that claim a sender's GUID.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use test_support::transactional_sender::Sender;
 use super::acknowledged::{QUEUE, called, read, setup};
 use super::until;
 
-/// The directory knows only an address where nobody answers.
+/// The sender's address in the directory is unreachable.
 #[tokio::test]
 async fn acknowledgments_go_over_the_session_of_their_sender_whatever_its_address() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -30,7 +30,7 @@ async fn knowing(setup: &Setup, bridge: RunningBridge, sender: &Sender) -> Runni
     setup.start().await
 }
 
-/// Somebody from elsewhere with the identifier of `sender`, who has sent something.
+/// Returns a peer at another address that has sent a message under the GUID of `sender`.
 async fn impostor(sender: &Sender, bridge: SocketAddr) -> Sender {
     let mut impostor = Sender::new("impostor", r"OS:bridge01\private$\nothing");
     impostor.machine.guid = sender.machine.guid;
@@ -45,7 +45,7 @@ async fn speak(sender: &Sender, number: u32) {
     sender.send(&[message]).await;
 }
 
-/// Whom the directory has at the address of its session, gets what is its own, whatever others say and when.
+/// A sender whose address matches the directory gets its acknowledgments, whenever an impostor connects.
 #[tokio::test]
 async fn a_stranger_gets_no_acknowledgments_of_a_machine_that_the_directory_knows() {
     let (setup, bridge) = setup("", "transactional = true").await;
@@ -64,7 +64,7 @@ async fn a_stranger_gets_no_acknowledgments_of_a_machine_that_the_directory_know
     bridge.bridge.stop().await.unwrap();
 }
 
-/// Of one that no directory has he gets what falls due while it is away, and no more once it has sent something itself.
+/// If a machine is not in the directory, an impostor gets its acknowledgments only until the real machine sends again.
 #[tokio::test]
 async fn a_machine_that_is_back_gets_its_acknowledgments_again() {
     let (setup, bridge, mut sender) = called("", "transactional = true").await;

@@ -1,4 +1,4 @@
-//! The counters of a session have sixteen bits (MS-MQQB 3.1.1.3.1, A-48).
+//! Wraparound of the 16-bit session counters (MS-MQQB 3.1.1.3.1, A-48).
 
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageId};
@@ -8,7 +8,7 @@ use test_support::transactional_sender::Sender;
 use super::acknowledged::{QUEUE, setup};
 use super::until;
 
-/// Enough that both counters wrap twice: each message counts, and those that are recoverable count again.
+/// Enough to wrap both counters twice: the one for all messages and the one for recoverable messages.
 const MESSAGES: u32 = 140_000;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -59,7 +59,7 @@ fn the_habits_of_service_bus_cost_no_message_and_no_failure() {
         assert!((3400.0..3800.0).contains(&left), "{first}");
     }
 
-    // A younger connection is not taken for an idle one.
+    // Let the connection age; otherwise its closing would not count as an idle timeout.
     std::thread::sleep(Duration::from_secs(2));
     for (count, idle) in
         [(1, json!({ "detach": "amqp:link:detach-forced" })), (2, json!({ "close": "amqp:connection:forced" }))]
@@ -99,7 +99,7 @@ fn nothing_is_lost_when_the_broker_is_killed_and_frozen_under_load() {
     });
     deliver(address, &sent[2900..]);
     bridge.wait_for(|line| line["event"] == "connector_down" && line["reason"].to_string().contains("no heartbeat"));
-    // What is stuck in the proxy would arrive beside its repeats.
+    // Discard data buffered in the proxy, which would otherwise arrive alongside the resent messages.
     proxy.drop_connections();
     proxy.heal().unwrap();
     has_message(2999);

@@ -29,7 +29,7 @@ fn a_reader_of_0_9_1_sees_the_same_message() {
     assert_eq!(newer, older);
 }
 
-/// RabbitMQ turns binary values of 1.0 into long strings.
+/// Normalizes a delivery for comparison: RabbitMQ converts AMQP 1.0 binary values to long strings.
 fn seen(Received(delivery): &Received) -> (String, BasicProperties, Vec<u8>) {
     let mut headers = FieldTable::default();
     for (name, value) in delivery.properties.headers().as_ref().unwrap() {

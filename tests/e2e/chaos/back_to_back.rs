@@ -1,5 +1,5 @@
-//! Two bridges back to back, AMQP to MSMQ to AMQP, both ways at once and exactly once in between, while either is killed,
-//! the network between them and to the broker breaks, and the broker does.
+//! Two bridges back to back (AMQP to MSMQ to AMQP), in both directions at once, with exactly-once delivery between
+//! them. The test kills the bridges and the broker, and breaks the connections.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Write as _;
@@ -18,10 +18,10 @@ use super::{number, pause};
 use crate::broker::{Application, Publisher, Received, unique};
 use crate::copies::Copies;
 
-/// RabbitMQ counts the messages of its queues every five seconds.
+/// Maximum age of RabbitMQ's queue counts, which it updates every five seconds.
 const OLDEST_COUNT: Duration = Duration::from_secs(6);
 const NAMES: [&str; 2] = ["first", "second"];
-/// By turns; the tests take each once. Bridges are killed more often than anything else happens.
+/// Injected in rotation, each at least once. Bridge kills are the most frequent fault.
 const FAULTS: [Fault; 10] = [
     Fault::BridgeKilled(0),
     Fault::BridgeKilled(1),
@@ -52,7 +52,7 @@ enum Fault {
 fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
     let messages = number("MQBRIDGE_CHAOS_MESSAGES", 4_000) / 2;
     let pause = pause();
-    // One program for each way, which also waits for each confirm.
+    // There is one publisher for each direction, and it also waits for each confirm.
     let pace = Duration::from_micros(u64::from(number("MQBRIDGE_CHAOS_PACE_US", 25_000)) / 20);
     let world = World::new();
     let mut bridges = world.sites.each_ref().map(|setup| Some(setup.start()));
@@ -61,7 +61,7 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
 
     let mut happened: BTreeMap<Fault, u32> = BTreeMap::new();
     for round in 0.. {
-        // Each once, and then for as long as there is something to disturb.
+        // Inject each fault once, then continue until the publishers have finished.
         if round >= FAULTS.len() && feeders.iter().all(|feeder| feeder.thread.is_finished()) {
             break;
         }
@@ -87,15 +87,15 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
     eprintln!("{}", table(&happened, messages, &fed, &repeats, took));
 }
 
-/// A broker, and two bridges with everything between them behind proxies.
+/// A broker and two bridges, with a proxy on every connection.
 struct World {
     broker: PrivateBroker,
-    /// From each bridge to the broker.
+    /// The proxy from each bridge to the broker.
     to_broker: [Proxy; 2],
-    /// To each bridge, from the other.
+    /// The proxy in front of each bridge's MSMQ port.
     to_bridge: [Proxy; 2],
     sites: [Setup; 2],
-    /// What each bridge takes from, and publishes to.
+    /// The broker queue that each bridge consumes from. It publishes to its entry in `sinks`.
     sources: [String; 2],
     sinks: [String; 2],
     _ports: PortBlock,
@@ -159,7 +159,7 @@ impl World {
             Fault::SessionsStalled => {
                 self.to_bridge.iter().for_each(Proxy::stall);
                 std::thread::sleep(pause);
-                // What was on its way is lost with its connections.
+                // Data in transit is lost with the connections.
                 self.to_bridge.iter().for_each(Proxy::drop_connections);
                 heal(&self.to_bridge);
             }
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Nothing waits anywhere, and neither owes the other an acknowledgment.
+    /// Waits until all queues are empty and no acknowledgment is pending between the bridges.
     fn wait_until_nothing_is_outstanding(&self) {
         let mut left = Vec::new();
         let deadline = Instant::now() + Duration::from_secs(180);
@@ -228,7 +228,7 @@ impl World {
         left
     }
 
-    /// Messages of RabbitMQ's queues, those included that are with a consumer, as they were some seconds ago.
+    /// Returns the depth of each RabbitMQ queue, including unacknowledged deliveries. The counts lag by a few seconds.
     fn depths(&self) -> HashMap<String, u64> {
         let listed = self.broker.rabbitmqctl(&["list_queues", "name", "messages"]).unwrap();
         listed
@@ -244,7 +244,7 @@ impl World {
     }
 }
 
-/// Makes the identity of a bridge, by which the other knows it.
+/// Creates a bridge's identity and returns its GUID.
 fn identity(setup: &Setup) -> Guid {
     std::fs::write(setup.path().join("directory.toml"), "").unwrap();
     let config = setup.config();
@@ -255,12 +255,12 @@ fn identity(setup: &Setup) -> Guid {
     shown["guid"].as_str().unwrap().parse().unwrap()
 }
 
-/// A program that publishes one message after the other, each until it is confirmed.
+/// A thread that publishes messages one at a time, retrying each until it is confirmed.
 struct Feeder {
     thread: JoinHandle<Fed>,
 }
 
-/// The numbers that were published more than once, for want of a confirm.
+/// The numbers of the messages that were published again because no confirm arrived.
 type Fed = HashSet<u32>;
 
 impl Feeder {
@@ -314,7 +314,8 @@ async fn publish(channel: &Channel, queue: &str, from: usize, number: u32) -> Re
     Ok(matches!(published.await?, Confirmation::Ack(None)))
 }
 
-/// None lost, none out of order, repeats only under the same id and marked. How many repeats there were of each kind.
+/// Asserts that no message is lost or reordered, and that duplicates keep their ID and are marked. Returns the
+/// duplicate counts.
 fn judge(received: &[Received], from: usize, messages: u32, fed: &Fed) -> Repeats {
     let mut ids: HashMap<u32, String> = HashMap::new();
     let mut repeats = Repeats::default();
@@ -344,9 +345,9 @@ fn judge(received: &[Received], from: usize, messages: u32, fed: &Fed) -> Repeat
 
 #[derive(Default)]
 struct Repeats {
-    /// By the last bridge, which may not have known that the broker had it.
+    /// Duplicates from the receiving bridge, which republishes unconfirmed messages.
     copies: Copies,
-    /// The program itself has published them again.
+    /// Duplicates from the test's own publisher.
     published_again: u32,
 }
 

@@ -1,4 +1,4 @@
-//! A machine with a bridge, whose program, setting and disk can change while its address stays.
+//! A bridge host with a fixed address, whose executable, configuration and disk the test can replace.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,33 +15,33 @@ use super::senders::Senders;
 use super::sink::Sink;
 use crate::broker::unique;
 
-/// The name that senders use for all hosts.
+/// The machine name that senders use for all hosts.
 pub(super) const SHARED_NAME: &str = "orders";
 
 pub(super) struct Host {
     bridge: Option<BridgeProcess>,
     pub(super) program: PathBuf,
-    /// Names the present state directory. It is the routing key, so each message shows which state it came from.
+    /// Identifies the current state directory. Used as the routing key, so each message shows which state it came from.
     life: String,
     exchange: String,
     directory: TempDir,
     ports: PortBlock,
 }
 
-/// The program under test.
+/// Returns the path of the executable under test.
 pub(super) fn program() -> PathBuf {
     std::env::var_os("MQBRIDGE_CHAOS_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into()).into()
 }
 
 impl Host {
-    /// Without routes, and not started.
+    /// Creates a stopped host without routes.
     pub(super) fn new(uris: &[String], sink: &Sink, senders: &Senders) -> Self {
         let mut host = Self::with_directory(uris, &senders.directory(), "2s");
         host.exchange.clone_from(&sink.name);
         host
     }
 
-    /// The same without a sink. `machines` is the text of `directory.toml`.
+    /// Like `new`, but without a sink. `machines` is the text of `directory.toml`.
     pub(super) fn with_directory(uris: &[String], machines: &str, shutdown_timeout: &str) -> Self {
         let (directory, ports) = (tempfile::tempdir().unwrap(), PortBlock::claim().unwrap());
         let port = ports.port(0);
@@ -70,10 +70,10 @@ format = "json"
         Self { bridge: None, program: program(), life: unique("life"), exchange: String::new(), directory, ports }
     }
 
-    /// Writes the route of a queue. The released version has no key `acknowledge`.
+    /// Writes the route of a queue. `acknowledge` is optional because the released version lacks that key.
     pub(super) fn route(&self, queue: &str, acknowledge: Option<&str>) {
         let setting = acknowledge.map(|setting| format!("acknowledge = \"{setting}\"")).unwrap_or_default();
-        // No queue is bound to this exchange: what is set aside counts as lost.
+        // No queue is bound to this exchange, so a message that is set aside counts as lost.
         let aside = "[on_failure]\nrefused = \"exchange:amq.fanout\"";
         let aside = if acknowledge == Some("confirmed") { aside } else { "" };
         let text = route(queue, &self.exchange, "${LIFE}", &format!("transactional = \"both\"\n{setting}"), aside);
@@ -84,7 +84,7 @@ format = "json"
         fs::write(self.directory.path().join(format!("routes/{name}.toml")), text).unwrap();
     }
 
-    /// Adds a connector for AMQP 1.0, and lets the route of a queue use it.
+    /// Adds an AMQP 1.0 connector and switches the route of `queue` to it.
     pub(super) fn switch_to_amqp10(&self, queue: &str, uri: &str) {
         let edit = |file: &str, old: &str, new: &str| {
             let path = self.directory.path().join(file);
@@ -108,7 +108,7 @@ format = "json"
         self.bridge = Some(bridge);
     }
 
-    /// Read from the log: a command would delay the fault that needs it.
+    /// Returns the bridge's GUID from its log, because running a command would delay the fault injection.
     pub(super) fn guid(&self) -> Guid {
         let line = self.bridge.as_ref().unwrap().wait_for(|line| line["guid"].is_string());
         line["guid"].as_str().unwrap().parse().unwrap()
@@ -141,7 +141,8 @@ format = "json"
         });
     }
 
-    /// This can take ten seconds: order acknowledgments are express messages, which a session acknowledges late.
+    /// Waits until all messages and acknowledgments are sent. This can take ten seconds, because sessions acknowledge
+    /// express messages, such as order acknowledgments, late.
     pub(super) fn wait_until_empty(&self) {
         self.wait_until_forwarded();
         until("the bridge owes no acknowledgment", || self.status()["final_acks_owed"] == 0);
@@ -151,7 +152,7 @@ format = "json"
         self.bridge.as_ref().unwrap().wait_for_event("route_forwarding");
     }
 
-    /// Includes dead letters and messages that wait for a final acknowledgment.
+    /// Waits until all queues are empty, including dead letters and messages that await a final acknowledgment.
     pub(super) fn wait_until_queues_are_empty(&self) {
         until("the bridge's queues are empty", || {
             self.status()["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
@@ -173,7 +174,7 @@ format = "json"
 }
 
 impl Drop for Host {
-    /// A failed run shows what its bridges said last.
+    /// Prints the bridge's last log lines if the test failed.
     fn drop(&mut self) {
         if let Some(bridge) = self.bridge.as_ref().filter(|_| std::thread::panicking()) {
             for line in bridge.log().iter().rev().take(20).rev() {

@@ -1,12 +1,12 @@
-//! Consumes from a queue, and decodes only what is judged. In a debug build lapin needs 135 µs for a message, which is more
-//! than all the rest of a long run.
+//! A minimal AMQP 0-9-1 consumer that decodes only the fields that the tests check. In a debug build lapin needs 135 µs
+//! per message, which would dominate a long run.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
 use test_support::process::TIMEOUT;
 
-/// A class and a method of AMQP 0-9-1.
+/// The class ID and method ID of an AMQP 0-9-1 method.
 type Method = [u8; 4];
 const START_OK: Method = [0, 10, 0, 11];
 const TUNE_OK: Method = [0, 10, 0, 31];
@@ -19,7 +19,7 @@ const DELIVER: Method = [0, 60, 0, 60];
 pub(super) struct Delivery {
     pub(super) routing_key: String,
     pub(super) id: String,
-    /// It has `msmq-redelivered`.
+    /// Whether the message has the `msmq-redelivered` header.
     pub(super) is_marked: bool,
     pub(super) body: Vec<u8>,
 }
@@ -43,7 +43,7 @@ impl Reader {
         reader
     }
 
-    /// The next message, whose body must be exactly one frame.
+    /// Reads the next message, whose body must be exactly one frame.
     pub(super) fn delivery(&mut self) -> Delivery {
         let method = self.frame();
         let mut fields = Fields(&method);
@@ -54,7 +54,7 @@ impl Reader {
 
         let header = self.frame();
         let (present, mut fields) = (u16::from_be_bytes([header[12], header[13]]), Fields(&header[14..]));
-        // From content-type to message-id.
+        // Read the properties from `content-type` to `message-id`.
         for property in (7..16).rev().filter(|bit| present & (1 << bit) != 0) {
             match property {
                 13 => delivery.is_marked = is_marked(Fields(fields.long())),

@@ -1,4 +1,4 @@
-//! The sending machines of a run. They send as fast as they can, but only as far as they are allowed.
+//! The simulated MSMQ senders of a chaos run. They send at full speed up to a limit that the test raises.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use super::host::SHARED_NAME;
 use crate::source::{Manner, Source, Told};
 
-/// With or without the dead-letter option. Each half has every manner.
+/// Delivery mode and dead-letter option of each sender. Each half of the list covers every mode.
 const KINDS: [(Manner, bool); 8] = [
     (Manner::NamesPrevious, true),
     (Manner::NamesZero, false),
@@ -26,14 +26,14 @@ const KINDS: [(Manner, bool); 8] = [
 
 pub(super) struct Senders {
     pub(super) sources: Vec<Arc<Source>>,
-    /// How many messages each has.
+    /// Number of messages per sender.
     pub(super) each: u32,
     runtime: Runtime,
     ports: PortBlock,
 }
 
 impl Senders {
-    /// Eight for a single queue, else four for each. They listen, and are allowed nothing yet.
+    /// Creates eight senders for a single queue, otherwise four per queue. They listen but may not send yet.
     pub(super) fn new(queues: &[&str], messages: u32) -> Self {
         let count = KINDS.len().max(4 * queues.len());
         let each = messages.div_ceil(count as u32);
@@ -54,7 +54,7 @@ impl Senders {
         ([127, 0, 0, 1], self.ports.port(number as u16)).into()
     }
 
-    /// A `directory.toml` that tells bridges where they listen.
+    /// Returns a `directory.toml` with the senders' listening addresses.
     pub(super) fn directory(&self) -> String {
         let machines = self.sources.iter().enumerate().map(|(number, source)| {
             let (guid, address) = (source.guid, self.address(number));
@@ -63,7 +63,8 @@ impl Senders {
         machines.collect::<Vec<_>>().join("\n")
     }
 
-    /// Each keeps a session open. `resolve` gives the address for a sender's number and the number of its attempt.
+    /// Starts the senders, which reconnect after failures. `resolve` maps a sender index and an attempt number to an
+    /// address.
     pub(super) fn call(&self, resolve: impl Fn(usize, usize) -> SocketAddr + Clone + Send + 'static) {
         for (number, source) in self.sources.iter().cloned().enumerate() {
             let (resolve, mut attempts) = (resolve.clone(), 0..);
@@ -82,18 +83,18 @@ impl Senders {
         self.sources.iter().map(|source| source.look(of)).sum()
     }
 
-    /// Messages that a bridge has acknowledged in some way.
+    /// Returns the number of messages with a session or order acknowledgment.
     pub(super) fn acknowledged(&self) -> u32 {
         self.sum(|told| told.taken.max(told.ordered))
     }
 
-    /// Until each has all acknowledgments for so many messages.
+    /// Waits until every sender has all acknowledgments for its first `each` messages.
     pub(super) fn wait_until_told_of(&self, each: u32) {
         self.wait_until(|| self.sources.iter().all(|source| source.was_told_of(each)));
     }
 
-    /// Looks often, so that a fault can follow at once. Progress extends the timeout: a transactional backlog takes one confirm
-    /// for each message.
+    /// Polls frequently, so that a fault can follow immediately. Progress extends the timeout, because a transactional
+    /// backlog needs one confirm round trip per message.
     pub(super) fn wait_until(&self, is_so: impl Fn() -> bool) {
         let (mut deadline, mut best) = (Instant::now() + TIMEOUT, 0);
         while !is_so() {

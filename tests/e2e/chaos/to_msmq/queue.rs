@@ -24,7 +24,7 @@ impl Queue {
         queue
     }
 
-    /// Also returns the current numbers of consumers and ready messages.
+    /// Declares the queue. The result has the current numbers of consumers and ready messages.
     pub(super) fn declare(&self) -> lapin::Queue {
         let mut arguments = FieldTable::default();
         arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
@@ -62,7 +62,7 @@ impl Queue {
         confirms.all(async |confirm| matches!(confirm.unwrap(), Confirmation::Ack(None))).await
     }
 
-    /// Connects each time, because faults restart the broker.
+    /// Runs `work` on a new connection, because faults restart the broker.
     fn with_channel<T>(&self, work: impl AsyncFnOnce(&Channel) -> T) -> T {
         runtime().block_on(async {
             let client = Publisher::connect(&self.uri).await;
@@ -71,7 +71,7 @@ impl Queue {
     }
 }
 
-/// In turn: no `message-id`, a unique one, a reused one, and a reused one in MSMQ's form.
+/// Cycles through four kinds of `message-id`: none, unique, reused, and reused in MSMQ format.
 fn properties(number: u32) -> BasicProperties {
     let persistent = BasicProperties::default().with_delivery_mode(2);
     let id = match number % 4 {

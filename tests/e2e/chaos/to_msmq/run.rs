@@ -1,4 +1,4 @@
-//! One run: it schedules faults among the messages and judges the outcome.
+//! One chaos run to MSMQ: injects faults while messages flow, then verifies the result.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -20,7 +20,8 @@ use crate::chaos::report;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Duplicates {
     None,
-    /// One for each open delivery: the test can't see which acknowledgments were still on their way to the broker.
+    /// One for each unacknowledged delivery, because the test cannot see which acknowledgments were still in transit to
+    /// the broker.
     OpenDeliveries,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct Run<'a> {
     title: String,
     world: World<'a>,
     random: StdRng,
-    /// Each with the highest message that had arrived before it.
+    /// The injected faults, each with the highest message number that had arrived before it.
     faults: Vec<(Fault, u32)>,
     /// The sum over all crashes and cuts of the messages that had arrived and had no order acknowledgment.
     in_doubt: u32,
@@ -42,13 +43,13 @@ impl<'a> Run<'a> {
         Self { title, world, random, faults: Vec::new(), in_doubt: 0, allowed_duplicates: 0, began: Instant::now() }
     }
 
-    /// Each fault strikes within its own share of the messages. The last share has no fault.
+    /// Injects each fault within its own share of the messages. The last share has no fault.
     pub(super) fn disturb(&mut self, messages: u32, faults: &[Fault], duplicates: Duplicates) {
         let mut faults = faults.to_vec();
         faults.shuffle(&mut self.random);
         let share = (messages / (faults.len() as u32 + 1)).max(1);
         for (fault, order_acks) in faults.into_iter().zip([OrderAcks::Timer, OrderAcks::AtOnce].into_iter().cycle()) {
-            // Without the pause a bridge that keeps up with the publisher would be idle at the fault.
+            // Pause the receiver; otherwise a bridge that keeps up with the publisher would be idle at the fault.
             let before = self.world.queue.published;
             self.set_receiver(order_acks, Some(before));
             self.world.queue.publish(share);
@@ -63,15 +64,16 @@ impl<'a> Run<'a> {
         self.world.queue.publish(messages.saturating_sub(self.world.queue.published).max(1));
     }
 
-    /// Strikes when no acknowledgment is under way and most open deliveries are unsent. Only the sent ones may come twice.
+    /// Injects a fault while no acknowledgment is in transit and most open deliveries are unsent. Only the sent ones
+    /// may be duplicated.
     pub(super) fn strike_with_known_messages_in_doubt(&mut self, fault: Fault) {
         const ARRIVED: u32 = 20;
-        /// Sent as far as the bridge knows: the session's window of 64, and its send buffer.
+        /// Messages that the bridge counts as sent: the session window of 64 plus the send buffer.
         const IN_TRANSIT: u32 = 64 + 20;
         self.world.queue.publish(100);
         let settled = self.world.queue.published;
         self.wait_until(|state| state.order_acknowledged == settled);
-        // Another count each time, so that an outdated figure of the broker can't match.
+        // Use a different count each time, so that a stale count from the broker cannot match.
         let open = 400 + self.faults.len() as u32;
         self.set_receiver(OrderAcks::Withheld, Some(settled + ARRIVED));
         self.world.queue.publish(open);
