@@ -12,7 +12,7 @@ const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";
 const NEW: &str = "new-s3cret";
 
-/// A bridge whose connector has these `keys`, and a secret volume with the file `login`.
+/// Starts a bridge whose connector has these `keys`, with a secret volume that contains the file `login`.
 fn start(protocol: &str, keys: &str, route: &str, login: &str) -> (Setup, ProjectedVolume, BridgeProcess) {
     let setup = Setup::new("URI", "", &[("orders", route)]);
     let text = std::fs::read_to_string(setup.config()).unwrap();

@@ -30,7 +30,8 @@ fn transparent(queue: &str, target: &str, from: &str) -> String {
     )
 }
 
-/// The directory of the bridge and of its senders, with public keys only. Both computers have a private queue 1.
+/// Writes the directory for the bridge and its senders, with public keys only. Both computers have a private queue
+/// number 1.
 fn write_directory(setup: &Setup, address: &str) {
     let mut text = format!(
         "[[queue]]\npath = 'warehouse\\orders'\nguid = \"{ORDERS}\"\n\
@@ -47,7 +48,7 @@ fn write_directory(setup: &Setup, address: &str) {
     std::fs::write(setup.path().join("directory.toml"), text).unwrap();
 }
 
-/// What a consumer in Python decrypts of the next message with this key; `None` if it fails.
+/// Decrypts the next message with a Python consumer. Returns `None` if decryption fails.
 fn consume(uri: &str, queue: &str, private_key: &str) -> Option<String> {
     let output =
         Command::new(python()).args(["tests/e2e/open_with_python.py", uri, queue, private_key, "1"]).output().unwrap();
@@ -84,7 +85,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
     write_directory(&setup, "127.0.0.1");
     let bridge = setup.start();
 
-    // Both are transactional: the sender believes an acknowledgment only from the computer that it addressed.
+    // Both routes are transactional, so the sender accepts an acknowledgment only from the computer that it addressed.
     let encrypt = "[security]\nencrypt = \"aes256\"";
     let transactional = format!("delivery = \"transactional\"\n{encrypt}");
     let routes = [
@@ -148,7 +149,7 @@ fn addressed(machine: &str, destination: QueueField, ordinal: u32) -> UserMessag
     message
 }
 
-/// MS-MQQB 3.1.5.3: the caller closes the session unless the answer has the GUID that it asked for and no refusal.
+/// MS-MQQB 3.1.5.3: the initiator closes the session if the response has a different GUID or refuses the connection.
 #[test]
 fn the_handshake_is_answered_as_the_computer_that_was_called() {
     let (_site, bridge) = three_queues_of_one_name();
@@ -174,7 +175,7 @@ fn every_name_reaches_the_queue_of_its_own_computer() {
     deliver(
         bridge.address,
         &[
-            // One message to a list of queues has one id.
+            // The copies of a message sent to a list of queues share one ID.
             message_to(r"OS:bridge01\private$\orders", 1),
             message_to(r"OS:WAREHOUSE\private$\orders", 1),
             message_to(r"OS:billing.corp.example\private$\orders", 1),
@@ -226,7 +227,7 @@ fn messages_of_a_foreign_computer_can_be_moved_and_outlast_its_removal() {
     assert!(run(&setup, &["queue", "peek", queue]).contains("message 1"));
     deliver(bridge.address, &[message_to(r"OS:billing\private$\orders", 2)]);
     assert_eq!(bridge.wait_for_event("message_refused")["outcome"], "other-host");
-    // As after a rename.
+    // An operator would do this after renaming a computer.
     run(&setup, &["queue", "move", queue, r"warehouse\orders"]);
     assert_eq!((depth(&setup, queue), depth(&setup, r"warehouse\orders")), (0, 1));
 

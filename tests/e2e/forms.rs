@@ -18,7 +18,7 @@ pub(crate) fn python() -> String {
     std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned())
 }
 
-/// What pika reads from the queue.
+/// Reads `count` messages from the queue with the Python client pika.
 fn read_with_pika(uri: &str, queue: &str, count: usize) -> Vec<Value> {
     let output = Command::new(python())
         .args(["tests/e2e/read_with_pika.py", uri, queue, &count.to_string()])
@@ -53,10 +53,10 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// A SID as the wire has it: S-1-5-21-1-2-3-1104.
+/// The SID S-1-5-21-1-2-3-1104 in wire format.
 const SID: [u8; 28] = [1, 5, 0, 0, 0, 0, 0, 5, 21, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 0x50, 4, 0, 0];
 
-/// Everything that a message can carry without being signed or encrypted.
+/// Returns a message with every property set, except those for signing and encryption.
 fn rich(ordinal: u32, sent: u32) -> UserMessage {
     let mut message = message("rich", ordinal);
     message.base.flags = 7;

@@ -1,4 +1,4 @@
-//! Headers of `NServiceBus` and Rebus, from the extension into the broker and back.
+//! Translation of `NServiceBus` and Rebus headers between the MSMQ extension field and AMQP headers.
 
 use bytes::Bytes;
 use lapin::BasicProperties;
@@ -27,7 +27,7 @@ fn list(items: &[(&str, &str)]) -> String {
     )
 }
 
-/// As an endpoint sends an order, with what some versions put before and behind the list.
+/// Returns the extension of a typical order, including the bytes that some versions put around the header list.
 fn order() -> Vec<u8> {
     let list = list(&[
         ("NServiceBus.MessageId", REQUEST),
@@ -53,7 +53,7 @@ fn ordered(queue: &str, ordinal: u32) -> UserMessage {
     message
 }
 
-/// For somebody else: its body can't be opened here, its extension is in clear all the same.
+/// Marks the message as encrypted for another recipient. Its extension is still plaintext.
 fn encrypted(mut message: UserMessage) -> UserMessage {
     let encryption_key = SecurityItem::new(vec![0xE1; 140].into());
     let flags = SecurityHeader::ENCRYPTED | SecurityHeader::DATA_PRESENT;
@@ -149,7 +149,7 @@ fn headers_in_the_extension_become_headers_and_nothing_that_is_wrong_with_them_s
         ] {
             assert_eq!(ordered.text(name).as_deref(), Some(value), "{name}");
         }
-        // Where the framework's transport for RabbitMQ looks, and as it spells it.
+        // The property and spelling that the framework's RabbitMQ transport expects.
         assert_eq!(ordered.0.properties.correlation_id().as_ref().unwrap().as_str(), REQUEST);
         assert_eq!(ordered.header(UNPARSED), None);
     }
@@ -177,7 +177,7 @@ fn headers_in_the_extension_become_headers_and_nothing_that_is_wrong_with_them_s
         (Some(7), Some(i64::try_from(orders.len()).unwrap()))
     );
     assert_eq!(guarded.text("msmq-label"), messages[9].properties.label.as_ref().map(ToString::to_string));
-    // It would fit alone; with the extension it is more than a frame of RabbitMQ holds.
+    // The header alone would fit, but with the extension it exceeds RabbitMQ's frame size.
     assert_eq!((names(&arrived[10]), arrived[10].number(OMITTED)), (vec!["rbs2-msg-id".to_owned()], Some(1)));
     let depth = runtime().block_on(async { Publisher::connect(&uri).await.depth(&bystander).await });
     assert_eq!(depth, 0, "no header of a sender is an order to RabbitMQ");
@@ -229,7 +229,7 @@ fn headers_go_back_into_the_extension_in_the_form_of_their_framework() {
         for message in &taken {
             publisher.publish(&nsb, message.0.properties.clone(), message.body()).await;
         }
-        // A consumer that has changed a header takes away what it was unpacked from.
+        // A consumer that changes a header must remove the original extension header.
         let mut headers = taken[0].0.properties.headers().clone().unwrap();
         headers.insert("Tenant".into(), header("C"));
         let headers: FieldTable = {

@@ -1,5 +1,5 @@
-//! The disk under the store is full. What was acknowledged is on it, nothing else is acknowledged, and what makes room still
-//! works: forwarding, purging, and what senders are told of both.
+//! The store's disk is full. Only stored messages are acknowledged, and the operations that free space still work:
+//! forwarding, purging, and their acknowledgments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,13 +17,13 @@ use crate::copies::Copies;
 use crate::source::{Sending, Source};
 use crate::volume::Volume;
 
-/// Many megabytes go through a debug build, beside other tests: what counts is that something moves.
+/// Maximum time without progress. Generous, because a debug build moves many megabytes alongside other tests.
 const STANDSTILL: Duration = Duration::from_secs(120);
-/// Whatever moves.
+/// Overall timeout, even with progress.
 const LONGEST: Duration = Duration::from_mins(20);
 const VOLUME_MIB: u32 = 48;
 const BODY: usize = 32 << 10;
-/// Of each of two machines: together nearly twice what the volume holds.
+/// Messages per sender. The two senders together send nearly twice the volume's capacity.
 const MESSAGES: u32 = 1_200;
 
 #[test]
@@ -45,7 +45,7 @@ fn a_full_disk_costs_nothing_but_time() {
         Arc::new(Source::new(number, &queue, MESSAGES, Duration::ZERO).with_bodies_of(BODY))
     });
 
-    // Until it is full. The broker is away.
+    // The broker is unreachable, so the senders fill the disk.
     let sending = Sending::start(&sources, address);
     let measure = || Measures::of(&setup, &sources);
     let while_it_moves = |what: &str, is_so: &dyn Fn(&Measures) -> bool| while_it_moves(what, &bridge, measure, is_so);
@@ -60,13 +60,13 @@ fn a_full_disk_costs_nothing_but_time() {
     assert!(held.iter().sum::<u64>() < u64::from(2 * MESSAGES), "it was not full");
     assert!(sources.iter().all(|source| source.told().finals.is_empty()));
 
-    // Their senders are away, so that what they are told has to be kept: for each purged message, and for each forwarded one.
+    // The senders are offline, so an acknowledgment must be stored for each purged or forwarded message.
     let config = setup.config();
     let purge = ["queue", "purge", r"private$\other", "--yes", "--config", config.to_str().unwrap()];
     let purged = mqbridge(&purge).output().unwrap();
     assert!(purged.status.success(), "{}", String::from_utf8_lossy(&purged.stderr));
     while_it_moves("what was purged is owed", &|now| now.owed >= held[1]);
-    // Nobody says that there is room: a disk that others fill stays as full.
+    // Fill all remaining space, as other programs on the same disk might.
     let others = volume.fill_up();
     eprintln!("full disk: {held:?} messages held, then {} bytes were taken by others", others.bytes());
     proxy.heal().unwrap();
@@ -74,7 +74,7 @@ fn a_full_disk_costs_nothing_but_time() {
     while_it_moves("all of it is owed", &|now| now.owed >= held[0] + held[1]);
     drop(others);
 
-    // It fills again, and while it does others take what is kept for removals, too, and give it back.
+    // Fill the disk again. This time other files also take the space reserved for removals, and then release it.
     proxy.cut();
     let sending = Sending::start(&sources, address);
     let half = u64::from(MESSAGES) / 2;
@@ -85,7 +85,7 @@ fn a_full_disk_costs_nothing_but_time() {
     std::thread::sleep(Duration::from_secs(2));
     drop(others);
 
-    // And nobody had to do anything here.
+    // The bridge recovers without operator action.
     let done = |_: &Measures| sources.iter().all(|source| source.is_done());
     while_it_moves("both have been told of everything", &done);
     sending.stop();
@@ -158,13 +158,14 @@ fn report(bridge: &BridgeProcess, held: &[u64; 2], told: &[crate::source::Told; 
     );
 }
 
-/// What was published of each source, each once, in its order.
+/// Returns the numbers of each source's published messages in order, without duplicates.
 fn arrived(uri: &str, sink: &str, sources: &[Arc<Source>; 2], count: usize) -> BTreeMap<String, Vec<u32>> {
     let mut arrived: BTreeMap<String, Vec<u32>> = sources.iter().map(|it| (it.guid.to_string(), Vec::new())).collect();
     let received = runtime().block_on(async {
         let mut received = Vec::new();
         let application = Application::declare(uri, sink).await;
-        // One that is marked may have come for the first time all the same: what was on its way when a connection broke off.
+        // Count distinct IDs, because a marked message can be a first arrival if the original was lost with a
+        // connection.
         let all = |received: &[crate::broker::Received]| {
             received.len() >= count
                 && received.iter().map(crate::broker::Received::id).collect::<BTreeSet<_>>().len() >= count
@@ -189,10 +190,10 @@ fn is_full(line: &Value) -> bool {
     line["event"] == "message_held" && line["reason"].as_str().is_some_and(|reason| reason.contains("nearly full"))
 }
 
-/// What changes while anything goes on.
+/// A snapshot of the counters that show progress.
 #[derive(Debug, PartialEq, Eq)]
 struct Measures {
-    /// Messages in the queues of both routes.
+    /// The queue depth of each route.
     waiting: [u64; 2],
     owed: u64,
     ordered: [u32; 2],
@@ -212,7 +213,7 @@ impl Measures {
     }
 }
 
-/// Waits as long as anything changes.
+/// Waits for a condition as long as the counters show progress.
 fn while_it_moves(
     what: &str,
     bridge: &BridgeProcess,
@@ -229,7 +230,7 @@ fn while_it_moves(
     while !is_so(&measured) {
         assert!(moved.elapsed() < STANDSTILL, "nothing has moved for {STANDSTILL:?}: {what}; {measured:?}\n{}", last());
         assert!(Instant::now() < end, "not in {LONGEST:?}: {what}; {measured:?}\n{}", last());
-        // Each look starts a process.
+        // Poll slowly, because each measurement starts a process.
         std::thread::sleep(Duration::from_millis(500));
         let now = measure();
         if now != measured {
@@ -238,7 +239,7 @@ fn while_it_moves(
     }
 }
 
-/// Until no source has been told anything new for two seconds.
+/// Waits until no source has received a new order acknowledgment for two seconds.
 fn wait_until_quiet(sources: &[Arc<Source>; 2]) {
     let ordered = || sources.each_ref().map(|source| source.told().ordered);
     let (mut last, mut quiet) = (ordered(), 0);

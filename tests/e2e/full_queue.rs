@@ -46,7 +46,7 @@ fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
     until("the queue is full", || runtime.block_on(client.depth(&limited)) >= 5);
     let (mut seen, mut arrivals) = (HashSet::new(), Vec::new());
     until("all have arrived", || {
-        // Frees places while the bridge publishes. The queue fills again between the rounds.
+        // Free up space while the bridge publishes. The queue fills again between the rounds.
         for _ in 0..40 {
             let get = client.channel.basic_get(limited.as_str().into(), BasicGetOptions { no_ack: true });
             let ordinal = runtime.block_on(get).unwrap().map(|message| Received(message.delivery).ordinal());

@@ -23,7 +23,7 @@ const SECRET: &str = "/run/secrets/mqbridge";
 const RUN: &str = "/run/mqbridge";
 const KEY: &str = include_str!("../fixtures/vectors/keys/qm-local-2048.pem");
 
-/// The trimmed lines that are indented below the first line `head`.
+/// Returns the trimmed manifest lines that are indented below the first line equal to `head`.
 fn block(head: &str) -> Vec<&'static str> {
     let depth = |line: &str| line.len() - line.trim_start().len();
     let mut lines = MANIFEST.lines().skip_while(|line| line.trim() != head);
@@ -67,7 +67,7 @@ struct Pod {
 }
 
 impl Pod {
-    /// The config map and the secret, readable by this process's user.
+    /// Creates the config map and the secret, readable by the current user.
     fn unprivileged() -> Self {
         let root = tempfile::tempdir().unwrap();
         for mount in [STATE, CONFIG, SECRET, RUN] {
@@ -83,7 +83,7 @@ impl Pod {
         pod
     }
 
-    /// With the owners and modes of a pod that has just been scheduled, and loopback ports.
+    /// Creates a pod with loopback ports, and with the file owners and modes of a newly scheduled pod.
     fn new() -> Option<Self> {
         if !is_root() {
             skip("root", &"only root can run the bridge as another user");
@@ -127,7 +127,7 @@ impl Pod {
         self.configure(|text| format!("{}\n{more}\n", on_loopback(text)));
     }
 
-    /// What the kubelet does to writable volumes before it starts the pod.
+    /// Applies `fsGroup` to the writable volumes, as the kubelet does before it starts a pod.
     fn apply_fs_group(&self) {
         let script =
             format!(r#"chgrp -hR {USER} "$@" && chmod -R g+rwX "$@" && find "$@" -type d -exec chmod g+s {{}} +"#);
@@ -136,7 +136,8 @@ impl Pod {
         assert_output(command, 0, &[]);
     }
 
-    /// Starts in the program's directory, whose parents the pod's user may not be allowed to enter.
+    /// Returns a command that runs as the pod's user. It starts in the executable's directory, whose parents that user
+    /// may be unable to enter.
     fn as_user(program: &str) -> Command {
         let mut command = Command::new("setpriv");
         command.args([format!("--reuid={USER}"), format!("--regid={USER}")]);
@@ -169,7 +170,7 @@ impl Pod {
         self.command(&serde_json::from_str::<Vec<&str>>(value("containers:", "args:")).unwrap())
     }
 
-    /// Starts and stops the bridge. Returns its lines with this event.
+    /// Starts and stops the bridge. Returns its log lines for `event`.
     fn run_once(&self, event: &str) -> Vec<serde_json::Value> {
         let mut bridge = BridgeProcess::follow(self.main_container());
         bridge.signal("TERM");
@@ -228,7 +229,7 @@ fn the_probes_answer_and_only_readiness_needs_the_broker() {
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let status = |probe| {
         let mut stream = TcpStream::connect(listening["address"].as_str().unwrap()).unwrap();
-        // The kubelet names the pod's address as the host.
+        // The kubelet sends the pod's IP address in the `Host` header.
         write!(stream, "GET {} HTTP/1.1\r\nHost: 10.1.2.3:9180\r\n\r\n", probe_path(probe)).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
@@ -246,7 +247,7 @@ fn the_second_start_repairs_what_fs_group_changed() {
     pod.run_init_container();
     assert!(pod.run_once("modes_repaired").is_empty());
     assert_output(pod.command(&["key", "new-cert"]), 0, &[]);
-    // Root's key must belong to the bridge although the directory does not.
+    // A key that root creates must belong to the bridge's user, although the directory does not.
     assert_output(pod.command_as_caller(&["key", "rotate"]), 0, &[]);
     let mut new_key = Pod::as_user("./mqbridge");
     new_key.args(["key", "new"]).arg(pod.state("named.pem"));

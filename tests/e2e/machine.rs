@@ -1,4 +1,4 @@
-//! The machine of `support/machine.rs`, for tests without a runtime of their own.
+//! Blocking wrapper around the fake MSMQ machine, for tests without an async runtime.
 
 use std::net::SocketAddr;
 
@@ -38,13 +38,12 @@ impl Machine {
         self.runtime.block_on(self.peer.switch_on());
     }
 
-    /// It takes so many messages and leaves those behind them without an answer, so that whoever sends is in the middle of
-    /// it when this machine is switched off.
+    /// Acknowledges at most `most` messages, so that the sender is mid-transfer when the machine goes offline.
     pub(crate) fn take_no_more_than(&self, most: usize) {
         self.peer.inbox.take_no_more_than(Some(most));
     }
 
-    /// Its sessions break without a goodbye.
+    /// Takes the machine offline, dropping its sessions abruptly.
     pub(crate) fn switch_off(&mut self) {
         self.runtime.block_on(self.peer.switch_off());
         self.peer.inbox.take_no_more_than(None);

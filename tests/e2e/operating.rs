@@ -1,4 +1,4 @@
-//! What an operator's programs read: `--json` of commands that do something, and nothing else on standard output.
+//! Machine-readable command output: with `--json`, standard output contains only the documented JSON.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use testkit::SharedBroker;
 
 use crate::broker::{Application, unique};
 
-/// No broker is there: what comes waits.
+/// Returns a setup whose broker is unreachable, so that messages stay queued.
 fn setup() -> Setup {
     let queue = |name: &str| route(name, "x", "{label}", "", "");
     Setup::new("amqp://127.0.0.1:1", "", &[("orders", &queue("orders")), ("later", &queue("later"))])
@@ -81,7 +81,7 @@ fn commands_say_in_json_what_they_did() {
         json(&["route", "explain", r"DIRECT=OS:bridge01\private$\ordres", "--json", "--config", config]);
     assert_eq!((code, &refused["names"][0]["example"]["class"]), (1, &"NACK_BAD_DST_Q".into()), "{refused}");
     assert!(bridge.stop().success());
-    // The files say the same when no bridge runs.
+    // With the bridge stopped, the command reads the files and gives the same answer.
     assert_eq!(explain(private)["route"]["name"], "orders");
 
     of(&told(&["key", "rotate"]), &["key_file", "former_file", "former"]);
@@ -127,7 +127,7 @@ fn told_failures(told: &Value) -> Vec<String> {
     lines.map(|line| format!("{}: {}", line["what"], line["is"])).collect()
 }
 
-/// Compared in `tests/directory/domain`, which has Active Directory, and in `tests/e2e/tools`.
+/// Commands whose JSON is checked in `tests/directory/domain` (which has Active Directory) or in `tests/e2e/tools`.
 const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "tap"];
 
 #[test]
@@ -142,7 +142,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     let config = file.to_str().unwrap();
     let path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     let compared = RefCell::new(BTreeSet::new());
-    // The command, whether it takes --config, what else is typed, and the condition of the row.
+    // `condition` selects the row of the documented table, and `expected` is the exit code.
     let run = |command: &str, arguments: &[&str], condition: &str, expected: i32| {
         let mut words: Vec<_> = command.split(' ').collect();
         words.extend(arguments);
@@ -175,7 +175,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     run("directory check", &[], "", 0);
     run("directory show", &[], "", 0);
     std::fs::write(path("packet"), encoded(&message("orders", 1))).unwrap();
-    // What there is of a packet depends on its kind.
+    // The other fields of a decoded packet depend on its kind.
     let (code, decoded, errors) = json(&["decode", &path("packet"), "--json"]);
     let fields = ["kind", "offset", "length", "properties"].map(|name| decoded[0].get(name).is_some());
     assert_eq!((code, fields), (0, [true; 4]), "{errors}: {decoded}");
@@ -207,7 +207,7 @@ fn every_command_prints_the_object_that_the_document_says() {
     run("reload", &[], "", 0);
     run("reload", &["--log-level", "debug"], "--log-level", 0);
 
-    // What help says to ask for: `jq -r '.problems[].shown'`.
+    // The help text recommends `jq -r '.problems[].shown'`.
     std::fs::write(path("routes/orders.toml"), route("orders", "x", "{label}", "quoto = 1", "").trim_start()).unwrap();
     let faulty = run("reload", &[], "", 78);
     let (checked, shown) = (run("check", &[], "", 78), &faulty["problems"][0]);
@@ -248,7 +248,7 @@ fn a_message_that_was_waited_for_to_the_end_is_said_to_have_been_read() {
     assert!(bridge.stop().success());
 }
 
-/// Whoever sends the rest has to know where it ended.
+/// The user needs this count to resend the remaining messages.
 #[test]
 fn a_sender_that_is_cut_off_says_how_many_were_acknowledged() {
     let setup = setup();
@@ -257,7 +257,7 @@ fn a_sender_that_is_cut_off_says_how_many_were_acknowledged() {
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let many = ["send", "--port", &port, "--to", to, "--count", "1000000", "--timeout", "10m"];
     let sender = mqbridge(&many).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    // Several windows of them: of the first ones it has been told.
+    // Wait for several windows, so that the sender has received some acknowledgments.
     eventually("hundreds are stored", || (waiting(&setup) > 500).then_some(()));
     bridge.kill();
     let Output { status, stderr, .. } = sender.wait_with_output().unwrap();
@@ -274,14 +274,14 @@ fn a_sender_that_is_cut_off_says_how_many_were_acknowledged() {
     assert!(bridge.stop().success());
 }
 
-/// How many messages wait for the route `orders`.
+/// Returns the queue depth of the route `orders`.
 fn waiting(setup: &Setup) -> u64 {
     let report = status(setup);
     let orders = report["routes"].as_array().unwrap().iter().find(|route| route["name"] == "orders").unwrap();
     orders["queue_messages"].as_u64().unwrap()
 }
 
-/// A bridge with 20 messages, and commands that are typed at a terminal.
+/// A bridge with 20 queued messages, for running commands in a pseudo-terminal.
 struct Terminal {
     setup: Setup,
     _bridge: BridgeProcess,
@@ -300,16 +300,16 @@ impl Terminal {
         Self { setup, _bridge: bridge }
     }
 
-    /// Types the command of `queue`, what goes behind it for the shell, and then the answer. What the terminal shows, and the
-    /// exit code.
+    /// Runs a `queue` subcommand in a terminal, with `behind` appended to the shell line and `answer` as input. Returns
+    /// the terminal output and the exit code.
     fn types(&self, command: &[&str], behind: &str, answer: &str) -> (String, i32) {
         let (program, config) = (mqbridge(&[]).get_program().to_string_lossy().into_owned(), self.setup.config());
         let words = [&[&program, "queue"][..], command, &["--config", config.to_str().unwrap()]].concat();
         let line = words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>().join(" ") + behind;
-        // script gives its command a terminal; what that shows comes out of script.
+        // `script` runs the command in a pseudo-terminal and copies its output.
         let mut script = Command::new("script");
         script.args(["-qec", &line, "/dev/null"]).current_dir(self.setup.path());
-        // Of a kind that lines can be drawn on, whatever the tests run in.
+        // Use a terminal type that supports progress bars, regardless of the test environment.
         script.env("TERM", "xterm");
         let mut script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         script.stdin.take().unwrap().write_all(answer.as_bytes()).unwrap();

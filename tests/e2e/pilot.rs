@@ -1,4 +1,4 @@
-//! `windows/pilot.ps1` with a stand-in for Windows, through a bridge with `config/examples/pilot` and RabbitMQ.
+//! Runs `windows/pilot.ps1` against a simulated Windows, through RabbitMQ and a bridge with `config/examples/pilot`.
 
 mod fault;
 mod inventory;
@@ -33,7 +33,7 @@ struct Pilot {
     shell: PowerShell,
     windows: QueueManager,
     address: SocketAddr,
-    /// The first two words of each call of pktmon.
+    /// The first two arguments of each `pktmon` call.
     pktmon: Vec<String>,
     _ports: PortBlock,
 }
@@ -52,12 +52,12 @@ impl Pilot {
         Some(Self { bridge: None, shell, windows, address, pktmon: Vec::new(), _ports: ports })
     }
 
-    /// With the user's certificate in the directory.
+    /// Sets up the pilot with the user's certificate in the directory.
     fn new() -> Option<Self> {
         Self::with_users(&format!("[[user]]\nsid = '{USER}'\nname = 'CORP\\alice'\ncertificates = ['alice.der']\n"))
     }
 
-    /// With the files of `mqbridge new`, moved to this test's port and queues. The bridge creates the queues.
+    /// Sets up the files of `mqbridge new` with this test's port and queue names. The bridge creates the queues.
     fn with_users(users: &str) -> Option<Self> {
         let mut pilot = Self::without_bridge()?;
         let (uri, queue) = (SharedBroker::uri().unwrap(), unique("pilot"));
@@ -126,7 +126,7 @@ fn every_row_passes() {
     assert_eq!(pilot.pktmon[..5], ["filter list", "filter add", "start --capture", "stop", "filter remove"]);
     assert!(pilot.shell.file("pilot-report.pcapng").exists() && !pilot.shell.file("pilot-report.etl").exists());
     assert_eq!(pilot.windows.sent.iter().filter(|message| !message.is_recoverable()).count(), 2);
-    // An empty body would come back unchanged, too.
+    // Check the bodies, because an empty body would also pass the echo test.
     for (row, body_type, text) in [
         ("XML formatter", 0, "äß".as_bytes()),
         ("ActiveX formatter", 31, b"\xE4\0\xDF\0".as_slice()),
@@ -181,7 +181,7 @@ fn a_machine_that_drops_its_own_ids_is_recognized() {
     assert_eq!(outcome.said.matches(r#"message_id = "new""#).count(), 2);
 }
 
-/// Every second row has its fault, so that the rows between show that a failure stays in its row.
+/// Injects a fault into every second row, so that the rows between show that failures are isolated.
 #[test]
 fn a_fault_shows_in_its_own_row_with_its_cause() {
     for first in 0..2 {
@@ -225,7 +225,7 @@ fn rows_that_an_ordinary_user_cannot_run_are_skipped() {
     assert_eq!((outcome.code, outcome.with("skipped")), (0, skipped.collect()));
 }
 
-/// As in the workflow for Windows, which has no bridge.
+/// The Windows CI workflow runs the pilot this way, without a bridge.
 #[test]
 fn the_example_receiver_answers_the_pilot() {
     let Some(mut pilot) = Pilot::without_bridge() else { return };

@@ -11,7 +11,7 @@ use crate::broker::{Publisher, declare_durable, unique};
 
 const MESSAGES: u32 = 256;
 const BODY: usize = 1_500_000;
-/// The bodies together have 366 MiB.
+/// Memory limit for the bridge. The bodies total 366 MiB.
 const LIMIT_MIB: u64 = 250;
 
 #[test]

@@ -1,4 +1,4 @@
-//! A state directory that can't be written to.
+//! The bridge's behaviour with a read-only state directory.
 
 use std::fs::Permissions;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
         }
         match &volume {
             Some(volume) => volume.become_read_only(),
-            // Root can write to any other directory. `Volume` has recorded the skip.
+            // Permissions do not restrict root, so the test needs a volume. `Volume` has recorded the skip.
             None if is_root => return,
             None => withdraw(&state),
         }
@@ -60,7 +60,7 @@ fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
 
 const MESSAGES: u32 = 400;
 
-/// As a volume does that has met an error.
+/// A file system becomes read-only this way after an I/O error.
 #[test]
 fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowledged() {
     let uri = SharedBroker::uri().unwrap();
@@ -85,7 +85,8 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     let reason = failed["reason"].as_str().unwrap();
     assert!(reason.contains("Read-only file system") && reason.matches("store.redb").count() == 1, "{reason}");
     bridge.wait_for(|line| line["event"] == "session_closed" && line["level"] == "warn");
-    // What was on its way is told now; then nothing is. The source would have been told of all of them in that time.
+    // Acknowledgments in transit still arrive, then they stop. A working bridge would acknowledge everything in this
+    // time.
     let what = |told: &Told| (told.ordered, told.finals.len());
     let (mut after, mut since) = (source.told(), Instant::now());
     eventually("nothing more is acknowledged", || {
@@ -98,7 +99,7 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     assert!(after.ordered < MESSAGES, "acknowledged, and not on disk");
     volume.repair();
 
-    // Nobody starts the bridge again.
+    // The bridge recovers without a restart.
     bridge.wait_for(|line| line["event"] == "store_reopened");
     eventually("the source has been told of everything", || source.is_done().then_some(()));
     let told = source.told();

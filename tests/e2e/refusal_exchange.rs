@@ -1,4 +1,4 @@
-//! `"exchange:NAME"` on a real broker, and the way back from there.
+//! `"exchange:NAME"` with a real broker, and importing refused messages back from it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,7 +18,7 @@ fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     Setup::new(uri, "", &[("orders", &orders)])
 }
 
-/// Whether it succeeded, and all that it said.
+/// Runs a command. Returns whether it succeeded, and its combined output.
 fn command(setup: &Setup, arguments: &[&str]) -> (bool, String) {
     let output = mqbridge(arguments).arg("--config").arg(setup.config()).output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
@@ -30,7 +30,7 @@ fn import(setup: &Setup, contents: &[u8]) -> (bool, String) {
     command(setup, &["queue", "import", r"private$\orders", file.to_str().unwrap()])
 }
 
-/// The request of docs/queues.md.
+/// Fetches the refused messages with the management API request shown in `docs/queues.md`.
 fn listed(broker: &PrivateBroker) -> String {
     let body = r#"{"count":1000,"ackmode":"ack_requeue_true","encoding":"base64"}"#;
     let mut stream = TcpStream::connect(("127.0.0.1", broker.management_port())).unwrap();
@@ -95,7 +95,7 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     assert_eq!(received[0].body(), b"body 1");
     assert!(received.iter().all(|one| one.redelivered() && one.flag("msmq-authenticated") == Some(false)));
 
-    // What is too large for the broker is so as a packet, too.
+    // A message that is too large for the broker is also too large for the refusal exchange.
     let mut messages: Vec<_> = (101..=164).map(|ordinal| message("orders", ordinal)).collect();
     messages[31].properties.body = vec![7; 5000].into();
     deliver(bridge.address, &messages);

@@ -1,4 +1,4 @@
-//! Two bridges in a row, AMQP to MSMQ to AMQP, both killed again and again.
+//! Two bridges in series (AMQP to MSMQ to AMQP), both killed repeatedly.
 
 mod outage;
 mod standby;
@@ -17,7 +17,7 @@ use crate::broker::{Application, Publisher, Received, unique};
 
 const MESSAGES: u32 = 2_000;
 const KILLS: usize = 20;
-/// Of this machine are the identifiers of every other message; the rest have names that mean nothing to MSMQ.
+/// Source GUID in the MSMQ-style IDs of every second message. The other messages have arbitrary IDs.
 const SOURCE: [u8; 16] = *b"where they began";
 
 #[test]
@@ -59,7 +59,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     let received = runtime().block_on(async {
         let application = Application::declare(&uri, &sink).await;
         let all = |messages: &[Received]| {
-            // Counting them anew each time is slow; the last one sent is the last one to come for the first time.
+            // Counting distinct messages is slow, so do it only once the last message has arrived.
             messages.last().is_some_and(|it| number(it) == MESSAGES - 1)
                 && messages.iter().map(number).collect::<HashSet<_>>().len() == MESSAGES as usize
         };
@@ -97,12 +97,12 @@ fn number(message: &Received) -> u32 {
     std::str::from_utf8(message.body()).unwrap().parse().unwrap()
 }
 
-/// The identifier that the message brings, when it is one of MSMQ's.
+/// Returns the MSMQ-style ID of the message with this number, if it has one.
 fn own_id(number: u32) -> Option<String> {
     number.is_multiple_of(2).then(|| format!("{}\\{}", Guid::from_wire(SOURCE), number + 1))
 }
 
-/// Slowly enough to be interrupted.
+/// Publishes the messages slowly enough for the kills to interrupt the flow.
 async fn feed(uri: &str, queue: &str) {
     let publisher = Publisher::connect(uri).await;
     for number in 0..MESSAGES {
@@ -115,7 +115,7 @@ async fn feed(uri: &str, queue: &str) {
     }
 }
 
-/// xorshift: the same moments each time.
+/// An xorshift generator, so that the kills are timed the same in every run.
 struct SeededRng(u64);
 
 impl SeededRng {

@@ -1,5 +1,5 @@
-//! The configuration changes again and again while messages flow both ways: nothing is lost, doubled or reordered, and the
-//! sessions stay.
+//! Repeated reloads with traffic in both directions: no message is lost, duplicated or reordered, and sessions stay
+//! open.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -20,11 +20,11 @@ use crate::machine::Machine;
 use crate::source::Source;
 
 const RELOADS: usize = 15;
-/// Of each kind.
+/// Number of messages in each stream.
 const MESSAGES: u32 = 900;
-/// For all of them, on a busy machine.
+/// Timeout for the whole transfer on a busy machine.
 const LONG: Duration = Duration::from_mins(5);
-/// From one message to the next.
+/// Interval between messages.
 const PACE: Duration = Duration::from_millis(6);
 
 struct Names {
@@ -34,14 +34,14 @@ struct Names {
     out: String,
 }
 
-/// Puts a route into its place, as a whole.
+/// Writes a route file atomically.
 fn put(setup: &Setup, name: &str, text: &str) {
     let new = setup.path().join("new");
     fs::write(&new, text).unwrap();
     fs::rename(new, setup.path().join(format!("routes/{name}.toml"))).unwrap();
 }
 
-/// Every route but the steady one is another one with each round; one is there in every other round only.
+/// Changes every route except `steady`. One route exists only in every second round.
 fn change(setup: &Setup, names: &Names, round: usize) {
     let to = format!("max_in_flight = {}", 8 + round % 50);
     put(setup, "shifting", &route("shifting", &names.shifting, "x", "transactional = true", &to));
@@ -102,10 +102,10 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     transactional.join().unwrap().expect("it was told of all");
     publishing.join().unwrap();
     assert_eq!(source.told().sessions, 1, "the session of the transactional messages stayed");
-    // So did the other one, and everything came on it.
+    // The other sender also kept its session, and all its messages arrived on it.
     let shown = status(&setup);
     let sessions = shown["sessions"].as_array().unwrap();
-    // The bridge may not have noticed yet that those of others have ended.
+    // Filter by machine, because closed sessions of other senders may still be listed.
     let its_own = sessions.iter().filter(|session| session["source_machine"] == sender::source().to_string());
     let received: Vec<_> = its_own.filter_map(|session| session["received_messages"].as_u64()).collect();
     assert!(received.contains(&MESSAGES.into()), "{sessions:?}");
@@ -137,7 +137,7 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     assert!(bridge.stop().success());
 }
 
-/// Recoverable messages, all on one session, which is given back open.
+/// Sends recoverable messages on one session. The thread returns the session, still open.
 fn send_steadily(address: SocketAddr, sent: &Arc<AtomicU32>) -> JoinHandle<OutgoingSession> {
     let sent = Arc::clone(sent);
     std::thread::spawn(move || {
@@ -147,7 +147,7 @@ fn send_steadily(address: SocketAddr, sent: &Arc<AtomicU32>) -> JoinHandle<Outgo
                 tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
             };
             for ordinal in 1..=MESSAGES {
-                // An error would be the end of the session.
+                // An error here would mean that the session was closed.
                 while dialed.window_left() == 0 {
                     acknowledged(&mut dialed).await;
                 }
@@ -180,7 +180,7 @@ fn publish_steadily(uri: &str, queue: &str) -> JoinHandle<()> {
     })
 }
 
-/// Some messages for the route that comes and goes, while it is there.
+/// Sends 20 messages to the route that is added and removed, while it exists.
 fn send_some(bridge: &BridgeProcess, came: u32) -> u32 {
     let messages: Vec<_> = (came + 1..=came + 20).map(|ordinal| message("coming", ordinal)).collect();
     sender::deliver(bridge.address, &messages);

@@ -1,4 +1,4 @@
-//! Request and reply: MSMQ asks, a program in another language answers, the answer comes back to MSMQ.
+//! Request and reply: MSMQ sends requests, a Python program responds, and the replies return to MSMQ.
 
 use std::collections::HashMap;
 use std::process::{Command, Stdio};
@@ -51,7 +51,7 @@ fn a_thousand_requests_at_once_are_answered_each_with_its_own_answer() {
     assert!(bridge.stop().success());
 }
 
-/// A request in the spelling of its own: the bridge finds the way back all the same.
+/// Returns a request whose response queue varies in letter case, which must not affect reply routing.
 fn request(ordinal: u32) -> UserMessage {
     let mut request = message("requests", ordinal);
     let spelling = [r"OS:win01\private$\answers", r"OS:WIN01\PRIVATE$\Answers"][ordinal as usize % 2];

@@ -1,4 +1,4 @@
-//! From MSMQ to RabbitMQ and back: a message comes back as it went.
+//! A message is unchanged after a round trip from MSMQ to RabbitMQ and back.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -50,7 +50,7 @@ pub(crate) fn assorted() -> Vec<UserMessage> {
 }
 
 pub(crate) fn assert_same(sent: &[UserMessage], mut arrived: Vec<UserMessage>) {
-    // Higher priorities overtake.
+    // Sort, because higher priorities overtake lower ones.
     arrived.sort_by_key(|message| message.id().ordinal);
     assert_eq!(arrived.len(), sent.len());
     for (sent, arrived) in sent.iter().zip(&arrived) {
@@ -70,7 +70,7 @@ pub(crate) fn assert_same(sent: &[UserMessage], mut arrived: Vec<UserMessage>) {
     }
 }
 
-/// Everything that a message can carry in clear.
+/// Returns an unencrypted message with every property set.
 pub(crate) fn full(ordinal: u32, size: usize, delivery: DeliveryMode) -> UserMessage {
     let mut message = message("orders", ordinal);
     message.delivery = delivery;
@@ -87,7 +87,7 @@ pub(crate) fn full(ordinal: u32, size: usize, delivery: DeliveryMode) -> UserMes
     message
 }
 
-/// As little as a message can be.
+/// Returns a minimal message.
 fn bare(ordinal: u32) -> UserMessage {
     let mut message = message("orders", ordinal);
     message.properties.label = None;
@@ -95,12 +95,12 @@ fn bare(ordinal: u32) -> UserMessage {
     message
 }
 
-/// No two places alike for long.
+/// Returns a pseudo-random body, so that shifted or swapped bytes are detected.
 fn body(size: usize) -> Bytes {
     (0..size as u32).map(|at| (at.wrapping_mul(0x9E37_79B1) >> 24) as u8).collect::<Vec<_>>().into()
 }
 
-/// What a shovel or a program between two queues does: publishes again what it gets, as it is.
+/// Republishes `count` messages unchanged from one queue to another, like a shovel.
 async fn relay(uri: &str, from: &str, to: &str, count: usize) {
     let publisher = Publisher::connect(uri).await;
     let (options, arguments) = (BasicConsumeOptions::default(), FieldTable::default());

@@ -1,4 +1,4 @@
-//! Private messages, with the real broker: whoever has the key can open them, and nobody finds anything in the log.
+//! Encrypted messages with a real broker: the key holder can decrypt them, and no body content appears in the log.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ use testkit::SharedBroker;
 use crate::broker::{Application, unique};
 use crate::forms::python;
 
-/// A machine behind the bridge, for which senders encrypt.
+/// Private key of a machine behind the bridge, for which senders encrypt.
 const WAREHOUSE: &str = "tests/fixtures/vectors/keys/qm-other-1024.pem";
 
 fn sealed(ordinal: u32, body: &str, cipher: Cipher, receiver: &PrivateKey) -> UserMessage {
@@ -51,8 +51,8 @@ fn a_consumer_in_another_language_opens_what_a_transparent_route_passes_on() {
     assert!(bridge.stop().success());
 }
 
-/// The canaries are in bodies that are opened, refused, dead-lettered and returned by the broker; the log has everything
-/// that it can have.
+/// Marker strings are placed in bodies that are decrypted, refused, dead-lettered and returned by the broker, with the
+/// most verbose logging.
 #[test]
 fn no_line_of_the_log_holds_anything_of_a_body() {
     const CANARY: &str = "CANARY-4c1d9e: what only its receiver may read";
@@ -104,7 +104,7 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
     assert!(received.iter().all(|message| message.body() == CANARY.as_bytes()));
 }
 
-/// The directory can be changed while the bridge runs, and a mistake in it changes nothing.
+/// The directory can be reloaded at run time, and an invalid file changes nothing.
 #[test]
 fn the_directory_is_read_anew_when_somebody_says_so() {
     let uri = SharedBroker::uri().unwrap();

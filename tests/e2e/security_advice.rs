@@ -15,7 +15,7 @@ fn output(setup: &Setup, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A bridge with one default route and no directory. Its public key is in `bridge.pem`.
+/// Starts a bridge with one default route and no directory. Its public key is in `bridge.pem`.
 fn start() -> (Setup, BridgeProcess) {
     let orders = route("orders", "orders", "x", "", "");
     let setup = Setup::new(NO_BROKER, "[http]\nlisten = \"127.0.0.1:0\"\npage = true", &[("orders", &orders)]);
@@ -31,7 +31,7 @@ fn send(setup: &Setup, bridge: &BridgeProcess, more: &[&str]) {
     output(setup, &[&to[..], more].concat());
 }
 
-/// The remedies for refusals in `status`, which must be those of the page.
+/// Returns the remedies for refusals from `status`, and asserts that the status page shows the same.
 fn remedies(setup: &Setup, bridge: &BridgeProcess) -> String {
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let page = serde_json::from_str(&http(listening["address"].as_str().unwrap(), "/status.json").1).unwrap();

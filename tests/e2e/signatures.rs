@@ -34,17 +34,18 @@ enum Protocol {
     Amqp10,
 }
 
-/// Two bridges with a broker between them, and the machines around them.
+/// Two bridges with a broker between them, plus the sending and receiving machines.
 struct Detour {
     first: BridgeProcess,
     second: BridgeProcess,
     receiver: Machine,
-    /// Gets the acknowledgments.
+    /// Receives the acknowledgments.
     _sender: Machine,
     _sites: [Setup; 2],
 }
 
-/// A queue of the first bridge (its `[from]`), the broker's queue, and `[to]` and `[security]` of the second bridge.
+/// A pair of routes: `[from]` of the first bridge, the broker's queue, and `[to]` and `[security]` of the second
+/// bridge.
 struct Way {
     from: String,
     queue: String,
@@ -91,7 +92,7 @@ impl Detour {
         Self { first: first.start(), second: second.start(), receiver, _sender: sender, _sites: [first, second] }
     }
 
-    /// What arrives, in the order of the sender's numbers.
+    /// Sends messages through both bridges. Returns the received messages, sorted by ordinal.
     fn carry(&self, messages: &[UserMessage]) -> Vec<UserMessage> {
         deliver(self.first.address, messages);
         let is_loss = |line: &Value| {
@@ -131,7 +132,7 @@ fn assert_all_signatures_hold(uri: &str, protocols: [Protocol; 2], seed: u64, mu
         let Case { message, plaintext, version, form } = case;
         assert_eq!((arrived.id(), &arrived.properties.body), (message.id(), &message.properties.body));
         assert!(signer.verifies(arrived, plaintext, *version, *form), "seed {seed}: {case:?} arrived as {arrived:?}");
-        // The same bytes could stand for other queues.
+        // Compare the resolved names too, because identical bytes can refer to different queues.
         assert_eq!(arrived.admin_queue(), message.admin_queue(), "seed {seed}: {case:?}");
         assert_eq!(arrived.response_queue(), message.response_queue(), "seed {seed}: {case:?}");
     }
@@ -169,7 +170,7 @@ mod on_rabbitmq4 {
     }
 }
 
-/// A message that asks for acknowledgments in a numbered queue of its sender.
+/// Returns a message that requests acknowledgments to a private queue of its sender.
 fn asking(ordinal: u32) -> UserMessage {
     let mut message = message_to(r"OS:win01\private$\orders", ordinal);
     message.user.admin = QueueField::PrivateOnSource(9);
@@ -218,7 +219,7 @@ fn settings_of_the_route_leave_alone_what_a_signature_covers() {
     for (message, version) in arrived.iter().zip(versions) {
         assert!(holds(&signer, message, version), "{version:?}: {message:?}");
     }
-    // They apply to the rest.
+    // The route's settings still apply to fields and messages that are not signed.
     assert!(arrived[0].user.has(UserHeader::POSITIVE_SOURCE_JOURNAL) && arrived[0].delivery == DeliveryMode::Express);
     assert!(!arrived[1].properties.extension.is_empty());
     assert_eq!(arrived[3].admin_queue().unwrap().to_string(), r"DIRECT=OS:bridge02\private$\acks");
@@ -235,6 +236,6 @@ fn only_a_transparent_route_lets_a_publisher_name_the_administration_queue() {
     }
     let arrived = over_rabbitmq(&format!("queue = '{ORDERS}'\n{TRANSPARENT}")).carry(&sent);
     assert_eq!(arrived[0].properties.ack_request, sent[0].properties.ack_request);
-    // The first bridge has acknowledged it, and no signature needs the request.
+    // The first bridge has already sent the acknowledgment, and no signature covers the request flags.
     assert_eq!((arrived[1].admin_queue(), arrived[1].properties.ack_request), (sent[1].admin_queue(), AckRequest(0)));
 }

@@ -1,4 +1,4 @@
-//! A machine that sends numbered messages and keeps each until it was told of it, as queue managers do.
+//! A simulated queue manager that sends numbered messages and resends each until it is acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,15 +22,15 @@ use mqbridge::net::{
 use test_support::sender::now;
 use tokio::sync::mpsc;
 
-/// Without an order acknowledgment for so long everything is sent again. Windows waits for 30 s.
+/// Time without an order acknowledgment after which all messages are resent. Windows waits 30 s.
 const RESEND: Duration = Duration::from_secs(4);
 
-/// How a source sends. MS-MQQB 3.1.7.1.3 can be read in two ways, so there are two kinds of transactional sources.
+/// The delivery mode of a sender. MS-MQQB 3.1.7.1.3 has two interpretations, so there are two transactional modes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// Transactional; each message names the number before it.
+    /// Transactional; each message carries the previous sequence number.
     NamesPrevious,
-    /// Transactional; the oldest message that the source still has names 0.
+    /// Transactional; the oldest unacknowledged message has 0 as its previous sequence number.
     NamesZero,
     Recoverable,
 }
@@ -41,30 +41,30 @@ pub(crate) struct Source {
     messages: u32,
     manner: Manner,
     dead_letter: bool,
-    /// A message that is sent again keeps its time.
+    /// Fixed, so that a resent message keeps its sent time.
     sent_time: u32,
-    /// From one new message to the next.
+    /// Interval between new messages.
     pace: Duration,
-    /// Bytes of a body, which is filled up with spaces behind its number.
+    /// Body size in bytes. The message number is padded with spaces.
     body: usize,
-    /// The number of the last one that it may send for now.
+    /// The highest message number that may currently be sent.
     allowed: Arc<AtomicU32>,
     told: Arc<Mutex<Told>>,
 }
 
-/// What the source was told.
+/// The acknowledgments that a sender has received, and its progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
-    /// The number up to which its messages are on the other side.
+    /// The number up to which all messages are acknowledged in order.
     pub(crate) ordered: u32,
     pub(crate) finals: BTreeMap<u32, MessageClass>,
     pub(crate) sessions: u32,
     pub(crate) resends: u32,
-    /// The highest number that it has sent.
+    /// The highest message number sent.
     pub(crate) newest: u32,
     /// The highest number that a session has acknowledged.
     pub(crate) taken: u32,
-    /// Recoverable messages that were acknowledged behind a gap.
+    /// Recoverable messages that were acknowledged after a gap.
     ahead: BTreeSet<u32>,
 }
 
@@ -93,8 +93,7 @@ impl Source {
         Self { manner, dead_letter, ..self }
     }
 
-    /// It sends no more than the first so many, until it is allowed more: what a test does in the middle of them is done in
-    /// the middle, however long the test takes for it.
+    /// Limits sending to the first `messages` messages, so that a test can act mid-stream regardless of timing.
     pub(crate) fn allow(&self, messages: u32) {
         self.allowed.store(messages, Ordering::SeqCst);
     }
@@ -103,7 +102,7 @@ impl Source {
         self.look(Told::clone)
     }
 
-    /// As [`Source::told`], without a copy.
+    /// Like [`Source::told`], but inspects the state without copying it.
     pub(crate) fn look<T>(&self, at: impl FnOnce(&Told) -> T) -> T {
         at(&self.told.lock().unwrap())
     }
@@ -112,7 +111,7 @@ impl Source {
         self.was_told_of(self.messages)
     }
 
-    /// Whether it has all acknowledgments for so many messages.
+    /// Returns whether the first `messages` messages have all their acknowledgments.
     pub(crate) fn was_told_of(&self, messages: u32) -> bool {
         let finals = if self.dead_letter && self.manner != Manner::Recoverable { messages } else { 0 };
         self.look(|told| told.ordered >= messages && told.finals.len() >= finals as usize)
@@ -123,19 +122,19 @@ impl Source {
         LinkSettings { session, max_packet: 4 << 20, slow_sender_timeout: Duration::from_secs(60) }
     }
 
-    /// Takes acknowledgments from bridges that call it, until it is dropped.
+    /// Accepts sessions from bridges and records their acknowledgments, until the future is dropped.
     pub(crate) async fn listen(&self, listener: Listener) {
         let (_switch, stop) = StopSwitch::new();
         let desk: Arc<dyn SessionHandler> = Arc::new(TestHandler(Arc::clone(&self.told)));
         listener.run(Clock::start(), self.settings(), desk, Sessions::new(SessionLimits::new(100)), stop).await;
     }
 
-    /// Sends, in numbers that follow each other, until it was told of all of them or is dropped.
+    /// Sends consecutively numbered messages until all are acknowledged.
     pub(crate) async fn run(&self, bridge: SocketAddr) {
         self.run_among(|| bridge).await;
     }
 
-    /// As [`Source::run`]; it asks for an address whenever a session has ended or can't be opened.
+    /// Like [`Source::run`], but calls `next_address` whenever a session ends or cannot be opened.
     pub(crate) async fn run_among(&self, mut next_address: impl FnMut() -> SocketAddr) {
         let seconds = Duration::from_secs;
         let (_switch, stop) = StopSwitch::new();
@@ -166,12 +165,12 @@ impl Source {
         lanes.abandon();
     }
 
-    /// Everything that is not acknowledged in order, again and again, as long as the session is there.
+    /// Sends and resends unacknowledged messages until the session closes.
     async fn send(&self, lane: &SessionHandle) {
         let (acknowledged, mut acknowledgments) = mpsc::unbounded_channel();
         let (mut next, mut last, mut progress) = (1, 0, Instant::now());
         loop {
-            // Asked first, so that the last acknowledgments of a session count.
+            // Check this first, so that the last acknowledgments of a closing session are still processed.
             let is_open = lane.is_open();
             while let Ok(token) = acknowledgments.try_recv() {
                 self.note_taken(token as u32);
@@ -218,7 +217,7 @@ impl Source {
         }
     }
 
-    /// A session's acknowledgment is all that a recoverable message gets.
+    /// Records a session acknowledgment, which is the only kind that a recoverable message gets.
     fn note_taken(&self, number: u32) {
         let told = &mut *self.told.lock().unwrap();
         told.taken = told.taken.max(number);
@@ -259,7 +258,7 @@ impl Source {
     }
 }
 
-/// Sources at work, in a thread of their own.
+/// A background thread that runs senders.
 pub(crate) struct Sending {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
@@ -284,7 +283,7 @@ impl Sending {
         Self { stop, thread }
     }
 
-    /// Their sessions break off.
+    /// Stops the senders, dropping their sessions abruptly.
     pub(crate) fn stop(self) {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap();

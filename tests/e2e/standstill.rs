@@ -1,4 +1,4 @@
-//! The destination is away and RabbitMQ's queue grows: the bridge takes what its quota allows, and waits.
+//! Backpressure: while the destination is offline, the bridge consumes only up to its quota and then waits.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const MESSAGES: u32 = 4_000;
 const BODY: usize = 16 << 10;
 const QUOTA: u64 = 1 << 20;
 const PREFETCH: u64 = 64;
-/// For all of them, on a busy machine.
+/// Timeout for the whole transfer on a busy machine.
 const LONG: Duration = Duration::from_mins(5);
 
 #[test]
@@ -46,7 +46,7 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
         (route["state"] == "failing" && route["reason"].as_str().unwrap().contains("full")).then_some(())
     });
     feeder.join().unwrap();
-    // Long enough for whatever would go on taking.
+    // Watch long enough to detect a bridge that keeps consuming.
     let mut most = 0;
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
@@ -59,7 +59,7 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     let taken = waiting["queue_messages"].as_u64().unwrap();
     let left = runtime().block_on(async { Publisher::connect(&uri).await.depth(&queue).await });
     assert!(u64::from(left) + taken + PREFETCH >= u64::from(MESSAGES), "{left} are still in RabbitMQ, {taken} here");
-    // An earlier one may have been written before the queue was full.
+    // Skip summaries that were logged before the queue was full.
     bridge.wait_for(|line| {
         line["event"] == "outgoing_summary"
             && (&line["queue_bytes"], &line["state"]) == (&waiting["queue_bytes"], &"failing".into())
@@ -77,7 +77,7 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     machine.take_no_more_than(100);
     machine.switch_on();
     machine.wait_for(100);
-    // It goes away once more, in the middle of a session.
+    // A second outage, in the middle of a session.
     machine.switch_off();
     machine.switch_on();
     let arrived = eventually_within(LONG, "all have arrived", || {
@@ -90,11 +90,11 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
         (status(&setup)["return_routes"][0]["state"] == "forwarding").then_some(())
     });
     let failing = bridge.log().iter().filter(|line| line["event"] == "route_failing").count();
-    // Not one for each of the messages, nor one for each attempt. A route that has had no trouble for five seconds is called
-    // working: on a busy machine it has time for that in between.
+    // Failures are not logged per message or per attempt. A route counts as recovered after five seconds without
+    // errors, which can happen in between on a busy machine.
     let most = 12 + began.elapsed().as_secs() / 5;
     assert!(failing as u64 <= most, "one trouble is {failing} lines in the log");
-    // A line for each session, not for each time that the queue was empty.
+    // One line per session, not one each time the queue drains.
     bridge.wait_for_exactly(2, |line| line["event"] == "outgoing_connected");
     bridge.signal("TERM");
     let closed = bridge.wait_for_count(2, |line| line["event"] == "session_closed").pop().unwrap();
@@ -102,12 +102,12 @@ fn a_destination_that_is_away_costs_no_more_memory_than_was_allowed() {
     assert!(bridge.wait().success());
 }
 
-/// For a connector whose connection is stalled by the test, and is not to be given up for that when the test stands still.
+/// Sets a long heartbeat interval, so that a connection that the test stalls does not time out.
 fn with_rare_heartbeats(config: &str, confirm_timeout: &str) -> String {
     config.replace("uris =", &format!("heartbeat = \"10m\"\nconfirm_timeout = \"{confirm_timeout}\"\nuris ="))
 }
 
-/// The broker owes a confirm, for which a stop would wait as long as it may.
+/// A confirm is outstanding, so a graceful stop would wait for the full shutdown timeout.
 #[test]
 fn a_second_signal_ends_at_once_and_says_so() {
     let uri = SharedBroker::uri().unwrap();
@@ -133,7 +133,7 @@ fn a_second_signal_ends_at_once_and_says_so() {
     let line = bridge.wait_for(|line| line["event"] == "stopped");
     assert_eq!((&line["clean"], &line["level"]), (&false.into(), &"warn".into()), "{line}");
     assert!(bridge.wait().success());
-    // As safely as `kill -9`: what was acknowledged is there, and goes out.
+    // As after `kill -9`, acknowledged messages are kept and forwarded.
     drop(bridge);
     proxy.drop_connections();
     proxy.heal().unwrap();
@@ -163,7 +163,7 @@ async fn feed(uri: &str, queue: &str) {
     }
 }
 
-/// The connection is there, and nothing comes on it: the route says so, and goes on when it can.
+/// The connection stays open but silent. The route reports that and resumes when the broker responds.
 #[test]
 fn a_broker_that_confirms_nothing_is_reported_and_gets_its_messages_again() {
     let uri = SharedBroker::uri().unwrap();
@@ -187,7 +187,7 @@ fn a_broker_that_confirms_nothing_is_reported_and_gets_its_messages_again() {
     proxy.heal().unwrap();
     runtime().block_on(async {
         let application = Application::declare(&uri, &sink).await;
-        // The first copy, which nobody can mark any more, may have arrived as well.
+        // The first, unmarked copy may have arrived as well.
         let mut received = Vec::new();
         application.receive_until(|messages| messages.iter().any(Received::redelivered), &mut received).await;
         assert!(received.iter().all(|message| message.body() == b"body 1"));

@@ -1,4 +1,4 @@
-//! Nothing acknowledged is lost, whatever is killed.
+//! No acknowledged message is lost when the bridge or the broker is killed.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use crate::broker::Application;
 use crate::copies::Copies;
 
 const MESSAGES: u32 = 10_000;
-/// For a part of them. Whoever takes long to answer while a session begins has its acknowledgments waited for longer, too.
+/// Timeout for one phase. Generous, because a slow handshake also lengthens the session's acknowledgment timeout.
 const LONG: Duration = Duration::from_mins(5);
 
-/// 10,000 recoverable messages; the broker is killed and restarted on the way, and so is the bridge, twice.
+/// Sends 10,000 recoverable messages while the broker is killed once and the bridge twice.
 #[test]
 fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
     let broker = PrivateBroker::running().unwrap();
@@ -51,7 +51,7 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
         let all = |messages: &[crate::broker::Received]| {
             messages.iter().map(crate::broker::Received::ordinal).collect::<HashSet<_>>().len() == MESSAGES as usize
         };
-        // Counting them anew each time is slow; the last one published is the last one to come.
+        // Counting distinct messages is slow, so do it only once the last message has arrived.
         let last = |messages: &[crate::broker::Received]| messages.last().is_some_and(|it| it.ordinal() == MESSAGES);
         application.receive_until(|messages| last(messages) && all(messages), &mut received).await;
         received
@@ -84,7 +84,7 @@ fn wait_until(progress: &Mutex<u32>, acknowledged: u32) {
     eventually_within(LONG, "the sender gets on", || (*progress.lock().unwrap() >= acknowledged).then_some(()));
 }
 
-/// A sender as MSMQ is one: keeps what is not acknowledged, and sends it again in order over a new session.
+/// Sends like MSMQ: keeps unacknowledged messages and resends them in order on a new session.
 fn send_until_done(address: &Mutex<SocketAddr>, progress: &Mutex<u32>) {
     let packets: Vec<_> = (1..=MESSAGES).map(|ordinal| (encoded(&message("storm", ordinal)), true)).collect();
     runtime().block_on(async {
@@ -96,7 +96,7 @@ fn send_until_done(address: &Mutex<SocketAddr>, progress: &Mutex<u32>) {
                 continue;
             };
             while done < packets.len() {
-                // In portions, so that the test sees the progress, and slowly enough to be interrupted.
+                // Send in batches, so that the test sees progress, and slowly enough to be interrupted.
                 let portion = &packets[done..packets.len().min(done + 200)];
                 match send_all(&mut dialed, portion).await {
                     Ok(()) => done += portion.len(),

@@ -1,5 +1,5 @@
-//! Messages of programs that know nothing of MSMQ: what has a form there arrives, the rest goes to the dead letters of its
-//! queue, and each one is said once.
+//! Messages from arbitrary AMQP publishers: those that MSMQ can represent are delivered, and the others are
+//! dead-lettered in the broker and logged once each.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ struct Case {
     name: &'static str,
     properties: BasicProperties,
     body: Vec<u8>,
-    /// A word of the reason, when the message can't be sent.
+    /// Part of the expected refusal reason, or `None` if the message is deliverable.
     refused: Option<&'static str>,
 }
 
@@ -38,7 +38,7 @@ fn text(bytes: &[u8]) -> AMQPValue {
     AMQPValue::LongString(LongString::from(bytes.to_vec()))
 }
 
-/// Tables in lists in tables.
+/// Returns tables and lists nested `depth` levels deep.
 fn nested(depth: usize) -> AMQPValue {
     let mut value = AMQPValue::Void;
     for level in 0..depth {

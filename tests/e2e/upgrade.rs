@@ -1,4 +1,4 @@
-//! A bridge on what an earlier version of it has left: it goes on where that one stopped.
+//! The bridge resumes from a state directory written by an earlier version.
 
 use std::fs;
 
@@ -11,14 +11,14 @@ use testkit::SharedBroker;
 
 use crate::broker::{Publisher, Received, unique};
 
-/// The id, the hash of the body and the reason of each message of a queue, as its own version read them.
+/// Returns the ID, body hash and reason of each message in a queue, as recorded by the version that wrote it.
 fn manifest(state: &str, queue: &str) -> Vec<(String, String, String)> {
     let messages = upgrade_fixtures::manifest(state).remove(queue).unwrap_or_default();
     let columns = messages.iter().map(|message| message.split('\t').map(str::to_owned).collect::<Vec<_>>());
     columns.map(|columns| (columns[0].clone(), columns[4].clone(), columns[6].clone())).collect()
 }
 
-/// What a command says, which succeeds.
+/// Runs a command that must succeed, and returns its output.
 fn said(setup: &Setup, command: &[&str]) -> String {
     let config = setup.config();
     let output = mqbridge(command).arg("--config").arg(config).output().unwrap();

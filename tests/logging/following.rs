@@ -1,5 +1,5 @@
-//! docs/following-a-message.md shows the lines of two messages. They are made here, and are what the document shows but for
-//! times, ports and durations.
+//! Reproduces the two example messages of `docs/following-a-message.md` and compares their log lines with the document,
+//! ignoring times, ports and durations.
 
 use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
@@ -11,10 +11,10 @@ use tokio::sync::OnceCell;
 use super::{capture, until};
 
 pub(crate) const DOCUMENT: &str = "docs/following-a-message.md";
-/// Of the sender in `hand`, and one that nobody else sends.
+/// ID of the example message from MSMQ. No other test uses it.
 pub(crate) const INWARD: &str = r"09090909-0909-4909-8909-090909090909\4711";
 
-/// The identifier of the message that goes out, once both have come to their ends.
+/// Runs both examples once, and returns the ID of the outgoing message.
 pub(crate) async fn both_messages() -> &'static str {
     static DONE: OnceCell<String> = OnceCell::const_new();
     DONE.get_or_init(async || {
@@ -25,7 +25,7 @@ pub(crate) async fn both_messages() -> &'static str {
     .await
 }
 
-/// A message comes, the exchange has no queue for it, somebody binds one, and the broker takes it.
+/// Sends a message from MSMQ that is unroutable at first, and accepted by the broker once a queue is bound.
 async fn inward() {
     let setup = Setup::new("", &[orders("", "")]);
     treat(&setup, PublishResponse::Unroutable);
@@ -37,7 +37,7 @@ async fn inward() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A message is taken from the broker, sent to a machine, and the machine says that it was read.
+/// Sends a message from the broker to a machine, which acknowledges that it was read.
 async fn outward() -> String {
     let mut machine = Machine::new("win01");
     machine.switch_on().await;
@@ -62,7 +62,7 @@ async fn outward() -> String {
     id
 }
 
-/// A line of the log as text.
+/// A parsed log line in text format.
 #[derive(Debug, PartialEq, Eq)]
 struct Shown {
     level: String,
@@ -76,7 +76,7 @@ impl Shown {
         let (head, sentence) = line
             .split_once("  ")
             .and_then(|(time, rest)| {
-                // `INFO` and `WARN` stand a column further in than the others.
+                // `INFO` and `WARN` are padded by one column.
                 let (head, sentence) = rest.rsplit_once("  ")?;
                 Some((format!("{time} {head}"), sentence))
             })
@@ -91,7 +91,7 @@ impl Shown {
         for word in words {
             match word.split_once('=') {
                 Some((name, value)) if !name.contains('"') => fields.push((name.to_owned(), value.to_owned())),
-                // A value in quotes goes on.
+                // This word continues a quoted value.
                 _ => {
                     let value = &mut fields.last_mut().unwrap().1;
                     value.push(' ');
@@ -102,7 +102,7 @@ impl Shown {
         Self { level: level.to_owned(), event: event.to_owned(), fields, sentence: sentence.to_owned() }
     }
 
-    /// With what differs from time to time left out.
+    /// Masks the fields that vary between runs.
     fn essence(mut self) -> Self {
         for (name, value) in &mut self.fields {
             if ["peer", "elapsed_ms", "age_s"].contains(&name.as_str()) {
@@ -113,7 +113,7 @@ impl Shown {
     }
 }
 
-/// The lines of the blocks that show lines.
+/// Returns the example log lines in the document.
 fn shown_in_document() -> Vec<String> {
     let text = std::fs::read_to_string(DOCUMENT).unwrap();
     let blocks = text.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix("text\n"));
@@ -126,9 +126,9 @@ async fn the_document_shows_what_the_log_says() {
     let lines = |id: &str| {
         let lines = capture::text().into_iter().filter(|line| line.contains(id)).collect::<Vec<_>>();
         let mut lines: Vec<_> = lines.iter().map(|line| Shown::parse(line).essence()).collect();
-        // A message that is on disk is published without waiting for anybody, the log included, which may come to it last.
+        // Publishing does not wait for `message_stored` to be logged, so that line may come late.
         lines.sort_by_key(|line| line.event != "message_stored");
-        // It may have been tried more than once.
+        // Collapse repeated publish attempts.
         while lines.len() > 4 && lines[1..3] == lines[3..5] {
             lines.drain(1..3);
         }

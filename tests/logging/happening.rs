@@ -1,5 +1,5 @@
-//! Every event happens somewhere in the tests: most of them here, where each line is compared with its row in
-//! docs/events.md; others in tests that name them; and for the rest it is written down here why not.
+//! Accounts for every log event. Most are triggered here and compared with their rows in `docs/events.md`; the others
+//! are listed with the test that covers them or the reason why none does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
@@ -19,7 +19,7 @@ use super::process::Setup as ProcessSite;
 use super::trouble::{self, Detour, send_as};
 use super::{capture, following};
 
-/// Events that other tests bring about, and name.
+/// Events that other tests trigger and check, with the test file.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
     ("tap_attached", "tests/e2e/tools/tapping.rs"),
@@ -74,7 +74,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("route_removed", "tests/bridge/reload/events.rs"),
 ];
 
-/// Events that no test waits for, and why; some may happen by chance. What brings them about may be tested all the same.
+/// Events that no test waits for, with the reason. Their causes may still be tested.
 const NOT_SEEN: &[(&str, &str)] = &[
     ("final_ack_not_sent", "needs as many destinations as there may be"),
     ("report_not_sent", "needs as many destinations as there may be"),
@@ -128,7 +128,7 @@ const NOT_SEEN: &[(&str, &str)] = &[
     ("bridge_stuck", "a defect: src/daemon/service.rs has what decides it"),
 ];
 
-/// What this program brings about.
+/// Triggers all events that this test covers.
 async fn everything() {
     following::both_messages().await;
     coming_in().await;
@@ -149,7 +149,7 @@ async fn coming_in() {
     let running = setup.start().await;
     send(&running, [message(1), message(1)]).await;
     send(&running, [to("nothing", 2)]).await;
-    // More than the journal holds.
+    // Larger than the journal's quota.
     let mut large = message(3);
     large.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
     send(&running, [large]).await;
@@ -167,14 +167,14 @@ async fn coming_in() {
     let rows = running.export(ORDERS);
     running.import(ORDERS, &rows).await.unwrap();
     running.purge(ORDERS).await.unwrap();
-    // A dead letter, and one for which there is no room.
+    // One dead letter that fits the quota, and one that does not.
     let mut larger = to("letters", 7);
     larger.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
     setup.system.reconnect();
     send(&running, [to("letters", 6), larger]).await;
     capture::wait_for("no room", |line| line["event"] == "dead_letter_failed").await;
     running.bridge.stop().await.unwrap();
-    // The route of the queue with the message that has found no room is gone.
+    // Remove the route whose queue still holds the oversized message.
     std::fs::remove_file(setup.path().join("routes/letters.toml")).unwrap();
     setup.start().await.bridge.stop().await.unwrap();
 }
@@ -193,7 +193,7 @@ async fn in_sequence() {
     })
     .await;
     send(&running, [transactional(1)]).await;
-    // A session may begin with any number, and then goes on in order.
+    // A session may start at any sequence number, but must then continue in order.
     send(&running, [transactional(5)]).await;
     capture::wait_for("a later one", |line| line["event"] == "sequence_resumed").await;
     let gap = vec![transactional(6), transactional(9)];
@@ -207,7 +207,7 @@ async fn in_sequence() {
 
 async fn going_out() {
     let mut machine = Machine::new("win02");
-    // Nobody is ever there.
+    // This machine stays offline.
     let gone = Machine::new("win04");
     let destination = machine.queue("replies");
     let setup = Setup::new(
@@ -227,7 +227,7 @@ async fn going_out() {
     }
     setup.know(&[&machine, &gone]);
     let running = setup.start().await;
-    // Tried again and again; what has a time is given up in the end, however often it was tried by then.
+    // Sending is retried repeatedly, and messages with a time limit eventually expire.
     setup.system.put("gone", incoming("patient"));
     setup.system.put("out", incoming("too late"));
     for (event, queue) in [
@@ -238,7 +238,7 @@ async fn going_out() {
         capture::wait_for(event, |line| line["event"] == event && line["queue"] == *queue).await;
     }
     machine.switch_on().await;
-    // It does not say where it is to go.
+    // This message names no destination.
     setup.system.put("asked", incoming("where to?"));
     capture::wait_for("no destination", |line| line["event"] == "delivery_refused").await;
     setup.system.put("exact", incoming("once"));
@@ -251,7 +251,7 @@ async fn going_out() {
     running.bridge.stop().await.unwrap();
 }
 
-/// The machine says of a message that it has come to nothing.
+/// Makes the machine send a negative acknowledgment for a message.
 async fn negative_acknowledgment(running: &RunningBridge, machine: &Machine) {
     let sent = machine.wait_for(1).await.remove(0);
     let mut ack = to("acks", 21);
@@ -263,10 +263,10 @@ async fn negative_acknowledgment(running: &RunningBridge, machine: &Machine) {
     capture::wait_for("it has come to nothing", |line| line["event"] == "message_not_delivered").await;
 }
 
-/// The machine says that it has taken the transactional message; then somebody says so of a message that was never sent.
+/// Sends a valid order acknowledgment, and then one for a message that was never sent.
 async fn order_acknowledgment(running: &RunningBridge, machine: &mut Machine, bridge: Guid) {
     let sent = machine.wait_for(1).await.remove(0);
-    // Without a session with it nobody is believed who calls from an address that is not known as the machine's.
+    // Without an open session, acknowledgments from an address not known to be the machine's are not trusted.
     machine.switch_off().await;
     let id = machine.guid.to_string();
     let is_over = |line: &Value| line["event"] == "session_closed" && line["source_machine"] == id.as_str();
@@ -298,7 +298,7 @@ async fn order_acknowledgment(running: &RunningBridge, machine: &mut Machine, br
     }
 }
 
-/// A machine calls from two addresses.
+/// Connects with the same machine GUID from two addresses.
 async fn twice(running: &RunningBridge, machine: &Machine) {
     let detour = Detour::to(running).await;
     let first = machine.call(running.address).await;
@@ -307,7 +307,7 @@ async fn twice(running: &RunningBridge, machine: &Machine) {
     drop((first, second));
 }
 
-/// Lines of the process that no bridge within this program writes.
+/// Returns the log lines that only the real process writes, not an in-process bridge.
 fn of_the_process() -> Vec<Value> {
     let mut lines = Vec::new();
     let setup = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
@@ -315,7 +315,7 @@ fn of_the_process() -> Vec<Value> {
     process.wait_for_event("notify_failed");
     process.wait_for_events("listening", 2);
     process.wait_for_events("connector_retry", 2);
-    // Somebody who speaks no HTTP, and somebody who hangs up at once.
+    // Send a request that is not HTTP.
     let http = process.wait_for_events("listening", 2).remove(1)["address"].as_str().unwrap().to_owned();
     std::io::Write::write_all(&mut std::net::TcpStream::connect(http).unwrap(), b"nonsense\r\n\r\n").unwrap();
     process.wait_for_event("health_failed");
@@ -334,13 +334,13 @@ fn of_the_process() -> Vec<Value> {
     process.signal("TERM");
     assert!(process.wait().success());
     process.wait_for_events("route_summary", before + 1);
-    // One that was just written may not have been counted, and each ten seconds that the end takes have their own.
+    // Allow for a summary written just after the count, and one for every ten seconds that the shutdown takes.
     let most = before + 2 + usize::try_from(asked.elapsed().as_secs() / 10).unwrap();
     assert!(process.count("route_summary") <= most, "{} and no more than {most}", process.count("route_summary"));
-    // The summary at the end says it again only when there is more to say.
+    // The final summary repeats this event only if there are new refusals.
     assert_eq!(process.wait_for_events("refusals_without_route", 1).len(), 1);
     lines.extend(process.log());
-    // Without its key and its store.
+    // Start without the key and the store.
     for file in ["qm.pem", "store.redb"] {
         std::fs::remove_file(setup.path().join("state").join(file)).unwrap();
     }
@@ -353,7 +353,7 @@ fn of_the_process() -> Vec<Value> {
     process.signal("TERM");
     assert!(process.wait().success());
     lines.extend(process.log());
-    // With a place for its identity that is none.
+    // Start with a regular file in place of the state directory.
     let setup = ProcessSite::new("");
     std::fs::write(setup.path().join("state"), "a file").unwrap();
     let mut process = setup.start(&[]);
@@ -375,7 +375,7 @@ async fn every_event_happens_as_it_is_documented() {
     let mut faults = BTreeSet::new();
     for line in &lines {
         let name = line["event"].as_str().unwrap();
-        // Lines of libraries have the name of their part.
+        // Lines from libraries use their module path as the event name.
         if name.contains("::") || !name.contains('_') && !document.contains_key(name) {
             continue;
         }
@@ -404,7 +404,7 @@ async fn every_event_happens_as_it_is_documented() {
     assert!(not_seen.iter().all(|name| document.contains_key(*name)), "{not_seen:?}");
 }
 
-/// What of a line differs from its row.
+/// Returns the differences between a log line and its documented row.
 fn compare(name: &str, line: &Value, row: &Event) -> Vec<String> {
     let mut faults = Vec::new();
     let level = line["level"].as_str().unwrap();

@@ -1,5 +1,5 @@
-//! What an operator sees of a running bridge: each event as docs/events.md has it, one message followed by its identifier as
-//! docs/following-a-message.md has it, and what systemd is told. Foreign systems are in memory; the process is the real one.
+//! Tests of the log and of systemd notifications: events match `docs/events.md`, and a message can be traced by ID as
+//! in `docs/following-a-message.md`. The tests use in-memory brokers and the real executable.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -1,4 +1,4 @@
-//! What systemd is told, by the real process, on a socket of the test's.
+//! Notifications that the real process sends to a mock systemd socket.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -23,7 +23,7 @@ fn systemd_is_told_of_the_whole_life_of_the_process() {
     let mut process = setup.start(&[("NOTIFY_SOCKET", &path)]);
     let ready = systemd.word();
     assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forwarding; 0 messages waiting, 0 set aside"]);
-    // When it says that it is ready, it is.
+    // The port accepts connections as soon as the process reports readiness.
     let listening = process.wait_for_event("listening");
     std::net::TcpStream::connect(listening["address"].as_str().unwrap()).unwrap();
 
@@ -44,7 +44,7 @@ fn systemd_is_told_of_the_whole_life_of_the_process() {
     let more_time = ["EXTEND_TIMEOUT_USEC=15000000"];
     assert_eq!(systemd.news(), more_time);
     assert!(process.wait().success());
-    // It asks again when it takes long.
+    // A slow shutdown repeats its request for more time.
     let mut rest = systemd.rest();
     rest.retain(|word| *word != more_time && !is_renewal(word));
     assert!(rest.is_empty(), "no watchdog was asked for, and nothing else is told: {rest:?}");

@@ -1,4 +1,4 @@
-//! The real process, in a directory of its own and with no broker that it could reach.
+//! Runs the real process in a temporary directory, with an unreachable broker.
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::TIMEOUT;
 pub(crate) struct Setup(process::Setup);
 
 impl Setup {
-    /// With these keys below `[queue_manager]`, and one route.
+    /// Creates a setup with one route and these additional `[queue_manager]` keys.
     pub(crate) fn new(process: &str) -> Self {
         let setup = process::Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
         let config = std::fs::read_to_string(setup.config()).unwrap();
@@ -37,17 +37,16 @@ pub(crate) fn is_renewal(word: &[String]) -> bool {
     matches!(word, [line] if line.starts_with("STATUS="))
 }
 
-/// Receives what systemd is told.
+/// A mock systemd notification socket.
 pub(crate) struct Systemd(pub(crate) UnixDatagram);
 
 impl Systemd {
-    /// The next word, as its lines.
+    /// Receives the next notification, split into lines.
     pub(crate) fn word(&self) -> Vec<String> {
         self.next().expect("a word")
     }
 
-    /// The next word but for the line that `systemctl status` shows: that is renewed when its time has come, whatever else
-    /// happens.
+    /// Receives the next notification, skipping the periodic status updates for `systemctl status`.
     pub(crate) fn news(&self) -> Vec<String> {
         loop {
             let word = self.word();
@@ -57,7 +56,7 @@ impl Systemd {
         }
     }
 
-    /// What has been said already.
+    /// Returns all pending notifications without blocking.
     pub(crate) fn rest(&self) -> Vec<Vec<String>> {
         self.0.set_nonblocking(true).unwrap();
         let words = std::iter::from_fn(|| self.next().ok()).collect();
@@ -72,7 +71,7 @@ impl Systemd {
         Ok(text.lines().map(str::to_owned).collect())
     }
 
-    /// Words until there is one with this line, which is the last one given.
+    /// Receives notifications up to and including the first one that contains `line`.
     pub(crate) fn words_until(&self, line: &str) -> Vec<Vec<String>> {
         let mut words = Vec::new();
         let deadline = Instant::now() + TIMEOUT;

@@ -1,4 +1,4 @@
-//! What is rare: disks that fail, a caller that panics, signatures, and acknowledgments that nobody can or should take.
+//! Triggers rare log events: disk failures, a panicking store callback, signatures, and undeliverable acknowledgments.
 
 use std::sync::mpsc::RecvTimeoutError;
 
@@ -76,7 +76,7 @@ fn caller_that_panics() {
         panic!("the test says so");
     });
     assert_eq!(is_told.recv_timeout(TIMEOUT), Err(RecvTimeoutError::Disconnected), "the call has ended");
-    // The thread goes on, and has said so by then.
+    // The writer thread survives, and has logged the panic by the time this write completes.
     memory_store::put(&store, memory_store::message(queue, 3, b"y".to_vec()));
 }
 
@@ -97,7 +97,7 @@ async fn signed() {
     running.bridge.stop().await.unwrap();
 }
 
-/// Senders name queues for acknowledgments that can't be sent to.
+/// Sends messages whose administration queues cannot be used as destinations.
 async fn nobody_to_tell() {
     let setup = Setup::new("", &[orders("", "")]);
     let running = setup.start().await;
@@ -110,7 +110,7 @@ async fn nobody_to_tell() {
     running.bridge.stop().await.unwrap();
 }
 
-/// There is no room for copies of what was sent.
+/// Exceeds the quota for journal copies of sent messages.
 async fn copies() {
     let mut machine = Machine::new("win03");
     machine.switch_on().await;
@@ -125,7 +125,7 @@ async fn copies() {
     running.bridge.stop().await.unwrap();
 }
 
-/// An address of this machine's own that leads to a bridge, as if another machine called.
+/// A local TCP proxy to a bridge, which makes connections appear to come from another address.
 pub(crate) struct Detour {
     pub(crate) address: std::net::SocketAddr,
     way: tokio::task::JoinHandle<()>,
@@ -152,7 +152,7 @@ impl Drop for Detour {
     }
 }
 
-/// Sends messages as the machine of this identifier, and waits until each is settled.
+/// Sends messages as the machine `sender`, and waits until each is settled.
 pub(crate) async fn send_as(
     sender: Guid,
     address: std::net::SocketAddr,

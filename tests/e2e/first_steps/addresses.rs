@@ -1,4 +1,4 @@
-//! `[addresses]`.
+//! The `[addresses]` section, which maps machines to network addresses.
 
 use std::fs;
 
@@ -9,10 +9,10 @@ use super::declare::declaring;
 use super::terminal::{Terminal, finish, operate, receiver, send};
 
 const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
-/// A retry that is due to the timer would come too late for the test.
+/// Makes timer-driven retries too slow to affect the test.
 const SLOW_RETRY: &str = "retry_interval = \"10m\"\nretry_interval_max = \"10m\"";
 
-/// What is sent to `private$\in` goes through the broker to `destination`.
+/// Returns a setup that relays messages from `private$\in` through the broker to `destination`.
 fn setup(name: &str, process: &str, destination: &str) -> Setup {
     let queue = format!("{name}-{}", std::process::id());
     let routes = [route("in", "", &queue, "", ""), return_route(&queue, destination, "", "")].map(|it| declaring(&it));

@@ -10,14 +10,14 @@ use testkit::{BrokerOptions, PrivateBroker, Release};
 
 use super::terminal::{finish, operate, send};
 
-/// Nobody listens there, and no message is sent.
+/// A placeholder destination; no message is sent to it.
 const MACHINE: &str = r"DIRECT=OS:win01\private$\q";
 
 pub(crate) fn declaring(route: &str) -> String {
     format!("declare = true\n{route}")
 }
 
-/// The sorted rows of a list of `rabbitmqctl`, without the broker's own objects.
+/// Returns the sorted rows of a `rabbitmqctl` listing, without the broker's built-in objects.
 fn list(broker: &PrivateBroker, arguments: &[&str]) -> Vec<String> {
     let text = broker.rabbitmqctl(&[arguments, &["--no-table-headers"]].concat()).unwrap();
     let rows = text.lines().filter(|row| !row.is_empty() && !row.starts_with('\t') && !row.starts_with("amq."));
@@ -86,12 +86,12 @@ fn creates_and_repairs(release: Release) {
             .to_vec(),
     ];
     assert_eq!(topology(), expected);
-    // The rejected message is a dead letter, and outlasts the default delivery limit of RabbitMQ 4.
+    // The rejected message is dead-lettered, and survives more requeues than the default delivery limit of RabbitMQ 4.
     for _ in 0..25 {
         assert_eq!(reject_next(&broker, "orders.dead", true), "orders.with.dots");
     }
 
-    // No channel closes for this, and the route would drop the message.
+    // Deleting the queue closes no channel, so the route must recreate it when the next message is unroutable.
     broker.rabbitmqctl(&["delete_queue", "orders"]).unwrap();
     send(port, "orders", "after-delete");
     assert_eq!(reject_next(&broker, "orders", false), "orders.after-delete");

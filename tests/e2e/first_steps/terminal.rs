@@ -1,4 +1,4 @@
-//! Commands as a user sees them: standard output and standard error together.
+//! Runs commands with standard output and standard error combined, as a user sees them.
 
 use std::io::{Read, Seek};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 use test_support::process::{Setup, TIMEOUT, mqbridge};
 
-/// A command in a terminal of its own. It is killed when this is dropped.
+/// A running command with captured output. It is killed on drop.
 pub(crate) struct Terminal {
     child: Child,
     screen: NamedTempFile,
@@ -36,7 +36,7 @@ impl Terminal {
         });
     }
 
-    /// `None` while it runs.
+    /// Returns the exit status, or `None` while the command is running.
     pub(crate) fn status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
@@ -45,7 +45,7 @@ impl Terminal {
         self.wait_until("its end", Self::status)
     }
 
-    /// Ctrl-C.
+    /// Sends SIGINT, like Ctrl-C, and waits for the command to exit.
     pub(crate) fn interrupt(&mut self) -> ExitStatus {
         if self.status().is_none() {
             Command::new("kill").args(["-INT", &self.child.id().to_string()]).status().unwrap();
@@ -72,7 +72,7 @@ impl Drop for Terminal {
     }
 }
 
-/// The exit code and the output.
+/// Runs a command to completion. Returns its exit code and output.
 pub(crate) fn finish(command: &mut Command) -> (i32, String) {
     let mut terminal = Terminal::start(command);
     (terminal.wait().code().unwrap(), terminal.text())
@@ -85,7 +85,7 @@ pub(crate) fn operate(setup: &Setup, arguments: &[&str]) -> String {
     text
 }
 
-/// `mqbridge receive` on a loopback port.
+/// Starts `mqbridge receive` on a loopback port.
 pub(crate) fn receiver(port: u16) -> Terminal {
     let mut terminal = Terminal::start(&mut mqbridge(&["receive", "--listen", &format!("127.0.0.1:{port}")]));
     terminal.wait_for("listening");

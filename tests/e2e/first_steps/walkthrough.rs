@@ -35,10 +35,10 @@ use testkit::{PortBlock, PrivateBroker};
 
 use super::terminal::{Terminal, finish};
 
-/// Commands that keep running, and what they print when they are ready.
+/// Long-running commands, and the text that each prints when it is ready.
 const LONG_RUNNING: [(&str, &str); 3] =
     [("mqbridge run", "ready for sessions"), ("mqbridge receive", "listening"), ("mqbridge tap", "\n")];
-/// Commands that change nothing, and whose output may lag.
+/// Read-only commands whose output may lag, and which can therefore be retried.
 const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "rabbitmqctl list_"];
 
 /// Runs the page `docs/NAME`.
@@ -79,7 +79,7 @@ struct Reader {
     home: TempDir,
     /// The `cd` and `export` commands so far.
     prelude: String,
-    /// The commands of the last block that have ended, with their output.
+    /// The finished commands of the last block, with their output.
     last_block: Vec<(String, String)>,
 }
 
@@ -90,7 +90,8 @@ impl Reader {
         for folder in ["bin", "empty"] {
             fs::create_dir(home.path().join(folder)).unwrap();
         }
-        // By another process: a file that this one has open for writing while it forks can't be executed.
+        // Copy with `cp`: if this process forked while it had the file open for writing, the file could not be
+        // executed.
         let (code, text) = finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_mqbridge")).arg(home.path().join("bin")));
         assert_eq!(code, 0, "{text}");
         let (broker, ports) = (PrivateBroker::running().unwrap(), PortBlock::claim().unwrap());
@@ -116,7 +117,7 @@ impl Reader {
         }
     }
 
-    /// Returns whether it succeeded, and its output.
+    /// Runs a command. Returns whether it succeeded, and its output.
     fn execute(&self, command: &str) -> (bool, String) {
         if let Some(arguments) = command.strip_prefix("sudo rabbitmqctl ") {
             let words = shell::commands(arguments).concat();
@@ -165,7 +166,7 @@ impl Reader {
         }
     }
 
-    /// The latest terminal first, so that `tap` ends before its bridge.
+    /// Stops the matching terminals, newest first, so that `tap` exits before its bridge.
     fn stop(&mut self, text: &str) {
         let stopped: Vec<_> = self.terminals.extract_if(.., |(command, _)| command.contains(text)).collect();
         assert!(text.is_empty() || !stopped.is_empty(), "no terminal runs {text}");
@@ -186,7 +187,7 @@ impl Reader {
         command
     }
 
-    /// The current folder of the reader's shell.
+    /// Returns the working directory of the simulated shell.
     fn folder(&self) -> PathBuf {
         finish(&mut self.shell("pwd")).1.trim_end().into()
     }
@@ -203,7 +204,7 @@ impl Reader {
         self.substitute(&command)
     }
 
-    /// Text of the page, and its substitute.
+    /// Returns pairs of text in the page and its replacement.
     fn substitutions(&self) -> Vec<(String, String)> {
         let mut pairs = vec![("127.0.0.1:5672".to_owned(), format!("127.0.0.1:{}", self.broker.port()))];
         for offset in 1..=9 {
@@ -236,9 +237,9 @@ fn matches(line: &str, pattern: &str) -> bool {
         .is_some_and(|line| (0..=line.len()).filter_map(|at| line.get(at..)).any(|tail| matches(tail, rest)))
 }
 
-/// Replaces what differs from run to run.
+/// Replaces values that vary between runs with placeholders.
 fn normalize(line: &str) -> String {
-    // `x` is a hexadecimal digit. What follows is skipped while it is one of the given characters.
+    // In a pattern, `x` matches a hexadecimal digit. Trailing characters from the second field are skipped too.
     const VARIABLE: [(&str, &str, &str); 2] = [
         ("xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx", "\\0123456789", "GUID"),
         ("xxxx-xx-xxTxx:xx:xx", ".0123456789Z", "TIME"),

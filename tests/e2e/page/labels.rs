@@ -1,4 +1,4 @@
-//! No HTTP answer of a real bridge has a label or a part of a body, whatever goes wrong with the message.
+//! No HTTP response of the bridge contains a message label or part of a body, however the message fails.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -35,7 +35,7 @@ impl Served {
         answer
     }
 
-    /// Waits for a text, and looks for the secret in every answer meanwhile.
+    /// Waits until the response contains `text`, asserting meanwhile that no response contains the secret.
     fn wait_for(&self, path: &str, text: &str) {
         until(text, || {
             let is_there = self.get(path).contains(text);
@@ -73,11 +73,11 @@ fn reasons_show_the_template_and_not_the_label() {
     served.wait_for("/status.json", r#"routing key \"orders.{label}\""#);
     served.wait_for("/set-aside.json", r#"routing key \"orders.{label}\""#);
     served.wait_for("/set-aside.json", "its XML has the encoding");
-    // The owner of the bridge sees everything.
+    // The local `status` command does show the label.
     until("status has the key", || served.command(&["status"]).contains(SECRET));
     assert!(bridge.stop().success());
 
-    // The stored reason outlives the template.
+    // The stored reason must stay redacted after the template changes.
     fs::write(served.setup.path().join("routes/aside.toml"), aside("fixed")).unwrap();
     let _bridge = served.setup.start();
     served.wait_for("/set-aside.json", r#"routing key \"…\""#);

@@ -1,4 +1,4 @@
-//! The page of a bridge that runs.
+//! The status page of a running bridge.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,12 +13,12 @@ use super::stage::HOSTILE;
 use super::{DESK, browser, text, wait};
 use crate::broker::{Application, unique};
 
-/// A bridge with the routes `orders`, behind which there is a queue, and `aside`, behind which there is none.
+/// A bridge with two routes: `orders`, which has a bound broker queue, and `aside`, which has none.
 struct Running {
     setup: Setup,
     bridge: BridgeProcess,
     http: String,
-    /// Of which one is that of `http`: it is still this bridge's when it is started again.
+    /// Keeps the HTTP port reserved across restarts.
     _ports: PortBlock,
     _application: Application,
 }
@@ -38,7 +38,7 @@ fn start(http: &str) -> Running {
     Running { setup, bridge, http: address, _ports: ports, _application: application }
 }
 
-/// A message that the broker has no queue for, with a label that would be more than a label in a careless page.
+/// Sends an unroutable message whose label contains HTML that the page must escape.
 fn send_aside(running: &Running, ordinal: u32) {
     let mut message = message("aside", ordinal);
     message.properties.label = Some(WideText::from_text(HOSTILE));
@@ -58,10 +58,10 @@ fn it_shows_what_happens() {
     wait(&mut browser, "document.getElementById('readiness').innerText === '● ready'");
     assert_eq!(text(&mut browser, "#name"), "bridge01");
 
-    // Numbers move.
+    // The counters update.
     let in_column = "[...document.querySelectorAll('#routes tbody tr')].find(it => it.innerText.startsWith('orders')).children[2].innerText";
     wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
-    // The page shows what came in the last ten seconds, so that it has to go on coming until somebody has looked.
+    // The rate covers only the last ten seconds, so keep sending until the page shows it.
     let is_moving = format!("parseFloat({in_column}) > 1");
     let mut sent = 1000;
     eventually(&is_moving, || {
@@ -73,7 +73,7 @@ fn it_shows_what_happens() {
         (browser.evaluate(&is_moving).unwrap() == true).then_some(())
     });
 
-    // A message is set aside, another one refused.
+    // One message is set aside and another is refused.
     send_aside(&running, 100);
     wait(&mut browser, "document.querySelectorAll('#set-aside tbody tr').length === 1");
     let row = text(&mut browser, "#set-aside tbody tr");
@@ -87,7 +87,7 @@ fn it_shows_what_happens() {
     assert!(attention.contains("1 dead letter") && attention.contains("no route has the queue"), "{attention}");
     assert!(text(&mut browser, "#refusals").contains("no route has the queue"));
 
-    // There is a sample every ten seconds, and so a curve.
+    // The chart appears once there are samples, which are taken every ten seconds.
     wait(&mut browser, "document.querySelector('#routes .area') !== null");
     let curves = browser
         .evaluate("[...document.querySelectorAll('#routes svg')].map(it => it.getAttribute('aria-label')).join()")
@@ -98,7 +98,7 @@ fn it_shows_what_happens() {
     assert_eq!(elsewhere, [""; 0]);
     assert_eq!(browser.complaints(), [""; 0], "its policy lets it do all it does");
 
-    // The bridge goes, and the page says so; it is back, and the page goes on.
+    // The page reports that the bridge is down, and recovers after the restart.
     let Running { setup, bridge, _ports, _application, .. } = running;
     bridge.kill();
     wait(&mut browser, "!document.getElementById('stale').hidden");
@@ -123,7 +123,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
     let command = output.split_once("\n\nbridge01 (").unwrap().0.replace("problem: ", "").replace("\n  -> ", " → ");
-    // The two were asked at different times.
+    // Ignore ages, because the page and the command were queried at different times.
     let without_age = |text: &str| {
         let (before, rest) = text.split_once(", the last ").unwrap();
         before.to_owned() + rest.split_once(" ago").unwrap().1
@@ -158,11 +158,11 @@ fn browsers_are_told_what_they_may_do_and_strangers_get_nothing() {
         for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
             assert_eq!(ask(&format!("{method} {path}"), &running.http).0, 405, "{method} {path}");
         }
-        // As after DNS rebinding.
+        // A foreign `Host` header, as in a DNS rebinding attack.
         let (code, _, body) = ask(&format!("GET {path}"), "evil.example:9180");
         assert!(code == 421 && body.contains("[http] hosts") && !body.contains("orders"), "{path}: {code} {body}");
     }
-    // Which of two is meant nobody can say.
+    // Two `Host` headers are ambiguous.
     let (code, _, _) =
         request_of(&running.http, "GET /status.json", &format!("{}\r\nHost: evil.example", running.http));
     assert_eq!(code, 421);
@@ -172,9 +172,9 @@ fn browsers_are_told_what_they_may_do_and_strangers_get_nothing() {
     for host in ["", "localhost.evil.example", "127.0.0.1.evil.example", "evil@127.0.0.1", "a b"] {
         assert_ne!(ask("GET /status.json", host).0, 200, "{host:?}");
     }
-    // Probes and monitors come by whatever name.
+    // Probes and metrics accept any host name.
     for path in ["/livez", "/readyz", "/metrics"] {
-        // It may not be ready yet.
+        // The bridge may not be ready yet.
         let code = ask(&format!("GET {path}"), "evil.example").0;
         assert!(code == 200 || code == 503, "{path}: {code}");
     }

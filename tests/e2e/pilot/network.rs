@@ -1,4 +1,5 @@
-//! The sessions of the stand-in: it keeps what it sends until that is acknowledged, and takes all that comes.
+//! MSMQ sessions of the simulated Windows machine. It resends messages until they are acknowledged, and accepts all
+//! incoming ones.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -29,7 +30,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Every message goes to `peer`, whatever its destination.
+    /// Starts the sessions. Every message goes to `peer`, regardless of its destination.
     pub(super) fn start(own: Guid, peer: SocketAddr) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(Listener::bind(([127, 0, 0, 1], 0).into())).unwrap();

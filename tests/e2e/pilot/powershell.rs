@@ -1,4 +1,4 @@
-//! Runs the scripts of `windows/` in PowerShell 7, with the stand-in for what only Windows has.
+//! Runs the scripts in `windows/` under PowerShell 7, with a stand-in for the Windows-only APIs.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -20,24 +20,24 @@ pub(super) fn value(value: impl Into<Value>) -> (Value, Bytes) {
     (json!({ "value": value.into() }), Bytes::new())
 }
 
-/// A `MessageQueueException`.
+/// Returns a response that raises a `MessageQueueException`.
 pub(super) fn error(code: &str) -> (Value, Bytes) {
     (json!({ "error": code }), Bytes::new())
 }
 
 impl PowerShell {
-    /// `None` where it can't be installed.
+    /// Returns `None` if PowerShell cannot be installed.
     pub(super) fn new() -> Option<Self> {
         let program = testkit::require("powershell", testkit::powershell())?;
         Some(Self { program, folder: tempfile::tempdir().unwrap() })
     }
 
-    /// A file in its working directory.
+    /// Returns the path of a file in the script's working directory.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// Without the stand-in. `$env:PROJECT` is the root of the project.
+    /// Returns a PowerShell command without the stand-in. `$env:PROJECT` is the project root.
     pub(super) fn command(&self, line: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.args(["-NoProfile", "-NonInteractive", "-Command", line]).stdin(Stdio::null());
@@ -84,7 +84,7 @@ impl PowerShell {
         (child.wait().unwrap().code().unwrap(), fs::read_to_string(self.file("output")).unwrap())
     }
 
-    /// Once for all tests, because it takes seconds.
+    /// Compiles the stand-in's C# types once for all tests, because that takes seconds.
     fn compile_types(&self) {
         static COMPILED: Once = Once::new();
         COMPILED.call_once(|| {

@@ -1,4 +1,4 @@
-//! The queue manager behind the stand-in for System.Messaging. It has the faults that a test gives it.
+//! The fake queue manager behind the `System.Messaging` stand-in, with fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
@@ -24,20 +24,20 @@ pub(super) struct QueueManager {
     pub(super) guid: Guid,
     pub(super) network: Network,
     peer: SocketAddr,
-    /// By row.
+    /// The fault to inject, keyed by the name of the pilot's row.
     pub(super) faults: BTreeMap<&'static str, Fault>,
     /// Whether the user has a certificate and may read the system queues.
     pub(super) is_privileged: bool,
     queues: BTreeMap<String, Vec<UserMessage>>,
-    /// Of the transactional queues, by path.
+    /// The sequence state of each transactional queue, keyed by path.
     incoming: BTreeMap<String, IncomingSequence>,
     order_acks: u32,
     writers: BTreeSet<String>,
-    /// By ordinal, from 1.
+    /// The sent messages in ordinal order, starting at 1.
     pub(super) sent: Vec<UserMessage>,
     uncommitted: Vec<UserMessage>,
     sequences: BTreeMap<String, (TxSequenceId, u32)>,
-    /// How many answers each row has had, lost ones included.
+    /// Number of responses for each row, including dropped ones.
     answers: BTreeMap<String, usize>,
 }
 
@@ -61,7 +61,7 @@ impl QueueManager {
         }
     }
 
-    /// Whether only the system queues are left, and those are empty.
+    /// Returns whether only the system queues are left, and those are empty.
     pub(super) fn is_clean(&self) -> bool {
         self.queues.len() == 2 && self.queues.values().all(Vec::is_empty)
     }
@@ -146,7 +146,7 @@ impl QueueManager {
         }
     }
 
-    /// Times out as soon as nothing more can come, and never before: no result depends on the speed of this machine.
+    /// Receives a message. Times out exactly when no more can arrive, so that results do not depend on machine speed.
     fn receive(&mut self, queue: &str, id: Option<&str>, wait: bool) -> (Value, Bytes) {
         let is_system = [JOURNAL, DEAD_LETTERS].contains(&queue);
         if is_system && !self.is_privileged {
@@ -205,14 +205,14 @@ impl QueueManager {
         }
     }
 
-    /// Takes and acknowledges a transactional message if it is the next one of its sequence.
+    /// Accepts and acknowledges a transactional message if it is the next one in its sequence.
     fn is_next(&mut self, queue: &str, header: &TransactionHeader) -> bool {
         let sequence = self.incoming.get_mut(queue).unwrap();
         if !matches!(sequence.turn(SequencePosition::of(header)), OrderCheck::Now) {
             return false;
         }
         *sequence = IncomingSequence::after(SequencePosition::of(header));
-        // Apart from the ordinals of `sent`.
+        // Use ordinals that cannot collide with those in `sent`.
         self.order_acks += 1;
         let id = MessageId { source: self.guid, ordinal: 1_000_000 + self.order_acks };
         self.network.outgoing.send(message::order_ack(id, header)).unwrap();
@@ -232,7 +232,7 @@ impl QueueManager {
     }
 }
 
-/// The pilot begins each label with the name of its row.
+/// Returns the name of a message's row, which the pilot puts at the start of the label.
 pub(super) fn row(sent: &UserMessage) -> String {
     sent.properties.label.as_ref().unwrap().to_text().split(':').next().unwrap().to_owned()
 }

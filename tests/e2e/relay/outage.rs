@@ -1,4 +1,4 @@
-//! A destination that is away, behind a quorum queue that drops what has come back too often.
+//! A destination outage, with a quorum queue that drops messages after too many redeliveries.
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;

@@ -34,7 +34,8 @@ fn a_bridge_that_is_stopped_sends_what_it_had_taken_when_it_is_back() {
     assert!(arrived.into_iter().eq(0..MESSAGES));
 }
 
-/// The messages in the order in which each came first. `end` may start the active bridge again.
+/// Runs a failover and returns the message numbers in order of first arrival. `end` stops the active bridge and may
+/// restart it.
 fn take_over(end: fn(BridgeProcess, &Setup) -> Option<BridgeProcess>) -> Vec<u32> {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("standby"));
     runtime().block_on(declare(&uri, &queue, "x-single-active-consumer", AMQPValue::Boolean(true)));
@@ -76,7 +77,7 @@ fn take_over(end: fn(BridgeProcess, &Setup) -> Option<BridgeProcess>) -> Vec<u32
     firsts
 }
 
-/// A quorum queue with one more argument.
+/// Declares a quorum queue with one additional argument.
 pub(super) async fn declare(uri: &str, queue: &str, argument: &str, value: AMQPValue) -> lapin::Queue {
     let mut arguments = FieldTable::default();
     arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));

@@ -1,4 +1,4 @@
-//! The files that `send --encrypt` accepts.
+//! The key files that `send --encrypt` accepts.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use test_support::process::{NO_BROKER, Setup, route};
 
 use super::follower::{Follower, ORDERS, done, key_file, run, send};
 
-/// As `>` of Windows PowerShell 5.1 saves it.
+/// Encodes text as the `>` operator of Windows PowerShell 5.1 does.
 fn as_powershell_saves(text: &str) -> Vec<u8> {
     format!("\u{feff}{}", text.replace('\n', "  \r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect()
 }

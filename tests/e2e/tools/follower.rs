@@ -1,4 +1,4 @@
-//! A command that keeps printing, and `send` to feed it.
+//! Helpers that run a streaming command such as `receive` or `tap`, and send messages to it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use test_support::process::{TIMEOUT, eventually, mqbridge};
 
 pub(crate) struct Follower {
     pub(crate) child: Child,
-    /// The first line on standard error, which says that the command is ready.
+    /// The first line on standard error, which announces that the command is ready.
     pub(crate) greeting: String,
     pub(crate) notices: Receiver<String>,
     lines: Arc<Mutex<Vec<String>>>,
@@ -33,7 +33,7 @@ impl Follower {
         follower
     }
 
-    /// Its standard output is a pipe that is not read yet.
+    /// Starts a command without reading its standard output yet.
     pub(crate) fn unread(arguments: &[&str]) -> Self {
         let mut child = mqbridge(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let (errors, (notice, notices)) = (BufReader::new(child.stderr.take().unwrap()), channel());
@@ -62,7 +62,7 @@ impl Follower {
         Self::start(&[&["receive", "--listen", "127.0.0.1:0"], more].concat())
     }
 
-    /// Where `receive` listens.
+    /// Returns the address on which `receive` listens.
     pub(crate) fn address(&self) -> SocketAddr {
         let address = self.greeting.strip_prefix("listening at ").unwrap_or_else(|| panic!("{}", self.greeting));
         address.split(' ').next().unwrap().parse().unwrap()
@@ -92,7 +92,7 @@ impl Drop for Follower {
 }
 
 impl Ended {
-    /// The objects of a command that has succeeded.
+    /// Asserts that the command succeeded, and parses its output as JSON lines.
     pub(crate) fn objects(&self) -> Vec<Value> {
         assert_eq!(self.code, Some(0), "{}", self.err);
         self.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -102,7 +102,7 @@ impl Ended {
 pub(crate) fn run(arguments: &[&str], input: &[u8]) -> Ended {
     let mut command = mqbridge(arguments);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // A command that fails early does not read it.
+    // Ignore write errors, because a command that fails early does not read its input.
     let _ = child.stdin.take().unwrap().write_all(input);
     let output = child.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -121,12 +121,12 @@ pub(crate) fn send(address: SocketAddr, to: &str, more: &[&str]) -> String {
     done(&[&["send", "--host", &address.to_string(), "--to", to, "--timeout", "2m"], more].concat())
 }
 
-/// A file of the test vectors.
+/// Returns the path of a key file from the test vectors.
 pub(crate) fn key_file(name: &str) -> String {
     format!("{}/tests/fixtures/vectors/keys/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The value of `send --sign`.
+/// Returns the argument for `send --sign`.
 pub(crate) fn signer() -> String {
     format!("{},{}", key_file("user-a-1024.pem"), key_file("user-a-1024-internal.der"))
 }
