@@ -1,4 +1,4 @@
-//! What must not be believed, opened or let in, each with its reason.
+//! Signatures, bodies and senders that must be refused, each with the expected reason.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mqbridge::mqqb::wire::{FormatName, QueueField, SecurityItem, SenderId, UserMessage, WideText};
@@ -50,7 +50,7 @@ fn a_certificate_without_signature_proves_nothing() {
     assert!(matches!(owner.sender(), SenderId::Sid(_)));
 }
 
-/// DER of a certificate of user A with another modulus put in: of as many bits as one likes.
+/// Returns a DER certificate with a modulus of `bits` bits.
 fn certificate_with_modulus(bits: usize) -> Bytes {
     certificate_der(bits, &[0x30, 0x00])
 }
@@ -70,11 +70,11 @@ fn a_certificate_that_can_verify_nothing_says_why() {
         let error = CertificateError::Key(KeyError::Size(bits));
         assert_eq!(bad(certificate_with_modulus(bits)), BadSignature::Certificate(error));
     }
-    // A good one with something behind it is another certificate.
+    // Trailing bytes make a valid certificate invalid.
     let mut longer = certificate("user-a-1024-internal").der().to_vec();
     longer.push(0);
     assert_eq!(bad(longer.into()), BadSignature::Certificate(CertificateError::NotX509));
-    // Whoever sends chooses what it costs to open his signature.
+    // The key size is limited because the sender controls the cost of verification.
     assert_eq!(bad(certificate_with_modulus(4096)), BadSignature::Length { found: 128, modulus: 512 });
     assert_eq!(bad(certificate_with_modulus(4104)), BadSignature::LongKey(4104));
     assert_eq!(bad(certificate_with_modulus(8192)), BadSignature::LongKey(8192));
@@ -94,7 +94,7 @@ fn a_signature_as_long_as_another_key_is_not_even_opened() {
             found => assert_eq!(verify(&message), Err(BadSignature::Length { found, modulus: 128 })),
         }
     }
-    // Not below the modulus.
+    // The signature value is not less than the modulus.
     let mut message = signed(b"body", SignatureVersion::V2);
     message.security.as_mut().unwrap().signature = SecurityItem::new(vec![0xFF; 128].into());
     assert_eq!(verify(&message), Err(BadSignature::NotOpened(HashAlgorithm::Sha256)));
@@ -110,7 +110,7 @@ fn hashes_are_refused_each_with_its_reason() {
     assert_eq!(verify(&with_hash(0x800D)), Err(BadSignature::UnknownHash(0x800D)));
     assert_eq!(verify(&with_hash(0x8001)), Err(BadSignature::ObsoleteHash(HashAlgorithm::Md2)));
     assert_eq!(verify(&with_hash(0x8002)), Err(BadSignature::ObsoleteHash(HashAlgorithm::Md4)));
-    // Named wrongly, it is no signature of that hash.
+    // The message declares a different hash algorithm than the signature uses.
     assert_eq!(verify(&with_hash(0x8004)), Err(BadSignature::NotOpened(HashAlgorithm::Sha1)));
 
     let policy =
@@ -122,7 +122,7 @@ fn hashes_are_refused_each_with_its_reason() {
     assert_eq!(verify_with(&signed(b"body", SignatureVersion::V2), &policy), Err(short));
 }
 
-/// MSMQ hashes the fields in a row, and no signature says of which version it is.
+/// MSMQ hashes the concatenated fields, and a signature does not record its version.
 #[test]
 fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
     let direct = |text| QueueField::direct(&FormatName::parse_direct(text).unwrap());
@@ -131,7 +131,8 @@ fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
     (genuine.user.admin, genuine.user.response) = (QueueField::None, QueueField::None);
     sign(&mut genuine, SignatureVersion::V2);
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-    // What the signature covers behind the body: label, source, delivery to acknowledgments, class, type, destination.
+    // The signed fields after the body: label, source, the flags from delivery to acknowledgments, class, type and
+    // destination.
     let behind = [
         &wide("order 4711\0")[..],
         &genuine.user.source_queue_manager.to_wire(),
@@ -158,7 +159,7 @@ fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
     assert_eq!(verify_with(&signed(b"body", SignatureVersion::V1), &strong), Err(too_weak));
 }
 
-/// A message that was altered, and signed anew by somebody else under the original sender's SID.
+/// A message that an attacker altered and signed again under the original sender's SID.
 #[test]
 fn the_replacement_attack_fails_for_its_owner() {
     let attack = vector("bad-owner-replacement").message;
@@ -178,7 +179,7 @@ fn absent_and_unavailable_are_different_answers() {
     assert_eq!(owner(DirectoryAnswer::Unknown), Err(WrongOwner::UnknownSender));
     assert_eq!(owner(DirectoryAnswer::Certificates(&[])), Err(WrongOwner::OtherCertificate));
     assert!(owner(DirectoryAnswer::Certificates(&own)).unwrap().is_proven());
-    // Of a damaged list counts what can be read.
+    // The readable entries of a damaged list are still used.
     assert_eq!(owner(DirectoryAnswer::Damaged(&[])), Err(WrongOwner::DamagedRegistration));
     assert!(owner(DirectoryAnswer::Damaged(&own)).unwrap().is_proven());
 
@@ -203,7 +204,7 @@ fn what_can_not_be_signed_says_why() {
     assert_eq!(sign(&own, sha, SignatureVersion::V2), Ok(()));
 }
 
-/// One and the same refusal, whatever the cause: [`DecryptError::Closed`], with one text.
+/// Every cause produces the same error, [`DecryptError::Closed`], with the same text.
 #[test]
 fn a_body_that_can_not_be_opened_says_no_more_than_that() {
     let good = || sealed(Provider::Aes, Cipher::Aes256, 2048, b"two blocks with padding");
@@ -257,15 +258,15 @@ fn a_body_that_can_not_be_opened_says_no_more_than_that() {
     ] {
         assert_eq!(open(&message), Err(DecryptError::Closed), "{what}");
     }
-    // Longer, but with zeros beyond the modulus, is another way to write it.
+    // Zero padding beyond the modulus length is a valid encoding.
     assert!(open(&with_key(|blob| blob.put_bytes(0, 20))).is_ok());
     assert_eq!(ClearBody::of(&good()), None, "an encrypted body is not taken for a clear one");
     let keyless = ClearBody::open(&good(), &Keyring::default(), &any_cipher(), &mut rand::rng());
     assert_eq!(keyless, Err(DecryptError::Closed));
 }
 
-/// Any last block that is no padding is refused, and no other. The cipher is symmetric enough to choose it freely: what
-/// is changed in a block of ciphertext changes the same bits of the next plaintext.
+/// Exactly the last blocks with invalid padding are refused. In CBC mode, flipping bits of a ciphertext block flips the
+/// same bits of the next plaintext block, so the test can choose any padding.
 #[test]
 fn every_padding_is_judged() {
     for (provider, cipher, bits, block) in
@@ -277,7 +278,7 @@ fn every_padding_is_judged() {
             let mut message = good.clone();
             let mut body = BytesMut::from(&good.properties.body[..]);
             for (at, octet) in body[..block].iter_mut().enumerate() {
-                // The last `count` octets become `count`, those before something else.
+                // Set the last `count` bytes to `count` and the earlier ones to another value.
                 let wanted = if at + usize::from(count) >= block { count } else { 0xEE };
                 *octet ^= block as u8 ^ wanted;
             }
@@ -286,7 +287,7 @@ fn every_padding_is_judged() {
             if (1..=block).contains(&usize::from(count)) {
                 let opened = opened.unwrap();
                 assert_eq!(opened.plaintext().len(), 2 * block - usize::from(count), "{cipher} {count}");
-                // All octets of a padding count, not the last alone.
+                // Every padding byte is checked, not just the last.
                 if count > 1 && cipher == Cipher::Aes128 {
                     let mut body = message.properties.body.to_vec();
                     body[block - usize::from(count)] ^= 1;
@@ -296,14 +297,14 @@ fn every_padding_is_judged() {
             } else if cipher == Cipher::Aes128 {
                 assert_eq!(opened, Err(DecryptError::Closed), "{cipher} {count}");
             } else if let Ok(opened) = opened {
-                // RC2 has two readings, and the other one may come out right by chance.
+                // RC2 keys have two interpretations, and the other one may yield valid padding by chance.
                 assert_ne!(opened.sealed_with().unwrap().form, KeyForm::AsTransported);
             }
         }
     }
 }
 
-/// RC4 takes keys of any length: what is too long or too short by one is no key of the provider's.
+/// RC4 accepts keys of any length, so the provider's key length must be enforced explicitly.
 #[test]
 fn a_key_of_another_length_is_not_tried_as_far_as_it_goes() {
     let receiver = key("qm-local-1024").public().to_pem().unwrap();
@@ -327,7 +328,7 @@ fn weak_ciphers_and_keys_are_for_queues_that_want_them() {
     let short = sealed(Provider::Aes, Cipher::Aes128, 512, b"body");
     assert_eq!(open(&short), Err(DecryptError::ShortKey { found: 512, least: 1024 }));
     assert!(open(&sealed(Provider::Aes, Cipher::Aes128, 1024, b"body")).is_ok());
-    // A policy is a queue's: another queue's cached key does not get round it.
+    // Policies are per queue, and a key cached for another queue does not bypass them.
     let sealed = EncryptedBody::of(&short, &any_cipher()).unwrap();
     let (_, proven) = sealed.open(&keyring().unwrap(&sealed, &mut rand::rng()), &any_cipher()).unwrap();
     assert!(!format!("{proven:?}").is_empty());
@@ -358,7 +359,7 @@ fn former_keys_open_until_they_are_retired() {
     assert_eq!(open(&ring).unwrap().plaintext(), &b"body"[..]);
 }
 
-/// While two keys overlap, what the wrong one makes of a body may look like a body, of RC4 every hundredth time.
+/// While two keys overlap, the wrong one may produce a plausible body: about 1% of the time with RC4.
 #[test]
 fn a_body_that_two_keys_open_is_refused_rather_than_garbled() {
     let (former, new) = (key("qm-local-1024"), key("qm-other-1024"));
@@ -395,7 +396,7 @@ fn a_certificate_may_be_as_long_as_its_field() {
     assert_eq!(unopened, Err(BadSignature::NotOpened(HashAlgorithm::Sha256)));
 }
 
-/// Signed, then encrypted: the signature is of the plaintext, and who changes the ciphertext is found out.
+/// Messages are signed before encryption, so a changed ciphertext fails the signature check.
 #[test]
 fn a_signature_covers_the_plaintext() {
     let receiver = key("qm-local-2048");

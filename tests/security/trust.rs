@@ -1,4 +1,4 @@
-//! Which certificates come from a trusted authority, and what is said of those that don't.
+//! Certificate chain validation and its errors.
 
 use std::fs;
 
@@ -70,13 +70,13 @@ fn a_chain_leads_to_a_root_or_says_where_it_breaks() {
     for (what, request, issuer, expected) in cases {
         pki.issue("leaf", &request, issuer);
         assert_eq!(trust_all.trace(&pki.certificate("leaf"), NOW), expected, "{what}");
-        // Nobody trusts anybody when nobody was named, and messages bring no intermediate certificates along.
+        // An empty trust store trusts nothing, and messages carry no intermediate certificates.
         assert!(Trust::default().trace(&pki.certificate("leaf"), NOW).is_err(), "{what}");
         if issuer == from("between") {
             assert_eq!(trust.trace(&pki.certificate("leaf"), NOW), Err(Untrusted::UnknownIssuer));
         }
     }
-    // An authority that may issue for users but not make others authorities.
+    // This CA may issue end-entity certificates but not CA certificates.
     pki.issue("below", &CertificateRequest { subject: "below", key: "qm-local-2048", ..AUTHORITY }, from("last"));
     pki.issue("leaf", &LEAF, Some(("below", "qm-local-2048")));
     let trust = trusting(&pki, &["root", "last", "below"]);
@@ -101,7 +101,7 @@ fn the_dates_count_to_the_second() {
     }
     let said = Untrusted::Expired { whose, until }.to_string();
     assert_eq!(said, "the certificate has expired: it was valid until 2099-01-01T00:00:00Z");
-    // A root is trusted because it is written down, not because of what it says of itself.
+    // A root is trusted because it is configured, so its own validity period is ignored.
     pki.issue("root", &CertificateRequest { until: 2022, ..AUTHORITY }, None);
     assert_eq!(trusting(&pki, &["root"]).trace(&leaf, NOW), Ok(()));
 }
@@ -121,7 +121,7 @@ fn a_file_of_authorities_is_one_or_says_what_it_is() {
     let several = [b"# ours\n", &pki.pem("root")[..], b"\nand those between\n", &pki.pem("between")].concat();
     assert_eq!(read(&several).unwrap(), "Trust(1 roots, 1 intermediates)");
     assert_eq!(read(&pki.pem("between")).unwrap(), "Trust(0 roots, 1 intermediates)");
-    // A root that is older than the extension that would call it one.
+    // An old root without the basic constraints extension.
     assert_eq!(read(&pki.pem("old")).unwrap(), "Trust(1 roots, 0 intermediates)");
     let key = fs::read("tests/fixtures/vectors/keys/qm-local-2048.pem").unwrap();
     let cut = &pki.pem("root")[..500];
@@ -137,13 +137,13 @@ fn a_file_of_authorities_is_one_or_says_what_it_is() {
     ] {
         assert_eq!(read(bytes).unwrap_err(), expected);
     }
-    // What is wrong in a file leaves nothing of it behind.
+    // A file with an error adds none of its certificates.
     let mut trust = Trust::default();
     assert!(trust.add_pem(&[&pki.pem("root")[..], &pki.pem("leaf")].concat()).is_err());
     assert!(!trust.has_root());
 }
 
-/// What an authority may not do, or what can't be found out of it, is said when its file is read.
+/// Missing key usages and unsupported constraints of a CA are reported when its file is read.
 #[test]
 fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
     let (pki, _) = with_root();
@@ -177,7 +177,7 @@ fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
     }
 }
 
-/// A name is no proof: a certificate between two keys of one authority has that name twice.
+/// Equal subject and issuer names are not enough: a CA's key rollover certificate has them too.
 #[test]
 fn a_root_is_signed_with_its_own_key() {
     let (pki, _) = with_root();
@@ -189,7 +189,7 @@ fn a_root_is_signed_with_its_own_key() {
     assert!(!trust.has_root());
     assert_eq!(trust.trace(&leaf, NOW), Err(Untrusted::UnknownIssuer));
     assert_eq!(trusting(&pki, &["root", "renewed"]).trace(&leaf, NOW), Ok(()));
-    // How a root is signed does not matter, when it can be told who has signed it.
+    // A root's hash algorithm is irrelevant as long as its signer can be determined.
     for (hash, extensions, expected) in [
         ("sha1", AUTHORITY.extensions, Ok(true)),
         ("sha1", "", Ok(true)),

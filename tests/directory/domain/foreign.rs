@@ -32,7 +32,7 @@ fn manager_dn(name: &str, letter: &str) -> String {
     format!("CN=msmq,CN={name}-{letter},CN=Computers,{}", Domain::BASE_DN)
 }
 
-/// What a sender reads (MS-MQBR 3.1.5.1, MS-MQQB 3.1.7.1.5), by `ldapsearch`.
+/// Checks with `ldapsearch` the attributes that a sender reads (MS-MQBR 3.1.5.1, MS-MQQB 3.1.7.1.5).
 fn assert_registered(domain: &Domain, machine: &Machine, name: &str) {
     for (letter, private) in KEYS {
         let manager = manager_dn(name, letter);
@@ -50,7 +50,7 @@ fn start(machine: &Machine) -> BridgeProcess {
     BridgeProcess::start(&machine.path("mqbridge.toml"))
 }
 
-/// Whether the bridge answers a handshake for the computer's GUID. The queue number is that of no queue.
+/// Returns whether the bridge accepts a handshake for the computer's GUID. The queue number used matches no queue.
 fn answers_for(domain: &Domain, bridge: &BridgeProcess, manager: &str) -> bool {
     let to = format!(r"PRIVATE={}\ffff", object_guid(domain, manager));
     mqbridge(&["send", "--to", &to, "--host", &bridge.address.to_string()]).output().unwrap().status.success()

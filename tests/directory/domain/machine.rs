@@ -1,4 +1,4 @@
-//! A bridge that is not running: its configuration and state, and its commands.
+//! A bridge installation for tests: its configuration, its state and the commands run against it.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,13 +8,13 @@ use mqbridge::mqqb::wire::Guid;
 use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::Domain;
 
-/// A bridge with a directory of its own.
+/// A bridge installation in a temporary folder.
 pub(crate) struct Machine {
     home: tempfile::TempDir,
     name: String,
 }
 
-/// What a command did.
+/// The exit code and output of a command.
 pub(crate) struct Outcome {
     pub(crate) code: Option<i32>,
     pub(crate) out: String,
@@ -22,7 +22,7 @@ pub(crate) struct Outcome {
 }
 
 impl Machine {
-    /// With identity and key, in this domain, where it logs in as `login`, and with the public queue `orders`.
+    /// Creates an installation with an identity, a key and the public queue `orders`. It binds to `domain` as `login`.
     pub(crate) fn new(domain: &Domain, name: &str, login: &str) -> Self {
         let machine = Self { home: tempfile::tempdir().unwrap(), name: name.to_owned() };
         machine.write("login.password", Domain::PASSWORD);
@@ -50,7 +50,7 @@ impl Machine {
         self.write("mqbridge.toml", &text);
     }
 
-    /// A route from a queue of the machine.
+    /// Writes the route `name`, which reads from `queue`.
     pub(crate) fn route(&self, name: &str, queue: &str, from: &str) {
         let text = format!(
             "[from]\nqueue = '{queue}'\n{from}\n[to]\nconnector = \"rabbit\"\nexchange = \"\"\nrouting_key = \"q\"\n"
@@ -58,7 +58,7 @@ impl Machine {
         self.write(&format!("routes/{name}.toml"), &text);
     }
 
-    /// A file that its owner alone can read.
+    /// Writes a file that only its owner can read.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -85,7 +85,7 @@ impl Machine {
         Outcome { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
     }
 
-    /// `directory register --apply` as the administrator.
+    /// Runs `directory register --apply` as the domain administrator.
     pub(crate) fn register(&self, more: &[&str]) -> Outcome {
         let password = self.path("login.password");
         let login = ["--bind-dn", Domain::ADMINISTRATOR, "--password-file", password.to_str().unwrap()];
@@ -96,7 +96,7 @@ impl Machine {
         self.run(&["directory", "verify"])
     }
 
-    /// Runs the bridge itself, and waits until it answers.
+    /// Starts the bridge and waits until `status` succeeds.
     pub(crate) fn start(&self) -> BridgeProcess {
         let running =
             BridgeProcess::spawn(mqbridge(&["run", "--config", self.path("mqbridge.toml").to_str().unwrap()]));
@@ -104,7 +104,7 @@ impl Machine {
         running
     }
 
-    /// The bridge's own identifier.
+    /// Returns the bridge's queue manager GUID.
     pub(crate) fn guid(&self) -> String {
         let shown = self.run(&["id", "--json"]).out;
         let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
@@ -116,7 +116,7 @@ impl Machine {
     }
 }
 
-/// The bytes of an attribute of an object.
+/// Returns the raw values of an attribute of the object `dn`.
 pub(crate) fn value(domain: &Domain, dn: &str, attribute: &str) -> Vec<Vec<u8>> {
     use base64ct::{Base64, Encoding as _};
     let found = domain.ldapsearch(&format!("(distinguishedName={dn})"), &[attribute]).unwrap();
@@ -129,12 +129,12 @@ pub(crate) fn value(domain: &Domain, dn: &str, attribute: &str) -> Vec<Vec<u8>> 
         .collect()
 }
 
-/// The identifier that the directory has given an object.
+/// Returns the `objectGUID` of the object `dn`.
 pub(crate) fn object_guid(domain: &Domain, dn: &str) -> Guid {
     Guid::from_wire(value(domain, dn, "objectGUID")[0][..].try_into().unwrap())
 }
 
-/// A file of the independent vectors, hexadecimal or not.
+/// Returns the path of a key file of the independent test vectors.
 pub(crate) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys").join(name)
 }

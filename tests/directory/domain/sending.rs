@@ -1,4 +1,4 @@
-//! The whole way in a domain: a user with a registered certificate sends to a public queue.
+//! End to end in a domain: a user with a registered certificate sends to a public queue.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use super::world::{base64, domain};
 
 const SECRET: &[u8] = b"<order id=\"17\"/>";
 
-/// A user of the domain with a certificate, which is registered or not.
+/// A domain user with a certificate, which may or may not be registered.
 struct Sender {
     sid: Sid,
     certificate: Certificate,
@@ -43,7 +43,7 @@ impl Sender {
         Self { sid: Sid::from_wire(sid.into()).unwrap(), certificate }
     }
 
-    /// Registers the certificate, be it for this user or for another one.
+    /// Registers the certificate for the account `for_whom`, which may be another user.
     fn register(self, domain: &Domain, for_whom: &str) -> Self {
         let der = self.certificate.der();
         let list = write_sign_certificates(std::slice::from_ref(der));
@@ -80,7 +80,7 @@ fn user_dn(name: &str) -> String {
     format!("CN={name},CN=Users,{}", Domain::BASE_DN)
 }
 
-/// A bridge that is registered in the domain, with one public queue for members of a group, but not for one user.
+/// A bridge registered in the domain, with one public queue that allows a group and denies one user.
 struct Setup {
     _machine: Machine,
     bridge: Bridge,
@@ -91,9 +91,9 @@ struct Setup {
 }
 
 impl Setup {
-    /// With a queue to which `allowed` may send, unless it is `denied`.
+    /// Starts a bridge whose queue allows the SID `allowed` and denies the SID `denied`.
     async fn start(domain: &Domain, name: &str, allowed: &[u8], denied: Option<&Sid>) -> Self {
-        // It asks as an ordinary user.
+        // The bridge queries the directory as an unprivileged user.
         let login = format!("{name}-login");
         domain.add_user(&login).unwrap();
         let login = format!("{login}@test.lan");
@@ -132,7 +132,7 @@ impl Setup {
             ..bridge::parts(&home, &system, bridge::store(&home).await)
         };
         let RunningBridge { bridge, address } = bridge::start(parts).await;
-        // The bridge takes over what senders find in the domain.
+        // Wait until the bridge has adopted the queue's GUID from the domain.
         let name = format!("PUBLIC={queue:X}");
         until(&name, || bridge.view().report().routes[0].format_names.contains(&name)).await;
         Self { _machine: machine, bridge, address, guid, queue, system }
@@ -152,7 +152,7 @@ impl Setup {
     }
 }
 
-/// A security descriptor by which one may send, unless it is another one.
+/// Returns a security descriptor that grants the send right to `allowed` and denies it to `denied`.
 fn descriptor(allowed: &[u8], denied: Option<&Sid>) -> Vec<u8> {
     let send: Guid = "06bd3202-df3e-11d1-9c86-006008764d0e".parse().unwrap();
     let entry = |kind: u8, sid: &[u8]| {
@@ -169,7 +169,7 @@ fn descriptor(allowed: &[u8], denied: Option<&Sid>) -> Vec<u8> {
         .concat()
 }
 
-/// A group in a group, and who is in the inner one. Gives the SID of the outer one.
+/// Creates two nested groups with `members` in the inner one. Returns the SID of the outer group.
 fn nested_groups(domain: &Domain, name: &str, members: &[&str]) -> Vec<u8> {
     let (inner, outer) = (format!("{name}-inner"), format!("{name}-outer"));
     for group in [&inner, &outer] {
@@ -188,7 +188,7 @@ async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else
     let denied = Sender::new(&domain, "e2e-denied").register(&domain, "e2e-denied");
     let outsider = Sender::new(&domain, "e2e-outsider").register(&domain, "e2e-outsider");
     domain.add_user("e2e-other").unwrap();
-    // Bob's certificate is registered, but for somebody else.
+    // Bob's certificate is registered, but for another user.
     let bob = bob.register(&domain, "e2e-other");
     let group = nested_groups(&domain, "e2e", &["e2e-alice", "e2e-bob", "e2e-denied"]);
     let setup = Setup::start(&domain, "bre2e", &group, Some(&denied.sid)).await;
@@ -200,7 +200,7 @@ async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else
     assert_eq!(arrived[0].headers.get("msmq-sender-id"), Some(&Value::Text(alice.sid.to_string())));
     assert_eq!(setup.refused(), 0);
 
-    // What is refused is acknowledged all the same.
+    // Refused messages still get a session acknowledgment.
     for (number, sender) in [(2, &bob), (3, &denied), (4, &outsider)] {
         setup.send(&[sender.message(&setup, number)]).await.unwrap();
         assert_eq!(setup.refused(), u64::from(number) - 1, "message {number}");

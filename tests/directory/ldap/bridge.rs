@@ -1,4 +1,5 @@
-//! A bridge whose directory is Active Directory: who may send is asked there, and nothing is decided while it can't be.
+//! A bridge that authorizes senders against Active Directory. While the directory is unavailable, messages are neither
+//! accepted nor refused.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -31,12 +32,12 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// The bridge is WIN01, and its public queue is in the domain.
+    /// Starts the bridge as WIN01, with a public queue that exists in the domain.
     pub(crate) async fn start(server: &FakeServer) -> Self {
         Self::with_routes(server, &[]).await
     }
 
-    /// The same with these routes besides.
+    /// Like `start`, with additional routes.
     pub(crate) async fn with_routes(server: &FakeServer, routes: &[(&str, String)]) -> Self {
         let home = tempfile::tempdir().unwrap();
         let directory = "[directory]\nkind = \"ldap\"\nuris = [\"ldaps://dc1.corp.example\"]\nbase_dn = \"DC=corp,DC=example\"\n\
@@ -57,7 +58,7 @@ impl Setup {
         Self { system, bridge, address, behind, cache, home }
     }
 
-    /// Stops it and starts it anew, with another `from` of its route.
+    /// Restarts the bridge with different `[from]` keys in its route.
     pub(crate) async fn restart(self, server: &FakeServer, from: &str) -> Self {
         let Self { system, bridge, home, .. } = self;
         bridge.stop().await.unwrap();
@@ -66,12 +67,12 @@ impl Setup {
         Self::run(server, home, system).await
     }
 
-    /// Sends a message of this user. An error when it is neither accepted nor refused.
+    /// Sends a message as the user `sid`. Fails if the message is neither accepted nor refused.
     pub(crate) async fn send(&self, number: u32, sid: &Sid) -> Result<(), DialError> {
         self.send_all(&[(number, sid)]).await
     }
 
-    /// The same with several, in one session.
+    /// Sends several messages in one session.
     async fn send_all(&self, messages: &[(u32, &Sid)]) -> Result<(), DialError> {
         let messages: Vec<_> = messages.iter().map(|(number, sid)| message(*number, sid)).collect();
         self.send_messages(&messages).await
@@ -82,14 +83,14 @@ impl Setup {
         bridge::send_packets(source(), self.address, packets).await
     }
 
-    /// What SIGHUP does.
+    /// Clears the directory caches, as SIGHUP does.
     pub(crate) async fn forget(&self) {
         self.cache.forget();
         self.behind.forget().await;
         self.cache.forget();
     }
 
-    /// How many were taken, once all of them have gone on.
+    /// Waits until the queues are empty and returns the number of accepted messages.
     pub(crate) async fn taken(&self) -> usize {
         let waiting = || {
             let queues = self.bridge.view().report().queues;
@@ -100,7 +101,7 @@ impl Setup {
     }
 }
 
-/// The route of the public queue, with these keys below `[from]`.
+/// Returns the route of the public queue, with the extra keys `from` in `[from]`.
 pub(crate) fn route(from: &str) -> String {
     format!("[from]\nqueue = 'orders'\nignore_expiry = true\n{from}\n[to]\nconnector = \"memory\"\nexchange = \"x\"\n")
 }
@@ -109,12 +110,12 @@ fn source() -> Guid {
     Guid::derived(Guid::NULL, "a sender")
 }
 
-/// A message of this user, unsigned.
+/// Returns an unsigned message from the user `sid`.
 pub(crate) fn message(number: u32, sid: &Sid) -> UserMessage {
     message_to(r"DIRECT=OS:win01\orders", number, sid)
 }
 
-/// The same to a queue of this name.
+/// Returns an unsigned message from the user `sid` to the format name `name`.
 pub(crate) fn message_to(name: &str, number: u32, sid: &Sid) -> UserMessage {
     let name: FormatName = name.parse().unwrap();
     let queue = QueueField::naming(&name, Guid::NULL).unwrap();
@@ -125,7 +126,7 @@ pub(crate) fn message_to(name: &str, number: u32, sid: &Sid) -> UserMessage {
     message
 }
 
-/// The same, signed with a certificate that nobody has.
+/// Returns a message from the user `sid`, signed with an unregistered certificate.
 fn signed(number: u32, sid: &Sid) -> UserMessage {
     let file = format!("{}/tests/fixtures/vectors/keys/user-a-2048.pem", env!("CARGO_MANIFEST_DIR"));
     let key = PrivateKey::from_pem(&fs::read_to_string(file).unwrap()).unwrap();
@@ -137,8 +138,8 @@ fn signed(number: u32, sid: &Sid) -> UserMessage {
     message
 }
 
-/// Users write their own certificates. Whatever one of them writes there, it is her own signed messages that are refused; those
-/// of others that come from the same machine go on.
+/// Users write their own certificate attribute. An invalid value affects only that user's signed messages, not those of
+/// other users on the same machine.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_with_damaged_certificates_holds_nobody_up() {
     const DN: &str = "CN=Mallory,CN=Users,DC=corp,DC=example";
@@ -154,7 +155,7 @@ async fn a_user_with_damaged_certificates_holds_nobody_up() {
             .then(|| Answer::Entries(vec![super::world::user(DN, &sid, &[1])]))
     }));
     let setup = Setup::start(&server).await;
-    // Unsigned she is who she says she is, as far as the list of the queue goes: certificates are not asked for.
+    // For unsigned messages the access check trusts the sender ID and does not read the certificates.
     setup.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
     let report = setup.bridge.view().report();
@@ -166,7 +167,7 @@ async fn a_user_with_damaged_certificates_holds_nobody_up() {
 async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_down() {
     let server = FakeServer::new(domain);
     server.set_down(true);
-    // The domain need not be there when the bridge starts.
+    // The bridge starts while the domain is down.
     let setup = Setup::start(&server).await;
     for number in 1..=3 {
         assert!(setup.send(number, &alice()).await.is_err(), "it was decided");
@@ -176,20 +177,20 @@ async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_
     assert!(!figures().is_up);
     server.set_down(false);
     setup.forget().await;
-    // By her group, which the queue's descriptor names. It is the same message as before.
+    // Alice is authorized through a group in the queue's descriptor. This resends the first message.
     setup.send(1, &alice()).await.unwrap();
     assert_eq!(setup.taken().await, 1);
-    // Nobody knows this one: refused, which the sender takes for an answer.
+    // An unknown user is refused, and the sender still gets a session acknowledgment.
     let stranger: Sid = "S-1-5-21-1-2-3-9999".parse().unwrap();
     setup.send(4, &stranger).await.unwrap();
     assert_eq!(setup.taken().await, 1);
-    // Everything about both is known now.
+    // Both lookups are now cached.
     let searches = server.searches();
     let alice = alice();
     let both: Vec<_> = (10..30).flat_map(|number| [(number, &alice), (number + 100, &stranger)]).collect();
     setup.send_all(&both).await.unwrap();
     assert_eq!((setup.taken().await, server.searches()), (21, searches));
-    // Another list there is another list here, as soon as it is asked for anew.
+    // A changed access list takes effect once it is read again.
     let other = super::world::descriptor(&stranger);
     server.say(but(move |search| {
         search.is_about("mSMQQueue").then(|| Answer::Entries(vec![super::world::queue(&other)]))

@@ -1,4 +1,4 @@
-//! What the commands say of Active Directory.
+//! Output of the commands that query Active Directory.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -51,7 +51,7 @@ impl Setup {
         (code, out + &err)
     }
 
-    /// The same, with standard error for itself.
+    /// Like `run`, but returns stdout and stderr separately.
     fn run_apart(&self, arguments: &[&str]) -> (i32, String, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
         let Output { status, stdout, stderr } =
@@ -61,7 +61,7 @@ impl Setup {
     }
 }
 
-/// The good domain, and what is counted in it.
+/// Returns a server for the healthy domain that also answers the searches that count objects.
 pub(crate) fn counted() -> FakeServer {
     FakeServer::new(but(|search| {
         if search.base == BASE && search.wants("objectClass") {
@@ -94,7 +94,7 @@ fn check_and_show_say_what_is_there() {
     assert!(code == 78 && text.contains("kind = \"ldap\""), "{text}");
 }
 
-/// Those that ask Active Directory.
+/// Covers the commands that query Active Directory.
 #[test]
 fn what_is_said_in_json_is_what_the_document_says() {
     let server = counted();
@@ -106,7 +106,7 @@ fn what_is_said_in_json_is_what_the_document_says() {
     };
     json_docs::compare("directory check", "Active Directory", &json(&["directory", "check"], 0));
     json_docs::compare("directory show", "Active Directory", &json(&["directory", "show"], 0));
-    // Nothing is registered: another one has the object.
+    // Registration fails because the object belongs to another queue manager.
     assert_eq!(setup.run(&["init"]).0, 0);
     let registered = json(&["directory", "register", "--apply"], 1);
     json_docs::compare("directory register", "", &registered);
@@ -126,7 +126,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     setup.write("password", "");
     let (code, text) = setup.run(&["check"]);
     assert!(code == 78 && text.contains("directory.bind_password_file") && text.contains("is empty"), "{text}");
-    // Somebody else's base.
+    // The base DN does not exist on the server.
     server.say(but(|search| {
         if search.base == BASE {
             Some(Answer::Ends(Vec::new(), 32, None))
@@ -138,7 +138,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 1 && text.contains(&format!("base_dn {BASE} does not exist: the server returned")), "{text}");
     assert!(text.contains("noSuchObject"), "{text}");
-    // Nobody has registered this queue manager.
+    // This queue manager is not registered.
     server.say(but(|search| {
         search.is_about("computer").then(|| Answer::Entries(Vec::new())).or_else(|| {
             (search.base == BASE && (search.wants("objectClass") || search.wants("1.1")))

@@ -1,4 +1,4 @@
-//! Several servers: the first one that answers, and back to the first.
+//! Failover to the next LDAP server, and failback to the first.
 
 use std::time::{Duration, Instant};
 
@@ -24,14 +24,14 @@ async fn the_second_server_answers_for_the_first_and_the_first_is_taken_back() {
     first.set_down(true);
     assert!(is_found(&directory).await);
     assert_eq!((first.logins(), second.logins()), (1, 1));
-    // It is not tried with every question.
+    // The first server is not retried for every lookup.
     let tried = first.accepted();
     for _ in 0..20 {
         assert!(is_found(&directory).await);
     }
     assert_eq!((first.accepted(), second.logins()), (tried, 1));
     first.set_down(false);
-    // What SIGHUP does makes it due.
+    // Clearing the cache, as SIGHUP does, triggers the failback attempt.
     directory.forget().await;
     let deadline = Instant::now() + TIMEOUT;
     while (first.logins() != 2 || first.searches() <= 7) && Instant::now() < deadline {
@@ -42,7 +42,7 @@ async fn the_second_server_answers_for_the_first_and_the_first_is_taken_back() {
     assert_eq!((first.logins(), second.searches()), (2, answered));
 }
 
-/// Domains lock an account after some refused logins: also the way back to the first server is one.
+/// Domains lock an account after a few failed logins, and failback attempts count as logins.
 #[tokio::test]
 async fn a_first_server_that_is_back_and_refuses_the_login_is_tried_once_in_five_minutes() {
     let (first, second) = (FakeServer::new(domain), FakeServer::new(domain));
@@ -59,24 +59,24 @@ async fn a_first_server_that_is_back_and_refuses_the_login_is_tried_once_in_five
     config.password = PasswordSource::File(file.clone());
     let directory = LdapDirectory::new(config, Clock::start());
     assert!(is_found(&directory).await);
-    // It is changed in the file, and neither the first server nor the domain knows it yet.
+    // The password file changes before the domain knows the new password.
     write("of tomorrow");
     first.set_down(false);
     for (minute, logins) in [1, 1, 1, 1, 1, 2, 2, 2, 2, 2].into_iter().enumerate() {
         pass(Duration::from_secs(61)).await;
-        // The second one answers all the time; the first one is tried in the background.
+        // The second server keeps answering while the first is retried in the background.
         assert!(is_found(&directory).await);
         let deadline = Instant::now() + TIMEOUT;
         while first.answered_logins() < logins && Instant::now() < deadline {
             assert!(is_found(&directory).await);
         }
-        // The refusal has come when what is asked behind it is answered.
+        // Further lookups give the client time to receive the refusal.
         for _ in 0..3 {
             assert!(is_found(&directory).await);
         }
         assert_eq!(first.logins(), logins, "in minute {minute}");
     }
-    // What one server has refused the other one is not asked either, until there is another password.
+    // A password that one server refused is not tried on the other until it changes.
     second.set_down(true);
     second.set_down(false);
     let Unavailable { reason } = directory.user_by_sid(&alice()).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! What a server can do that was broken into: nothing to this process, and no more to the bridge than one that is down.
+//! Malformed responses from a compromised server must not crash the process or do more harm than an outage.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::world::{ALICE_DN, alice, but, config, domain, pki};
 
 const TOO_DEEP: &str = "nested more than 32 levels deep";
 
-/// Sequences within one another: far more than a stack has room for.
+/// Returns sequences nested deeply enough to overflow the stack of a recursive parser.
 fn nested() -> Vec<u8> {
     let mut reversed = Vec::new();
     for _ in 0..100_000 {
@@ -24,7 +24,7 @@ fn nested() -> Vec<u8> {
     reversed
 }
 
-/// A message that answers the question that comes behind the login.
+/// Wraps `operation` in an LDAP message that answers the first request after the login.
 fn message(operation: &[u8]) -> Vec<u8> {
     element(0x30, &[&[0x02, 1, 2], operation].concat())
 }
@@ -39,7 +39,7 @@ fn to_search(answer: Vec<u8>) -> impl Fn(&Asked) -> Answer + Send + Sync {
     but(move |_: &Searched| Some(Answer::Raw(answer.clone())))
 }
 
-/// What is said of a server that is alone.
+/// Returns the error text of a lookup that must fail.
 async fn reason(directory: &LdapDirectory) -> String {
     let Unavailable { reason } = directory.user_by_sid(&alice()).await.expect_err("somebody answered");
     reason
@@ -55,14 +55,14 @@ async fn elements_within_one_another_end_the_connection_and_not_the_process() {
     let as_login = || element(0x30, &[&[0x02, 1, 1][..], &element(0x61, &nested())].concat());
     for (server, logins) in [
         (FakeServer::new(to_login(as_login())), 1),
-        // A connection that proves to be of no use is replaced once.
+        // A connection that fails is replaced once.
         (FakeServer::new(to_search(operation())), 2),
     ] {
         let directory = server.directory();
         let reason = reason(&directory).await;
         assert!(reason.contains(TOO_DEEP) && reason.contains(&server.uri().to_string()), "{reason}");
         assert_eq!(server.logins(), logins);
-        // It is taken again when it has come to its senses.
+        // The server is used again once it responds correctly.
         server.say(domain);
         directory.forget().await;
         assert!(is_found(&directory).await);
@@ -76,7 +76,7 @@ async fn elements_within_one_another_end_the_connection_and_not_the_process() {
     }
 }
 
-/// The value of a control is bytes, and elements for whoever looks into it.
+/// A control value is an opaque byte string, but it is parsed as BER later.
 #[tokio::test]
 async fn elements_within_one_another_in_a_control_do_no_harm() {
     let paged = element(0x04, b"1.2.840.113556.1.4.319");
@@ -93,7 +93,7 @@ async fn what_is_too_large_is_refused_as_soon_as_it_is_announced() {
     for announced in [vec![0x30, 0x84, 0x7F, 0xFF, 0xFF, 0xFF], vec![0x30, 0x84, 1, 0, 0, 0]] {
         let size = announced[2..].iter().fold(0_u64, |size, byte| size << 8 | u64::from(*byte)) + 6;
         for server in [FakeServer::new(to_login(announced.clone())), FakeServer::new(to_search(announced.clone()))] {
-            // Nothing comes after it; who waits for the rest waits in vain.
+            // No content follows the length, so a client that waited for it would hang.
             let reason = reason(&server.directory()).await;
             assert!(reason.contains(&format!("the server sent a message of {size} bytes")), "{reason}");
         }
@@ -111,7 +111,7 @@ async fn what_is_no_ldap_is_refused_at_once() {
     }
 }
 
-/// Many messages, none of which is too large.
+/// Each message is within the size limit, but their total is not.
 #[tokio::test]
 async fn an_answer_that_is_too_large_as_a_whole_is_not_collected() {
     let large = entry(ALICE_DN, &[("mSMQSignCertificates", &[&vec![0; 15 << 20]])]);
@@ -119,7 +119,7 @@ async fn an_answer_that_is_too_large_as_a_whole_is_not_collected() {
     let directory = LdapDirectory::new(config(vec![server.uri()], &pki().path("root")), Clock::start());
     let reason = reason(&directory).await;
     assert!(reason.contains("the search result has more than"), "{reason}");
-    // The question is at fault for all that is known, and not the connection.
+    // The error is attributed to the search, so the connection is reused.
     server.say(domain);
     assert!(is_found(&directory).await);
     assert_eq!(server.logins(), 1);

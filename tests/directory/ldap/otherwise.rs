@@ -1,4 +1,4 @@
-//! What the domain has otherwise than the configuration: `check --online` and the running bridge say it.
+//! `check --online` and the running bridge report mismatches between the domain and the configuration.
 
 use std::fs;
 use std::process::Command;
@@ -26,9 +26,9 @@ impl Setup {
     }
 }
 
-/// The part of the answer of `check --online` that is about the directory.
+/// Returns the output of `check --online` without the lines about the broker.
 fn online(setup: &Setup) -> String {
-    // There is no broker, which is no matter here.
+    // No broker is running, so ignore its errors.
     let (_, text) = setup.run(&["check", "--online"]);
     let lines = text.lines().filter(|line| !line.contains("connector rabbit"));
     lines.flat_map(|line| [line, "\n"]).collect()
@@ -41,26 +41,26 @@ fn check_online_compares_guids_and_looks_for_the_queues() {
     setup.route("orders", "queue = 'orders'");
     setup.route("nothing", "queue = 'nothing'");
     setup.route("private", "queue = 'private$\\other'");
-    // Nobody knows the identifiers of a bridge before its first start.
+    // A bridge has no identifiers before its first start.
     let text = online(&setup);
     assert!(!text.contains("PUBLIC=") && text.contains(r"has no queue WIN01\nothing"), "{text}");
     assert_eq!(setup.run(&["init"]).0, 0);
     let text = online(&setup);
     let remedy = format!("write guid = \"{}\" into [from] of the route", orders());
     let known = format!(r"the directory has queue WIN01\orders as PUBLIC={}", orders());
-    // Without one in the route the queue goes by that of the domain.
+    // If the route sets no GUID, the queue uses the one from the domain.
     assert!(!text.contains("routes/orders.toml: warning"), "{text}");
     assert!(text.contains("routes/nothing.toml: warning"), "{text}");
     assert!(text.contains(&format!("mqbridge init --id {}", win01())), "{text}");
     assert!(text.contains("2 warnings") && !text.contains("routes/private.toml"), "{text}");
-    // Programs are told the same.
+    // The JSON output has the same warnings.
     let (_, text) = setup.run(&["check", "--online", "--json"]);
     let (begin, end) = (text.find("{\n").unwrap(), text.rfind("\n}").unwrap() + 2);
     let shown: serde_json::Value = serde_json::from_str(&text[begin..end]).unwrap();
     assert_eq!((&shown["warnings"], shown["problems"].as_array().unwrap().len()), (&2.into(), 2), "{text}");
     let keys = shown["problems"].as_array().unwrap().iter().map(|problem| problem["key"].as_str().unwrap());
     assert_eq!(keys.collect::<Vec<_>>(), ["queue_manager", "from.queue"]);
-    // A given one that is wrong, and what the remedies say.
+    // A wrong GUID in the route is reported with a remedy.
     setup.route("orders", "queue = 'orders'\nguid = '11111111-2222-4333-8444-555555555555'");
     let text = online(&setup);
     assert!(text.contains("routes/orders.toml: warning") && text.contains(&known) && text.contains(&remedy), "{text}");
@@ -131,7 +131,7 @@ fn explaining_knows_the_public_names_that_the_bridge_remembers() {
     let assert_known = || {
         let (_, text) = setup.run(&["route", "explain", &name]);
         assert!(text.starts_with(&format!("{name}: accepted\n")) && text.contains("route orders"), "{text}");
-        // Its access list can't be read.
+        // The queue's access list cannot be read.
         assert!(text.contains("stays with its sender") && !text.contains("note: "), "{text}");
     };
     assert_known();
@@ -177,7 +177,7 @@ fn ldif_is_printed_with_a_warning_when_the_site_cannot_be_looked_up() {
     assert!(code == 1 && !text.contains("objectClass"), "{text}");
 }
 
-/// Who is asked for by the name of an account.
+/// Answers searches by account name.
 fn accounts(search: &Searched) -> Option<Answer> {
     let account = |dn: &str, name: &str, class: &[u8], kind: &str, sid: &[u8]| {
         let kind = kind.as_bytes();
@@ -187,7 +187,7 @@ fn accounts(search: &Searched) -> Option<Answer> {
             ("objectClass", &[b"top", class]),
             ("groupType", &[kind]),
         ];
-        // A user has no kind.
+        // A user has no group type.
         entry(dn, if kind.is_empty() { &attributes[..3] } else { attributes })
     };
     let dn = |name: &str| format!("CN={name},CN=Users,{BASE}");
@@ -224,7 +224,7 @@ fn check_online_warns_of_senders_who_are_no_group() {
         let text = of(good);
         assert!(!text.contains("routes/orders.toml: warning") && text.contains("0 machines"), "{good}: {text}");
     }
-    // Users are called with their domain.
+    // User names need a domain prefix.
     let text = of(r"CORP\alice");
     assert!(!text.contains("routes/orders.toml: warning"), "{text}");
     let text = of("alice");
@@ -265,7 +265,7 @@ fn check_online_tries_each_server() {
     assert!(text.contains(&bad(&second)) && text.contains("mqbridge: the directory is unavailable"), "{text}");
 }
 
-/// Accounts are locked after a few wrong passwords, and each server knows the same ones.
+/// Accounts are locked after a few wrong passwords, and all servers share the same passwords.
 #[test]
 fn registering_tries_a_refused_login_at_no_other_server() {
     let (first, second) = (counted(), counted());
@@ -290,7 +290,7 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
     let differs = running.wait_for_words("guid_differs", &["orders", &orders().to_string()]);
     assert_eq!((&differs["route"], &differs["level"]), (&"orders".into(), &"warn".into()), "{differs}");
     running.wait_for_words("queue_not_in_directory", &["nothing", "no directory access list"]);
-    // Who looked the queue up is refused, and whoever reads the log learns why. Nobody is asked for that.
+    // A message to the domain's queue GUID is refused, and the log explains why without another LDAP search.
     let searches = server.searches();
     let send = |to: &str| {
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", to, "--body", "x"];
@@ -307,10 +307,10 @@ fn a_running_bridge_says_once_what_the_domain_has_otherwise() {
     let refused = running.wait_for_words("message_refused", &[&stranger]);
     assert!(!refused.to_string().contains("the directory lists"), "{refused}");
     assert_eq!(server.searches(), searches);
-    // Messages repeat none of the lines.
+    // Further messages do not repeat the log lines.
     send(r"DIRECT=OS:WIN01\nothing");
     send(r"DIRECT=OS:WIN01\nothing");
-    // Its line is behind all of theirs.
+    // A final refusal acts as a barrier: its log line follows all earlier ones.
     let last = Guid::derived(Guid::NULL, "the last one's").to_string().to_uppercase();
     send(&format!("PUBLIC={last}"));
     running.wait_for_words("message_refused", &[&last]);
@@ -341,9 +341,9 @@ fn a_queue_that_goes_from_the_domain_is_said_again() {
         running.wait_for_events("directory_reloaded", reloaded + 1);
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", r"DIRECT=OS:WIN01\orders", "--body", "x"];
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
-        // Once it was there the list is not done without.
+        // Once the queue object has existed, its access list is required.
         assert_eq!(command.args(body).current_dir(setup.0.path()).output().unwrap().status.success(), is_there);
-        // The answer to the sender is later than the line, and this one's line is behind it.
+        // The line is logged before the sender gets its reply, so this refusal's line follows it.
         number += 1;
         let last = Guid::derived(Guid::NULL, &format!("nobody's {number}")).to_string().to_uppercase();
         let body = ["send", "--host", "127.0.0.1", "--port", &port, "--to", &format!("PUBLIC={last}"), "--body", "x"];
@@ -369,7 +369,7 @@ fn status_says_whether_the_domain_can_be_asked() {
         let (code, text) = setup.run(&["status", "--json"]);
         assert_eq!(code, 0, "{text}");
         let status: serde_json::Value = serde_json::from_str(&text).unwrap();
-        // What is held for the directory fails no route.
+        // Messages held for an unavailable directory do not mark the route as failed.
         assert_eq!(status["routes"][0]["state"], "waiting", "{text}");
         status["directory"].clone()
     };
@@ -379,7 +379,7 @@ fn status_says_whether_the_domain_can_be_asked() {
     assert!(down["unreachable_for_s"].is_u64() && down["cache"]["queues_by_path"]["lookups"].is_u64(), "{down}");
     let (_, text) = setup.run(&["status"]);
     assert!(text.contains("\ndirectory ldap: unreachable for ") && text.contains("stay with their senders"), "{text}");
-    // And then it can.
+    // The directory recovers.
     server.set_down(false);
     running.signal("HUP");
     running.wait_for_event("directory_reloaded");

@@ -1,4 +1,4 @@
-//! What goes to other machines of the domain: names, address and key are the domain's.
+//! Outgoing messages use the names, addresses and keys that the domain publishes for other machines.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -16,13 +16,13 @@ use super::bridge::Setup;
 use super::server::{Answer, FakeServer, Searched};
 use super::world::{BASE, but, descriptor, key, senders};
 
-/// A loopback address of this process's own; in a domain nobody has another port than 1801.
+/// Returns a loopback address unique to this process. Machines in a domain always use port 1801.
 fn address() -> SocketAddr {
     let [.., high, low] = std::process::id().to_be_bytes();
     SocketAddr::from(([127, 77, high, low], 1801))
 }
 
-/// The same as something that is no number and that the system's resolver knows.
+/// Returns the same address in a form that the bridge treats as a host name and the system resolver accepts.
 fn host() -> String {
     address().ip().to_string().replacen("127.", "0x7f.", 1)
 }
@@ -31,7 +31,7 @@ fn replies() -> Guid {
     "6b75a622-35c4-4a5b-95a5-6d33a2f1f5c1".parse().unwrap()
 }
 
-/// What the domain has of WIN02, whose public queue is `replies`.
+/// Answers searches for the machine WIN02 and its public queue `replies`.
 fn win02(machine: Guid) -> impl Fn(&Searched) -> Option<Answer> {
     let computer = format!("CN=WIN02,CN=Computers,{BASE}");
     let manager = format!("CN=msmq,{computer}");
@@ -60,13 +60,13 @@ fn win02(machine: Guid) -> impl Fn(&Searched) -> Option<Answer> {
     }
 }
 
-/// PUBLIC= leads to the queue's object, its computer and the name of that in DNS, PRIVATE= to the queue manager's; and what
-/// is encrypted is so for the key that is published there.
+/// `PUBLIC=` resolves through the queue object to its computer's DNS name, and `PRIVATE=` through the queue manager
+/// object. Bodies are encrypted with the key published there.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_sent_finds_its_machine_and_the_key_in_the_domain() {
     let mut machine = Machine::new("WIN02");
     machine.address = address();
-    // A bridge of this machine's may listen on all addresses.
+    // Another bridge on this machine may be listening on all addresses.
     if let Err(why) = TcpListener::bind(machine.address) {
         assert_eq!(why.kind(), ErrorKind::AddrInUse, "{why}");
         return skip("port-1801", &format!("{}: {why}", machine.address));
@@ -88,7 +88,7 @@ async fn what_is_sent_finds_its_machine_and_the_key_in_the_domain() {
         setup.system.put(format!("out{number}"), Incoming::new(address, Bytes::from(format!("body {number}"))));
     }
     let mut arrived = machine.wait_for(3).await;
-    // Each queue has a courier of its own.
+    // Each queue has its own sender task, so the order of arrival varies.
     arrived.sort_by_key(|message| (message.is_encrypted(), message.properties.body.clone()));
     let clear: Vec<_> = arrived.iter().take(2).map(|message| &message.properties.body[..]).collect();
     assert_eq!(clear, [b"body 0", b"body 1"]);

@@ -1,4 +1,5 @@
-//! What the domain has of a bridge's queues counts, and what it can't say decides nothing.
+//! The domain's queue objects apply to the bridge's queues. While they cannot be read, messages are neither accepted
+//! nor refused.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,7 +17,7 @@ fn public(guid: Guid, number: u32) -> UserMessage {
     message_to(&format!("PUBLIC={guid}"), number, &alice())
 }
 
-/// Sends until it is accepted or refused: the bridge asks the domain in the background.
+/// Resends until the message is accepted or refused, because the bridge queries the domain in the background.
 async fn send_in_the_end(setup: &Setup, message: &UserMessage) {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while setup.send_messages(std::slice::from_ref(message)).await.is_err() {
@@ -25,7 +26,7 @@ async fn send_in_the_end(setup: &Setup, message: &UserMessage) {
     }
 }
 
-/// The good domain without the object of the queue.
+/// Returns a script for the healthy domain without the queue object.
 fn without_object() -> impl Fn(&Asked) -> Answer + Send + Sync {
     but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new())))
 }
@@ -53,18 +54,19 @@ async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
     assert_eq!(setup.taken().await, 1);
     let public = format!("PUBLIC={:X}", orders());
     assert!(names(&setup).contains(&public), "{}", names(&setup));
-    // The one by which senders have known it until now, too.
+    // The queue's previous GUID is still accepted.
     let before = Guid::derived(super::world::win01(), "orders");
     setup.send_messages(&[message_to(&format!("PUBLIC={before}"), 3, &alice()), stranger]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
 
-    // It is in the state: the bridge starts while the domain is away. Only who may send would be asked there.
+    // The GUID is persisted, so it survives a restart while the domain is down. Only authorization would need the
+    // domain.
     server.set_down(true);
     let setup = setup.restart(&server, "in_directory = false").await;
     assert!(names(&setup).contains(&public), "{}", names(&setup));
     setup.send_messages(&[self::public(orders(), 4)]).await.unwrap();
     assert_eq!(setup.taken().await, 3);
-    // The route's own wins.
+    // A GUID in the route takes precedence.
     let own = Guid::derived(Guid::NULL, "the route's");
     let setup = setup.restart(&server, &format!("in_directory = false\nguid = \"{own}\"")).await;
     assert!(names(&setup).contains(&format!("PUBLIC={own:X}")), "{}", names(&setup));
@@ -82,11 +84,11 @@ async fn a_queue_that_the_domain_shows_no_more_is_open_to_nobody() {
     let stranger: Sid = "S-1-5-21-1-2-3-9999".parse().unwrap();
     assert!(setup.send(2, &stranger).await.is_err(), "it was decided");
     assert_eq!(setup.taken().await, 1);
-    // It was deleted for good.
+    // The operator confirms the deletion with `in_directory = false`.
     let setup = setup.restart(&server, "in_directory = false").await;
     setup.send(2, &stranger).await.unwrap();
     assert_eq!(setup.taken().await, 2);
-    // And here again: nothing was sent meanwhile.
+    // The object is restored, and its access list applies again.
     server.say(domain);
     let setup = setup.restart(&server, "").await;
     setup.send(3, &stranger).await.unwrap();
@@ -122,7 +124,7 @@ async fn the_stricter_of_route_and_object_counts() {
     setup.bridge.stop().await.unwrap();
 }
 
-/// Alice is known to the bridge, and registers a certificate then.
+/// Alice registers a certificate after the bridge has cached her entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_counts_as_soon_as_it_is_registered() {
     let registered = Arc::new(Mutex::new(Vec::new()));
@@ -159,7 +161,7 @@ async fn senders_are_called_as_windows_calls_them() {
         (r"corp\ALICE", true),
         (r"CORP\orders-senders", true),
         (r"OTHER\alice", false),
-        // A group may be called so.
+        // Without a domain, the name could be that of a group.
         ("alice", false),
     ]) {
         let routes = [("orders", route(&format!("senders = ['{name}']")))];

@@ -1,4 +1,4 @@
-//! A server that says what a test wants, over TLS.
+//! A scripted LDAP server that uses TLS.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use test_support::pki::Pki;
 
 use super::ber;
 
-/// What was asked.
+/// A request received by the fake server.
 #[derive(Clone, Debug)]
 pub(crate) enum Asked {
     Login { dn: String, password: String },
@@ -26,17 +26,17 @@ pub(crate) enum Asked {
 #[derive(Clone, Debug)]
 pub(crate) struct Searched {
     pub(crate) base: String,
-    /// As it came.
+    /// The filter in its BER encoding.
     pub(crate) filter: Vec<u8>,
     pub(crate) attributes: Vec<String>,
     /// The OIDs of the controls.
     pub(crate) controls: Vec<String>,
-    /// Which page is wanted: nothing for the first.
+    /// The paging cookie; empty for the first page.
     pub(crate) cookie: Vec<u8>,
 }
 
 impl Searched {
-    /// Whether the filter names something.
+    /// Returns whether the filter contains `name`.
     pub(crate) fn is_about(&self, name: &str) -> bool {
         self.filter.windows(name.len()).any(|window| window == name.as_bytes())
     }
@@ -46,24 +46,24 @@ impl Searched {
     }
 }
 
-/// What is answered.
+/// A scripted response of the fake server.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     /// The login succeeds.
     Welcome,
-    /// The login does not, with this result code and text.
+    /// The login fails with this result code and text.
     Unwelcome(u8, String),
-    /// These entries, and that they are all.
+    /// Sends these entries as the complete result.
     Entries(Vec<Vec<u8>>),
-    /// These entries, and that there are more, by this cookie.
+    /// Sends these entries and a cookie for the next page.
     Page(Vec<Vec<u8>>, Vec<u8>),
-    /// These entries and references, and then this result code, with a referral where one is given.
+    /// Sends these entries and references, then this result code with an optional referral.
     Ends(Vec<Vec<u8>>, u8, Option<String>),
-    /// These entries, and then nothing.
+    /// Sends these entries, then stops responding.
     Hangs(Vec<Vec<u8>>),
-    /// These entries, and then the connection is closed.
+    /// Sends these entries, then closes the connection.
     Drops(Vec<Vec<u8>>),
-    /// These bytes instead of a message.
+    /// Sends these bytes instead of an LDAP message.
     Raw(Vec<u8>),
 }
 
@@ -87,12 +87,12 @@ struct Shared {
 }
 
 impl FakeServer {
-    /// A server with the good certificate.
+    /// Starts a server with a valid certificate.
     pub(crate) fn new(script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Self {
         Self::with_certificate("server", script)
     }
 
-    /// A server with the certificate of this name.
+    /// Starts a server with the test certificate `name`.
     pub(crate) fn with_certificate(name: &str, script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -115,12 +115,12 @@ impl FakeServer {
         LdapUri::parse(&format!("ldaps://127.0.0.1:{}", self.port)).unwrap()
     }
 
-    /// Says something else from now on.
+    /// Replaces the response script.
     pub(crate) fn say(&self, script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) {
         *self.shared.script.lock().unwrap() = Arc::new(script);
     }
 
-    /// Ends all connections, and takes no more, or takes some again.
+    /// Simulates an outage by closing all connections and rejecting new ones, or ends the outage.
     pub(crate) fn set_down(&self, is_down: bool) {
         self.shared.is_down.store(is_down, Ordering::SeqCst);
         if is_down {
@@ -136,7 +136,7 @@ impl FakeServer {
         self.shared.logins.load(Ordering::SeqCst)
     }
 
-    /// Those whose answer has been sent.
+    /// Returns the number of logins whose response has been sent.
     pub(crate) fn answered_logins(&self) -> usize {
         self.shared.answered_logins.load(Ordering::SeqCst)
     }
@@ -145,13 +145,13 @@ impl FakeServer {
         self.shared.searches.load(Ordering::SeqCst)
     }
 
-    /// A directory that asks this server alone.
+    /// Returns a directory client for this server only.
     pub(crate) fn directory(&self) -> LdapDirectory {
         directory(&[self])
     }
 }
 
-/// A directory that asks these servers.
+/// Returns a directory client for `servers`.
 pub(crate) fn directory(servers: &[&FakeServer]) -> LdapDirectory {
     let uris = servers.iter().map(|server| server.uri()).collect();
     LdapDirectory::new(super::world::config(uris, &super::world::pki().path("root")), Clock::start())
@@ -179,7 +179,7 @@ impl Shared {
             }
             self.connections.lock().unwrap().push(stream.try_clone().unwrap());
             let (serving, config) = (Arc::clone(self), Arc::clone(config));
-            // Ends with its connection.
+            // The thread ends when the connection closes.
             thread::spawn(move || {
                 let tls = ServerConnection::new(config).unwrap();
                 let _ = serving.serve(StreamOwned::new(tls, stream));
@@ -224,7 +224,7 @@ impl Shared {
 
 const PAGED_RESULTS: &str = "1.2.840.113556.1.4.319";
 
-/// Whether the connection stays.
+/// Sends `answer` and returns whether the connection stays open.
 fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool> {
     const LOGGED_IN: u8 = 0x61;
     const FOUND: u8 = 0x65;
@@ -240,7 +240,7 @@ fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool
             (entries, true)
         }
         Answer::Page(mut entries, cookie) => {
-            // The control is behind the operation.
+            // Controls follow the operation.
             let value = ber::element(0x30, &[ber::element(0x02, &[0]), ber::element(0x04, &cookie)].concat());
             let control = [ber::element(0x04, PAGED_RESULTS.as_bytes()), ber::element(0x04, &value)].concat();
             let controls = ber::element(0xA0, &ber::element(0x30, &control));
@@ -262,7 +262,7 @@ fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool
     Ok(stays)
 }
 
-/// What a message asks, with its number. `None` for one that asks nothing.
+/// Parses an LDAP message into its ID and request. Returns `None` if it needs no response.
 fn read(message: &[u8]) -> Option<(Vec<u8>, Asked)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let parts = ber::all(message);
@@ -301,7 +301,7 @@ fn tls(certificate: &str) -> Arc<ServerConfig> {
     Arc::new(builder.with_single_cert(vec![certificate], key).unwrap())
 }
 
-/// The authority's, and what it issues.
+/// Issues the test CA and server certificates.
 pub(crate) fn issue(pki: &Pki) {
     use test_support::pki::{AUTHORITY, CertificateRequest, LEAF};
     let server = CertificateRequest {

@@ -1,4 +1,4 @@
-//! `from.trust`: files with authorities.
+//! `from.trust`: files of trusted CA certificates.
 
 use std::fs;
 
@@ -52,7 +52,7 @@ fn authorities_that_are_trusted_have_to_be_some() {
         ]
     );
     write("more.pem", &pki.pem("root"));
-    // A warning that nobody could be proven would be wrong: who has no sender id is.
+    // No warning is expected, because senders without a sender ID can be verified.
     write("ca.pem", &[b"# ours\n", &ca[..], &ca].concat());
     assert_eq!(files.inspected(), NOTHING);
     let config = files.load().unwrap();

@@ -1,4 +1,4 @@
-//! `mqbridge directory add-cert` and `add-machine`: one more entry, and everything else as somebody wrote it.
+//! `mqbridge directory add-cert` and `add-machine` add one entry and leave the rest of the file unchanged.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -45,7 +45,7 @@ fn a_certificate_comes_to_its_user_and_nothing_else_is_changed() {
     assert!(metadata.ino() != inode, "it was replaced, not written over");
     assert!(setup.read().user_by_certificate(digest(&certificate("second"))).is_some());
 
-    // Somebody new, at the end; and one who has none yet.
+    // Add a certificate to an existing user who has none yet.
     let before = text(&setup) + &format!("[[user]]\nsid = \"{BOB}\" # of the office\nname = 'CORP\\bob'\n");
     setup.write("directory.toml", &before);
     let (code, _, err) = add(&setup, &["add-cert", BOB, "@bob2.der"]);
@@ -82,7 +82,7 @@ fn lists_are_continued_as_they_were_begun() {
         assert_eq!((code, err.as_str()), (0, ""), "{before}");
         assert_eq!(text(&setup), after);
     }
-    // And where the whole file is one line.
+    // The same for a file that is a single line.
     let setup = configured(&user(""));
     setup.write("new.der", certificate("new"));
     let (code, _, err) = add(&setup, &["add-cert", "S-1-5-21-1-2-3-1104", "@new.der", "--name", "a"]);
@@ -122,7 +122,7 @@ fn a_machine_is_added_with_all_that_is_said_of_it() {
         assert!(text(&setup).starts_with(before) && text(&setup).ends_with(&entry), "{}", text(&setup));
         let snapshot = setup.read();
         assert_eq!(snapshot.machine_by_name("WIN02").unwrap().keys.named().count(), 3);
-        // Not twice, neither by the one nor by the other.
+        // A duplicate GUID or name is refused.
         for (guid, name) in [(GUID, "win03"), ("6a7b8c9d-1234-4060-80c0-000000000001", "WIN02")] {
             let (code, _, err) = add(&setup, &["add-machine", guid, "--name", name]);
             assert!(code == 1 && err.contains(&format!("machine win02 ({GUID}) already exists")), "{err}");
@@ -138,7 +138,7 @@ fn a_machine_is_added_with_all_that_is_said_of_it() {
     assert!(text(&setup).ends_with("key_files = { base = \"key.pem\" }\n"), "{}", text(&setup));
 }
 
-/// A link stays a link, and what it leads to is replaced; paths are beside the link, as the reader has them.
+/// A symlink is kept and its target is replaced. Paths are relative to the symlink, as when the file is read.
 #[test]
 fn a_link_is_followed() {
     let setup = configured(ALICE);
@@ -180,7 +180,7 @@ fn what_is_faulty_or_would_be_is_not_written() {
         (&["add-cert", "CORP\\carol", "@new.der"], "for a new user give the SID and --name"),
         (&["add-cert", "CORP\\carol", "@new.der", "--name", "carol"], "a new user needs a SID, not CORP\\carol"),
         (&["add-cert", BOB, "@new.der", "--name", "bob"], "a name and groups can be given only for a new user"),
-        // From here on the reader says it.
+        // The remaining errors come from validating the edited file.
         (&["add-cert", "S-1-5-21-1-2-3-9", "@new.der", "--name", " "], "user.name: is empty"),
         (&["add-machine", GUID, "--name", "w x"], "\"w x\" is not a valid computer name"),
         (
@@ -210,7 +210,7 @@ fn the_first_entry_makes_the_file() {
     assert_eq!(text(&setup), format!("[[machine]]\nguid = \"{GUID}\"\nname = \"w\"\n"));
     assert_eq!(fs::metadata(setup.file()).unwrap().permissions().mode() & 0o7777, 0o644);
     assert_eq!(run(&setup, &["check"]).0, 0);
-    // A link that leads nowhere is somebody's mistake.
+    // A dangling symlink is an error.
     fs::remove_file(setup.file()).unwrap();
     std::os::unix::fs::symlink("absent.toml", setup.file()).unwrap();
     let (code, _, err) = add(&setup, &["add-machine", GUID, "--name", "w"]);
@@ -238,7 +238,7 @@ fn a_machine_gets_a_further_certificate() {
     assert!(code == 1 && err.contains("win09 is neither a user nor a machine in"), "{err}");
 }
 
-/// What could never verify or encrypt anything.
+/// Covers certificates and keys that could never be used to verify or encrypt.
 #[test]
 fn certificates_and_keys_of_no_use_are_named() {
     let setup = configured(ALICE);

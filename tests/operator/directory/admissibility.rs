@@ -6,7 +6,7 @@ use super::{ALICE, Setup, WIN01};
 const TRANSPARENT: &str = "\n[security]\nmode = \"transparent\"";
 const BOB: &str = "[[user]]\nsid = \"S-1-5-21-1-2-3-1105\"\nname = 'CORP\\bob'\ngroups = [\"readers\"]\n";
 
-/// The warnings for a route with these keys in `[from]`.
+/// Returns the warnings for a route with these keys in `[from]`.
 fn warnings(setup: &Setup, from: &str) -> String {
     let route =
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n[from]\nqueue = 'private$\\orders'\n{from}\n");

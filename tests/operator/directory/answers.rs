@@ -1,4 +1,4 @@
-//! Everybody is found by every name they have, and by no other.
+//! Directory entries are found by each of their identifiers and by no other.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ async fn everybody_is_found_by_every_name_and_strangers_are_absent() {
     let by_certificate = directory.user_by_certificate(digest(&certificate("alice"))).await.unwrap().unwrap();
     assert!(Arc::ptr_eq(&alice, &by_certificate));
     assert_eq!(directory.user_by_sid(&sid("S-1-5-21-1-2-3-1105")).await, Ok(None));
-    // A machine's certificate is no user's.
+    // A machine's certificate does not match any user.
     assert_eq!(directory.user_by_certificate(digest(&certificate("bob"))).await, Ok(None));
 
     let win01 = directory.machine_by_guid(guid("C778CA24-7C5A-4060-80C0-AEEE428D53AE")).await.unwrap().unwrap();
@@ -56,7 +56,7 @@ async fn everybody_is_found_by_every_name_and_strangers_are_absent() {
     assert_eq!(directory.queue_by_path(&r"bridge02\orders".parse().unwrap()).await, Ok(None));
 }
 
-/// The digests are those of MSMQ, so that certificates are found that Windows has listed: MD5 over the whole DER.
+/// The digest must match MSMQ's, MD5 over the whole DER encoding, so that certificates registered by Windows are found.
 #[test]
 fn certificates_are_listed_by_their_md5() {
     assert_eq!(digest(b"").to_string(), "d41d8cd98f00b204e9800998ecf8427e");
@@ -67,7 +67,7 @@ fn certificates_are_listed_by_their_md5() {
 fn absent_and_unavailable_are_different_answers() {
     let down = Unavailable { reason: "no answer from ldaps://dc1 for 10s".to_owned() };
     assert_eq!(down.to_string(), "the directory is unavailable: no answer from ldaps://dc1 for 10s");
-    // A file that was read is never unavailable, not even when it is gone.
+    // A loaded file directory stays available even if the file is deleted.
     let setup = Setup::new(ALICE);
     let directory = setup.open();
     std::fs::remove_file(setup.file()).unwrap();

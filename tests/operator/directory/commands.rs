@@ -1,4 +1,4 @@
-//! `mqbridge directory`, and what the other commands say of a faulty directory.
+//! `mqbridge directory`, and how other commands report an invalid directory file.
 
 use std::process::Command;
 
@@ -84,7 +84,7 @@ fn a_faulty_directory_keeps_the_bridge_from_running_and_is_shown_by_every_comman
     assert!(!setup.dir.path().join("state").exists());
 }
 
-/// Whoever begins has nothing to write into it.
+/// A new installation has no entries yet.
 #[test]
 fn a_directory_that_nothing_needs_may_be_missing() {
     let setup = configured("");
@@ -92,12 +92,12 @@ fn a_directory_that_nothing_needs_may_be_missing() {
     let (code, _, err) = run(&setup, &["check"]);
     assert_eq!(code, 0, "{err}");
     assert!(err.contains("directory.toml: warning: does not exist: the bridge knows no users"), "{err}");
-    // As Windows may have saved it.
+    // Windows editors may append `.txt`.
     setup.write("directory.toml.txt", "");
     let (code, _, err) = run(&setup, &["check"]);
     assert!(code == 78 && err.contains("directory.toml.txt: rename it"), "{err}");
     std::fs::remove_file(setup.dir.path().join("directory.toml.txt")).unwrap();
-    // Nobody would be in the group.
+    // Without the file the group would have no members.
     let route = setup.dir.path().join("routes/orders.toml");
     let text = std::fs::read_to_string(&route).unwrap().replace("[to]", "senders = [\"clerks\"]\n[to]");
     std::fs::write(route, text).unwrap();
@@ -106,7 +106,7 @@ fn a_directory_that_nothing_needs_may_be_missing() {
     assert!(err.contains("directory.toml: does not exist; create an empty file"), "{err}");
 }
 
-/// Who this is and what it opens with is nothing of the directory's.
+/// The bridge's identity and keys do not depend on the directory.
 #[test]
 fn keys_can_be_changed_while_the_directory_is_faulty() {
     let setup = configured("[[user]]\nsid = 7\n");
@@ -124,7 +124,7 @@ fn keys_can_be_changed_while_the_directory_is_faulty() {
     assert_eq!(run(&setup, &["check"]).0, 78);
 }
 
-/// What a route expects of the directory is looked up there: a name with a slip in it would let nobody in.
+/// Names in a route are checked against the directory, because a misspelled name would admit no sender.
 #[test]
 fn what_routes_expect_of_the_directory_is_looked_up() {
     let setup = configured(&format!(

@@ -1,4 +1,4 @@
-//! All that is wrong at once, with line, key and what would be right.
+//! All errors in a directory file are reported together, with line, key and remedy.
 
 use super::{ALICE, ORDERS, Setup, WIN01, wrong};
 
@@ -106,7 +106,7 @@ fn whom_an_access_list_means_is_asked_when_nobody_is_called_that() {
           \"orders-senders\"?"
         ]
     );
-    // Both as Windows calls them, whether the file names the group's domain or not.
+    // The `DOMAIN\name` form works for users and groups, whether or not the file gives the group's domain.
     assert_eq!(wrong(&queue("['corp\\ALICE', 'CORP\\orders-senders']")), [] as [String; 0]);
     assert_eq!(
         wrong(&queue("['OTHER\\orders-senders']")),
@@ -137,7 +137,7 @@ fn forms_that_are_not_those_of_toml_or_of_a_list_are_named() {
     );
 }
 
-/// TOML takes the backslash and the letter behind it for one control character.
+/// TOML reads the backslash and the following letter as a control character.
 #[test]
 fn a_name_in_double_quotes_is_not_what_it_looks_like() {
     let queue = "[[queue]]\npath = 'b\\q'\naccess = [\"CORP\\bob\"]\n";
@@ -155,7 +155,7 @@ fn a_name_in_double_quotes_is_not_what_it_looks_like() {
     assert!(path(r"'bridge01\private\test'").ends_with(r"did you mean 'bridge01\private$\test'?"));
 }
 
-/// A list of some size is read in no time: a line number is not a walk through the file.
+/// Computing line numbers must not rescan the file for each entry.
 #[test]
 fn thousands_of_users_are_read_and_found() {
     use std::fmt::Write as _;
@@ -173,7 +173,7 @@ fn thousands_of_users_are_read_and_found() {
     assert_eq!(user.name, r"CORP\user7999");
 }
 
-/// Lists of entries and refusals show names, which must not forge lines of them.
+/// Names appear in listings and refusals, where control characters could forge lines.
 #[test]
 fn names_hold_nothing_that_a_terminal_obeys() {
     let user = "[[user]]\nsid = \"S-1-1-0\"\n";

@@ -1,11 +1,11 @@
-//! What `check` says of `[foreign_computers]`.
+//! How `check` validates and shows `[foreign_computers]`.
 
 use super::commands::{configured, run};
 use super::{Setup, WIN01};
 
 const TRANSPARENT: &str = "[security]\nmode = \"transparent\"";
 
-/// `check` with these sections in the main file, and a route from `queue`. The directory has the machine `win01`.
+/// Runs `check` with `sections` in the main file and a route from `queue`. The directory contains the machine `win01`.
 fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
     let setup: Setup = configured(WIN01);
     let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();

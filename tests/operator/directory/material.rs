@@ -1,4 +1,4 @@
-//! Certificates and keys, in every form that people have them in.
+//! Certificates and keys are read in all supported formats.
 
 use mqbridge::directory::PublicKeys;
 use mqbridge::security::{PrivateKey, PublicKey};

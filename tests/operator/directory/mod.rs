@@ -1,4 +1,4 @@
-//! Who is who: found by every name, absent or unavailable but never both, and all that is wrong said at once.
+//! The file directory: lookups, the distinction between absent and unavailable, and error reporting.
 
 mod additions;
 mod admissibility;
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use mqbridge::directory::file::{self, FileDirectory, Snapshot};
 use tempfile::TempDir;
 
-/// A directory file with files beside it.
+/// A temporary folder with a directory file and the files that it refers to.
 struct Setup {
     dir: TempDir,
 }
@@ -52,7 +52,7 @@ impl Setup {
         Snapshot::clone(&self.open().snapshot())
     }
 
-    /// The lines that are printed, without the directory.
+    /// Returns the errors and warnings as printed, with relative paths.
     fn problems(&self) -> Vec<String> {
         let problems = match file::read(&self.file(), &|_| None) {
             Ok((_, warnings)) => warnings,
@@ -70,7 +70,7 @@ fn wrong(text: &str) -> Vec<String> {
     Setup::new(text).problems()
 }
 
-/// Bytes with the outline of X.509, different for each name.
+/// Returns a dummy certificate with the outer structure of X.509, distinct for each name.
 fn certificate(name: &str) -> Vec<u8> {
     let tbs = [&[0x30, name.len() as u8 + 2, 0x0C, name.len() as u8][..], name.as_bytes()].concat();
     let inner = [&tbs[..], &[0x30, 0x00], &[0x03, 0x02, 0x00, 0xFF]].concat();
@@ -91,7 +91,7 @@ fn pem(label: &str, bytes: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
-/// An RSA key with 1024 bits; its private half is gone.
+/// A 1024-bit RSA public key whose private key was discarded.
 const KEY_PEM: &str = include_str!("../../fixtures/directory/key.pem");
 
 fn key_blob() -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! `mqbridge key`: what it makes, what it keeps, and what it refuses.
+//! `mqbridge key`: creating, rotating and retiring keys.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -77,13 +77,13 @@ fn former_keys_are_numbered_shown_limited_and_retired() {
     assert_eq!(run(&setup, &["key", "retire", "qm-key.former-1.pem", "--former", "1"]).0, 2);
     done(&setup, &["key", "retire", "qm-key.former-2.pem"]);
     done(&setup, &["key", "retire", "state/qm-key.former-3.pem"]);
-    // A number is not used again while there is a higher one, and what else lies there is nobody's key.
+    // A number is not reused while a higher one exists, and unrelated files are ignored.
     fs::write(state(&setup, "qm-key.former-01.pem"), "mine").unwrap();
     let said = done(&setup, &["key", "rotate"]);
     assert!(said.contains("qm-key.former-2.pem (number 2)"), "{said}");
 }
 
-/// After a rollback the former key is published again from where it lies, and it is the only copy.
+/// After a rollback the former key file is the published key again, and the only copy of it.
 #[test]
 fn a_former_key_that_is_in_use_is_not_retired_by_its_number_either() {
     use std::os::unix::fs::symlink;
@@ -109,7 +109,7 @@ fn a_former_key_that_is_in_use_is_not_retired_by_its_number_either() {
     }
 }
 
-/// What is removed is the key itself, and what is said of other copies was looked at.
+/// Retiring must delete the key itself, and any statement about other copies must have been checked.
 #[test]
 fn a_former_key_behind_a_link_is_left_to_the_operator() {
     let setup = setup("");
@@ -122,7 +122,7 @@ fn a_former_key_behind_a_link_is_left_to_the_operator() {
     assert!(code == 1 && out.is_empty(), "{out}{err}");
     assert!(err.contains("qm-key.former-1.pem is a link to ../elsewhere.pem"), "{err}");
     assert!(place.is_symlink() && elsewhere.exists());
-    // A link to the key is no other copy of it; a file with the same key is.
+    // A symlink to the key does not count as a copy; a file with the same key does.
     fs::remove_file(&place).unwrap();
     fs::rename(&elsewhere, &place).unwrap();
     std::os::unix::fs::symlink("qm-key.former-1.pem", state(&setup, "qm-key.former-2.pem")).unwrap();
@@ -144,12 +144,12 @@ fn a_key_that_the_configuration_names_is_left_to_the_operator() {
     let own = key(&setup.path().join("own.pem"));
     let (code, _, err) = run(&setup, &["key", "rotate"]);
     assert_eq!(code, 1);
-    // Paths in the file are beside it, wherever the command was run.
+    // Paths are relative to the configuration file, not to the working directory.
     let former = format!("former_key_files = [\"{}\"]", setup.path().join("own.pem").display());
     for part in ["own.pem, and only keys in the state directory", "mqbridge key new NEW.pem", &former, "key new-cert"] {
         assert!(err.contains(part), "{err}");
     }
-    // As it is named from beside it.
+    // The same with a relative `--config` path.
     let output = mqbridge(&["key", "rotate", "--config", "mqbridge.toml"]).current_dir(setup.path()).output().unwrap();
     let err = String::from_utf8(output.stderr).unwrap();
     assert!(err.contains(&former), "{err}");
@@ -164,7 +164,7 @@ fn a_key_that_the_configuration_names_is_left_to_the_operator() {
     );
 }
 
-/// The certificate is the key's: it comes with the new one, and never stands in the way of a start.
+/// The certificate is renewed with the key and never prevents a start.
 #[test]
 fn the_certificate_follows_the_key() {
     let setup = setup("");
@@ -180,7 +180,7 @@ fn the_certificate_follows_the_key() {
     assert!(certificate() != before && certificate().key() == key(&state(&setup, "qm.pem")).public());
 }
 
-/// Of a key in `[keys]` the certificate is made by hand, so that receivers have it before anything is signed with it.
+/// For a key in `[keys]` the operator creates the certificate, so that receivers can register it before it is used.
 #[test]
 fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
     let setup = setup("[keys]\nprivate_key_file = \"one.pem\"");
@@ -203,7 +203,7 @@ fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "keys_reloaded");
     assert!(certificate() == next, "it is this one that is signed with");
-    // What the second one would say stands before what the third one says.
+    // The third reload is a barrier: anything that the second one logs precedes it.
     for times in [2, 3] {
         bridge.signal("HUP");
         bridge.wait_for_count(times, |line| line["event"] == "keys_reloaded");
@@ -213,7 +213,7 @@ fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
     assert!(bridge.stop().success());
 }
 
-/// `check` says what would keep `run` from starting, and makes nothing.
+/// `check` reports what would prevent `run` from starting, and creates no files.
 #[test]
 fn check_looks_at_the_keys_that_are_there() {
     let setup = setup("");
@@ -247,7 +247,7 @@ fn check_looks_at_the_keys_that_are_there() {
     fs::remove_file(state(&setup, "qm-key.former-2.pem")).unwrap();
     done(&setup, &["check"]);
 
-    // Those of the state directory and those of the configuration are counted together.
+    // Former keys in the state directory and in the configuration share one limit.
     let config = fs::read_to_string(setup.config()).unwrap();
     let names = ["a.pem", "b.pem", "c.pem"];
     for name in names {
@@ -265,7 +265,7 @@ fn check_looks_at_the_keys_that_are_there() {
     with_keys("former_key_files = [\"state/qm.pem\"]");
     faulty(&["mqbridge.toml: keys.former_key_files: ", "state/qm.pem is the published key, not a former one"]);
 
-    // What nothing opens with any more.
+    // Warn about a key that is no longer used for decryption.
     with_keys("private_key_file = \"a.pem\"");
     let (code, _, err) = run(&setup, &["check"]);
     assert!(code == 0 && err.contains("warning: keys.private_key_file: replaces "), "{err}");
@@ -273,7 +273,7 @@ fn check_looks_at_the_keys_that_are_there() {
     with_keys("private_key_file = \"a.pem\"\nformer_key_files = [\"state/qm.pem\"]");
     let (code, _, err) = run(&setup, &["check"]);
     assert_eq!((code, err.as_str()), (0, ""));
-    // A certificate of a key that is gone.
+    // The certificate belongs to a key that no longer exists.
     let route = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                  [security]\nsign = true\n";
     fs::write(setup.path().join("routes/out.toml"), route).unwrap();
@@ -296,14 +296,13 @@ fn a_key_in_der_is_told_how_to_be_converted() {
     );
 }
 
-/// Each state that the power can leave behind is one with a published key and the former one, and the next rotation goes
-/// on from there.
+/// After a power failure at any step, both the published key and the former key exist, and the next rotation succeeds.
 #[test]
 fn a_rotation_that_was_cut_short_loses_no_key() {
     let setup = setup("");
     done(&setup, &["init"]);
     let first = key(&state(&setup, "qm.pem"));
-    // The new key is written and the former one has its second name, but nothing is in its place.
+    // The new key is written and the former key is linked, but the new key is not yet renamed into place.
     fs::write(state(&setup, ".qm.pem.0123456789abcdef.new"), "half a k").unwrap();
     fs::hard_link(state(&setup, "qm.pem"), state(&setup, "qm-key.former-1.pem")).unwrap();
     let shown: Value = serde_json::from_str(&done(&setup, &["key", "show", "--json"])).unwrap();
@@ -312,12 +311,12 @@ fn a_rotation_that_was_cut_short_loses_no_key() {
     let said = done(&setup, &["key", "rotate"]);
     assert!(said.contains("(number 1)") && !state(&setup, "qm-key.former-2.pem").exists(), "{said}");
     assert!(key(&state(&setup, "qm-key.former-1.pem")) == first && key(&state(&setup, "qm.pem")) != first);
-    // Taking back what was cut short loses nothing, and is not said to.
+    // Undoing the interrupted rotation loses no key, and the output says so.
     fs::hard_link(state(&setup, "qm.pem"), state(&setup, "qm-key.former-2.pem")).unwrap();
     let said = done(&setup, &["key", "retire", "--former", "2"]);
     assert!(said.contains("nothing is lost") && state(&setup, "qm.pem").exists(), "{said}");
 
-    // The key is in its place, but the certificate is still the former one's.
+    // The new key is in place, but the certificate still belongs to the former key.
     done(&setup, &["key", "new-cert"]);
     let old = fs::read(state(&setup, "qm-cert.der")).unwrap();
     done(&setup, &["key", "rotate"]);
@@ -332,7 +331,7 @@ fn a_rotation_that_was_cut_short_loses_no_key() {
     let made = Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
     assert!(made.key() == key(&state(&setup, "qm.pem")).public());
     assert!(!state(&setup, ".qm.pem.0123456789abcdef.new").exists(), "what was left is removed at the start");
-    // The same while it runs.
+    // The same while the bridge is running.
     done(&setup, &["key", "retire", "--former", "1"]);
     done(&setup, &["key", "rotate"]);
     fs::write(state(&setup, "qm-cert.der"), made.der()).unwrap();
@@ -343,7 +342,7 @@ fn a_rotation_that_was_cut_short_loses_no_key() {
     assert!(bridge.stop().success());
 }
 
-/// Two at once would take each other's new key for the former one.
+/// Concurrent rotations would each treat the other's new key as the former key.
 #[test]
 fn only_one_rotates_at_a_time() {
     let setup = setup("");

@@ -1,4 +1,4 @@
-//! A key that is retired leaves the memory of the bridge, and nobody but root can look into that.
+//! A retired key is wiped from the bridge's memory, which only root can read.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -9,7 +9,8 @@ use test_support::process::BridgeProcess;
 
 use super::{done, setup, state};
 
-/// A part of the private exponent, as the memory of a little-endian machine has it, and some lines of the file.
+/// Byte patterns that reveal a key in memory: part of the private exponent (little-endian) and some lines of the PEM
+/// file.
 struct Traces {
     exponent: Vec<u8>,
     lines: Vec<Vec<u8>>,
@@ -20,15 +21,15 @@ impl Traces {
         let pem = fs::read_to_string(key_file).unwrap();
         let lines: Vec<&str> = pem.lines().filter(|line| !line.starts_with('-')).collect();
         let der = Base64::decode_vec(&lines.concat()).unwrap();
-        // PKCS#8 with an RSA key of 2048 bits: before the exponent are 26 octets of frame, 7 of PKCS#1, 261 of the modulus and 5
-        // of the public exponent. The 32 octets are within it.
+        // In PKCS#8 with a 2048-bit RSA key, the private exponent follows 26 bytes of wrapper, 7 of PKCS#1 header, 261
+        // of modulus and 5 of public exponent. Take 32 bytes from inside it.
         let mut exponent = der[26 + 7 + 261 + 5 + 100..][..32].to_vec();
         exponent.reverse();
-        // From the middle: the first ones are those of every key.
+        // Use lines from the middle, because the first ones are the same for every key.
         Self { exponent, lines: lines[11..14].iter().map(|line| line.as_bytes().to_vec()).collect() }
     }
 
-    /// How often the exponent and a line are found; `None` when nobody is let in.
+    /// Counts the occurrences of the exponent and of the lines. Returns `None` if the memory is not readable.
     fn count_in(&self, bridge: &BridgeProcess) -> Option<(usize, usize)> {
         let maps = fs::read_to_string(format!("/proc/{}/maps", bridge.pid())).ok()?;
         let memory = File::open(format!("/proc/{}/mem", bridge.pid())).ok()?;
@@ -61,14 +62,14 @@ fn a_retired_key_is_nowhere_in_memory() {
     let former = Traces::of(&state(&setup, "qm.pem"));
     let bridge = setup.start();
     let limits = fs::read_to_string(format!("/proc/{}/limits", bridge.pid()));
-    // Who may not look in can't see the limits either.
+    // The limits may be unreadable without access to the process.
     if let Ok(limits) = limits {
         let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap();
         assert_eq!(core.split_whitespace().skip(4).take(2).collect::<Vec<_>>(), ["0", "0"], "{core}");
     }
     let owner = fs::metadata(format!("/proc/{}/mem", bridge.pid())).unwrap();
     assert_eq!(std::os::unix::fs::MetadataExt::uid(&owner), 0, "files of a process that can't be dumped are root's");
-    // Whoever is not root is kept out, which is as good.
+    // Only root can read the memory; being denied is also a correct result.
     if let Some((exponents, lines)) = former.count_in(&bridge) {
         assert!(exponents > 0 && lines == 0, "the search finds what is there: {exponents}, {lines}");
     }
@@ -80,7 +81,7 @@ fn a_retired_key_is_nowhere_in_memory() {
     bridge.wait_for_count(2, |line| line["event"] == "keys_reloaded");
     if let Some(found) = former.count_in(&bridge) {
         assert_eq!(found, (0, 0));
-        // The text of a file is wiped when it was read, whatever buffers it went through.
+        // The PEM text is wiped from every buffer after it is parsed.
         let (exponents, lines) = Traces::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
         assert!(exponents > 0 && lines == 0, "{exponents}, {lines}");
     }

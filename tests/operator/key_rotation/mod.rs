@@ -1,5 +1,5 @@
-//! The private keys of a queue manager change without a message being lost: the process as it is run, its commands, and
-//! SIGHUP. The broker is away all the time: what is admitted waits in the store.
+//! Key rotation loses no messages. These tests use the real process, its commands and SIGHUP. No broker is running, so
+//! accepted messages stay in the store.
 
 mod commands;
 mod memory;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use mqbridge::security::PrivateKey;
 use test_support::process::{NO_BROKER, Setup, mqbridge, route};
 
-/// A bridge that takes encrypted messages for `private$\orders`.
+/// Returns a site that accepts encrypted messages for `private$\orders`.
 fn setup(process: &str) -> Setup {
     let setup = Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
     let config = fs::read_to_string(setup.config()).unwrap();
@@ -32,7 +32,7 @@ fn run(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// One that has to succeed.
+/// Runs a command that must succeed and returns its stdout.
 fn done(setup: &Setup, arguments: &[&str]) -> String {
     let (code, out, err) = run(setup, arguments);
     assert_eq!(code, 0, "{arguments:?}: {err}");

@@ -1,4 +1,4 @@
-//! What a running bridge opens before, while and after two keys overlap.
+//! Which messages a running bridge decrypts before, during and after the overlap of two keys.
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::UserMessage;
@@ -20,7 +20,7 @@ fn sealed(ordinal: u32, key: &BodyEncryptionKey) -> UserMessage {
     message
 }
 
-/// Sends the message and gives the line that says what became of it.
+/// Sends the message and returns the log line with its outcome.
 fn fate(bridge: &BridgeProcess, message: &UserMessage) -> Value {
     deliver(bridge.address, std::slice::from_ref(message));
     let id = message.id().to_string();
@@ -52,7 +52,7 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
     let new = key(&state(&setup, "qm.pem"));
     assert!(new != old && key(&state(&setup, "qm-key.former-1.pem")) == old);
     let to = |key: &PrivateKey, ordinal| sealed(ordinal, &sealing(key, Provider::Aes, Cipher::Aes256));
-    // Nobody has told the bridge.
+    // The bridge has not been reloaded yet.
     assert!(is_stored(&bridge, &to(&old, 2)) && !is_stored(&bridge, &to(&new, 3)));
     let line = reload(&bridge, 1);
     assert_eq!((line["published"].as_u64(), line["former"].as_u64()), (Some(1), Some(1)));
@@ -70,7 +70,7 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
     assert!(said.contains("can no longer be decrypted"), "{said}");
     assert!(!state(&setup, "qm-key.former-1.pem").exists());
     reload(&bridge, 2);
-    // One that needs RSA, and one whose key was in the cache.
+    // One message needs an RSA operation; the key of the other was cached.
     for (ordinal, refused) in [(7, to(&old, 7)), (8, sealed(8, &kept_for_old))] {
         let line = fate(&bridge, &refused);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! When keys and directory are read anew, and what else is heard meanwhile.
+//! Reloading keys and the directory, and handling signals during a reload.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ const DIRECTORY: &str = "[directory]\nkind = \"file\"";
 const SIGNING: &str = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                        [security]\nsign = true\n";
 
-/// With a directory, whose reading comes before that of the keys.
+/// Returns a site with a file directory, which is reloaded before the keys.
 fn with_directory() -> Setup {
     let setup = setup(DIRECTORY);
     fs::write(setup.path().join("directory.toml"), "").unwrap();
@@ -30,8 +30,8 @@ fn locked(setup: &Setup) -> fs::File {
     identity
 }
 
-/// A rotation puts the key into its place first. Who reads it then would make another certificate, and sign with one that
-/// is replaced a moment later.
+/// A rotation installs the key before the certificate. A reload in between would create a certificate and sign with it
+/// just before it is replaced.
 #[test]
 fn keys_are_not_read_in_the_middle_of_a_rotation() {
     let setup = with_directory();

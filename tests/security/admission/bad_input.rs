@@ -1,5 +1,5 @@
-//! Everything that may be wrong with signatures, certificates, keys and sender ids, sent to a bridge as an attacker or a
-//! broken sender would: one line in the log, the right class, and nothing else happens.
+//! Invalid signatures, certificates, keys and sender IDs each cause one log line and the correct acknowledgment class,
+//! and have no other effect.
 
 use bytes::{Bytes, BytesMut};
 use connector_api::{Body, Value};
@@ -11,7 +11,7 @@ use super::setup::{Setup, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};
 
-/// The machine that these messages are from: what is logged of them can be told from what else is.
+/// Returns the source GUID that identifies these tests' lines in the shared log.
 fn source() -> Guid {
     Guid::from_random([0xBD; 16])
 }
@@ -22,7 +22,7 @@ fn from_source(body: &'static [u8]) -> UserMessage {
     message
 }
 
-/// A genuine message, and then changed.
+/// Returns a validly signed message whose security header was then modified by `change`.
 fn altered(change: impl FnOnce(&mut SecurityHeader)) -> UserMessage {
     let mut message = from_source(b"to be refused");
     sign(&mut message, SignatureVersion::V2);
@@ -63,12 +63,12 @@ fn with_ciphertext(change: impl FnOnce(&mut BytesMut)) -> UserMessage {
     message
 }
 
-/// A SID of so many numbers that says that it has `said`.
+/// Returns a SID with `numbers` sub-authorities whose header declares `said`.
 fn sid(said: u8, numbers: usize) -> Vec<u8> {
     [&[1, said, 0, 0, 0, 0, 0, 5][..], &[7; 4].repeat(numbers)].concat()
 }
 
-/// X.509 of almost 64 KiB, all of it subject: no longer one fits into a packet.
+/// Returns a certificate with a subject of almost 64 KiB, the largest that fits in a packet.
 fn long_certificate() -> Bytes {
     let name = tagged(0x30, &[tagged(0x06, &[0x55, 0x04, 0x03]), tagged(0x0C, &vec![b'a'; 65_000])].concat());
     certificate_der(1024, &tagged(0x30, &tagged(0x31, &name)))
@@ -112,7 +112,7 @@ async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
         ("a SID of more numbers than it says", with_sender(sid(3, 4)), signature, "wrong-owner"),
         ("a SID of one octet", with_sender(vec![1]), signature, "wrong-owner"),
     ];
-    // Each one between two good ones, all of them in one session.
+    // Send each bad message between two valid ones, all in one session.
     let mut messages = vec![numbered(from_source(b"good"), 1000)];
     for (ordinal, (_, message, _, _)) in (1..).zip(&bad) {
         messages.push(numbered(message.clone(), ordinal));
@@ -146,7 +146,7 @@ async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
     until("the queue is empty", || setup.waiting() == 0).await;
 }
 
-/// The reason in the log is what an operator goes by: it names the list, and says what is missing.
+/// Operators rely on the logged reason, so it names the access list and the missing entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_says_which_list_refuses_and_what_is_missing() {
     log::install();
@@ -192,7 +192,7 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
     }
 }
 
-/// Whose certificate it is says more than a digest, and whatever stands in it does no harm to a log.
+/// The subject is more useful than a digest, but it must be escaped for the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_certificate_is_named_and_harmless() {
     log::install();
@@ -217,7 +217,7 @@ async fn a_refused_certificate_is_named_and_harmless() {
     }
 }
 
-/// From a queue manager itself.
+/// Returns a message whose sender ID is the queue manager `machine`.
 fn of_machine(machine: Guid) -> UserMessage {
     let mut message = from_source(b"x");
     let security = message.security.as_mut().unwrap();
@@ -226,14 +226,14 @@ fn of_machine(machine: Guid) -> UserMessage {
     message
 }
 
-/// Genuine, with a certificate that the directory has, and without a sender id.
+/// Returns a message without a sender ID, validly signed with a registered certificate.
 fn signed_by_nobody() -> UserMessage {
     let mut message = without_sender(from_source(b"x"));
     sign(&mut message, SignatureVersion::V2);
     message
 }
 
-/// What claims nothing that could be proven is an unsigned message, whatever else it brings.
+/// A message without a signature is treated as unsigned, whatever its other security fields contain.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
     log::install();
@@ -269,7 +269,7 @@ async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
     assert_eq!(log::lines(&source.to_string()), [""; 0]);
 }
 
-/// A size that lies makes a packet of no meaning: its session ends, with one line that says where it lies.
+/// A wrong size field makes the packet unparsable. The session closes, and one log line names the field.
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_that_lie_end_their_session_and_no_other() {
     log::install();
@@ -277,7 +277,7 @@ async fn sizes_that_lie_end_their_session_and_no_other() {
     let good = from_source(b"good").to_packet().unwrap();
     let sid = SID_A.parse::<Sid>().unwrap();
     let at = good.windows(sid.as_wire().len()).position(|bytes| bytes == &sid.as_wire()[..]).unwrap();
-    // Before the first item: sizes of sender id, key, signature, certificate (4 octets) and provider.
+    // The fixed header holds the sizes of the sender ID, key, signature, certificate (4 bytes) and provider.
     let header = at - SecurityHeader::FIXED_SIZE;
     let lies = [
         ("SenderIdSize", header + 2, &[0xF0, 0xFF][..]),

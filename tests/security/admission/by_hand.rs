@@ -8,7 +8,7 @@ use connector_api::Value;
 use super::SID_A;
 use super::setup::{Setup, text};
 
-/// Sends as the user of the vectors with these arguments besides.
+/// Runs `send` as the test vectors' user, with the extra arguments `more`.
 fn send(setup: &Setup, label: &str, more: &[&str]) {
     let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
     let sign =
@@ -32,7 +32,7 @@ async fn who_says_its_sender_id_is_authenticated() {
     assert_eq!(header("msmq-sender-id").and_then(text).as_deref(), Some(SID_A));
 }
 
-/// What a transactional message has besides is a part of what is signed.
+/// The signature covers the fields that are specific to transactional messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transactional_message_is_signed_as_it_is_sent() {
     let setup = Setup::start("", "authenticate = \"required\"\ntransactional = \"both\"").await;
@@ -43,7 +43,7 @@ async fn a_transactional_message_is_signed_as_it_is_sent() {
     assert!(arrived.iter().all(|message| message.headers.get("msmq-authenticated") == Some(&Value::Bool(true))));
 }
 
-/// It has no GUID of its own.
+/// A private queue has no GUID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_queue_has_no_public_name() {
     let setup = Setup::start("", "").await;

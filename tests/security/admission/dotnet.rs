@@ -16,7 +16,7 @@ async fn refusal(setup: &Setup, message: UserMessage, ordinal: u32) -> String {
     eventually("the refusal is logged", || log::lines(&format!("\\{ordinal} ")).into_iter().find(is_it)).await
 }
 
-/// The `from.KEY = VALUE` in a log line, as it stands in the section.
+/// Extracts the suggested `KEY = VALUE` line for `[from]` from a log line.
 fn advised_line(logged: &str) -> &str {
     logged.split_once("set from.").and_then(|(_, rest)| rest.split_once(" in route orders")).unwrap().0
 }

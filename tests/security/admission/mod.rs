@@ -1,5 +1,5 @@
-//! The whole way of signed, private and restricted messages: from a session to the foreign system, or back to the sender
-//! with the class of its refusal. The foreign system is in memory; the keys and certificates are those of the vectors.
+//! Signed, encrypted and access-controlled messages end to end: from a session to the broker, or back to the sender as
+//! a negative acknowledgment. The broker is in memory; keys and certificates come from the test vectors.
 
 mod bad_input;
 mod by_hand;
@@ -38,7 +38,7 @@ fn numbered(mut message: UserMessage, ordinal: u32) -> UserMessage {
     message
 }
 
-/// Signed by user A, who wants to know of a refusal.
+/// Returns a message that is signed by user A and requests negative acknowledgments.
 fn genuine(body: &[u8], ordinal: u32) -> UserMessage {
     let mut message = asking(numbered(message(body), ordinal));
     sign(&mut message, SignatureVersion::V2);
@@ -56,7 +56,7 @@ async fn what_is_proven_is_said_and_nothing_else() {
     let unsigned = numbered(message(b"claims to be A"), 1);
     let one = numbered(signed(b"one", SignatureVersion::V1), 2);
     let two = numbered(signed(b"two", SignatureVersion::V2), 3);
-    // An external certificate, and nobody whose it is.
+    // An external certificate without a sender ID.
     let mut partner = numbered(without_sender(message(b"partner")), 4);
     partner.security = Some(SecurityHeader { flags: SecurityHeader::DATA_PRESENT, ..SecurityHeader::default() });
     let (partner_key, partner_certificate) = (key("partner-2048"), certificate("partner-2048-external"));
@@ -87,7 +87,7 @@ async fn what_is_proven_is_said_and_nothing_else() {
         ]
     );
     assert_eq!(arrived[0].headers.get("msmq-sender-id"), Some(&Value::Text(SID_A.to_owned())));
-    // What was proven on arrival is kept with the message, and the same after a restart.
+    // The verification result is stored with the message and survives a restart.
     setup.system.disconnect("away");
     setup.send(&[numbered(signed(b"three", SignatureVersion::V2), 5)]).await;
     let setup = setup.restart().await;
@@ -95,7 +95,7 @@ async fn what_is_proven_is_said_and_nothing_else() {
     assert_eq!(arrived[4].headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
 }
 
-/// A message is altered on its way and signed anew, with another certificate, under the original's sender id.
+/// A message is altered in transit and signed again with another certificate, keeping the original sender ID.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_signs_anew_under_another_s_name_is_refused() {
     let setup = Setup::start("insecure_nacks = true", "").await;
@@ -130,7 +130,7 @@ async fn private_messages_are_opened_and_their_keys_are_kept() {
     let arrived = setup.wait_for(20).await;
     assert!(arrived.iter().all(|message| message.body == Body::Clear(Bytes::from_static(secret))));
     assert!(arrived.iter().all(|message| message.headers.get("msmq-dest-symm-key").is_none()));
-    // Another key, and a signed one.
+    // A message that uses another key and is also signed.
     let mut both = signed(b"signed and sealed", SignatureVersion::V2);
     sealing_key("qm-local-1024", Cipher::Aes128).seal(&mut both).unwrap();
     setup.send(&[numbered(both, 21)]).await;
@@ -139,7 +139,7 @@ async fn private_messages_are_opened_and_their_keys_are_kept() {
     assert_eq!(last.headers.get("msmq-authenticated"), Some(&Value::Bool(true)));
 }
 
-/// For `/metrics`, where alarms are sounded by it.
+/// These counters are exported in `/metrics` for alerting.
 #[tokio::test(flavor = "multi_thread")]
 async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
     let setup = Setup::start("", "").await;
@@ -174,7 +174,7 @@ async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
     assert!(figures.opener.rsa_time > std::time::Duration::ZERO);
 }
 
-/// Every way in which a body can't be opened is one refusal, and the messages around it are not touched.
+/// All decryption failures produce the same refusal, and neighboring messages are unaffected.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_can_t_be_opened_is_refused_in_one_way() {
     let setup = Setup::start("insecure_nacks = true", "").await;
@@ -187,7 +187,7 @@ async fn what_can_t_be_opened_is_refused_in_one_way() {
         message.security.as_mut().unwrap().encryption_key = SecurityItem::new(bytes);
         message
     };
-    // Any other blocks would have a right padding once in 256 times.
+    // Random blocks would have valid padding once in 256 times.
     let with_wrong_padding = {
         let mut message = sealed(message(b"two blocks with padding"), &good);
         let mut body = message.properties.body.to_vec();
@@ -261,7 +261,7 @@ async fn a_queue_says_what_it_takes() {
         ("[[queue]]access = [\"order-clerks\"]", genuine(), None),
         ("[[queue]]access = [\"S-1-5-21-1-2-3-1999\"]", genuine(), Some(access)),
         ("senders = [\"order-clerks\"]\n[[queue]]access = []", genuine(), Some(access)),
-        // A sender id that no signature proves is a claim.
+        // Without a signature the sender ID is unverified.
         ("senders = [\"order-clerks\"]\nauthenticate = \"required\"", plain(), Some(signature)),
     ];
     for (from, message, refusal) in cases {
@@ -277,14 +277,14 @@ async fn a_queue_says_what_it_takes() {
     }
 }
 
-/// Senders write `PRIVATE=guid\0000000a`, which is in the directory file and in no route.
+/// Senders use `PRIVATE=guid\0000000a`, whose number is set in the directory file and not in a route.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_in_the_directory_is_the_queue_s() {
     let setup = Setup::start("", "[[queue]]private_id = 10").await;
     assert!(setup.format_names()[0].ends_with("\\0000000A"), "{:?}", setup.format_names());
     setup.send(&[message(b"x")]).await;
     assert_eq!(setup.wait_for(1).await.len(), 1);
-    // Whoever knows the former one goes on using it, after a restart, too.
+    // The previous number stays valid, even after a restart.
     setup.reload("private_id = 10", "private_id = 11").await;
     let setup = setup.restart().await;
     assert!(setup.format_names()[0].ends_with("\\0000000B"), "{:?}", setup.format_names());
@@ -292,7 +292,7 @@ async fn the_number_in_the_directory_is_the_queue_s() {
     renumbered.user.destination = QueueField::PrivateOnDestination(11);
     setup.send(&[renumbered.clone(), numbered(message(b"x"), 3)]).await;
     assert_eq!(setup.wait_for(3).await.len(), 3);
-    // What a route says of its own queue wins.
+    // A `private_id` in a route takes precedence.
     let bills = "[from]\nqueue = 'private$\\bills'\nprivate_id = 11\nignore_expiry = true\n\
                  [to]\nconnector = \"memory\"\nexchange = \"bills\"\nrouting_key = \"x\"\n";
     std::fs::write(setup.path().join("routes/bills.toml"), bills).unwrap();
@@ -306,7 +306,7 @@ async fn the_number_in_the_directory_is_the_queue_s() {
     assert!(setup.names_of("orders")[0].ends_with("\\0000000A"), "{:?}", setup.names_of("orders"));
 }
 
-/// Transparent: nothing is opened, and all evidence is there for whoever can.
+/// A transparent route decrypts nothing and forwards all security fields for the consumer to verify.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_passes_everything_on_as_it_came() {
     let setup = Setup::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
@@ -329,7 +329,7 @@ async fn a_transparent_route_passes_everything_on_as_it_came() {
     assert_eq!(authenticated(1), Some(Value::Bool(true)));
 }
 
-/// Anybody can write the number that a machine will use next.
+/// A forged message can use the ID that a machine will assign next.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_makes_another_ones_message_a_duplicate() {
     let setup = Setup::start("", "").await;
@@ -341,7 +341,7 @@ async fn nobody_makes_another_ones_message_a_duplicate() {
         |arrived: Vec<connector_api::Message>| arrived.into_iter().map(|message| message.body).collect::<Vec<_>>();
     let expected = [Body::Clear(Bytes::from_static(b"junk")), Body::Clear(Bytes::from_static(b"real"))];
     assert_eq!(bodies(setup.wait_for(2).await), expected);
-    // It is known when it comes again, also after a restart.
+    // A resend is detected as a duplicate, even after a restart.
     setup.send(std::slice::from_ref(&real)).await;
     let setup = setup.restart().await;
     setup.send(std::slice::from_ref(&real)).await;
@@ -351,7 +351,7 @@ async fn nobody_makes_another_ones_message_a_duplicate() {
     assert_eq!(arrived[2..], [Body::Clear(Bytes::from_static(b"last"))]);
 }
 
-/// By address and not by session, and whether or not the bodies open.
+/// The limit applies per address, not per session, and whether or not decryption succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
     let setup = Setup::start("", "").await;
@@ -367,11 +367,11 @@ async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
     };
     let (soon, late) = (each(&allowed).await, each(&beyond).await);
     assert!(late > soon * 2, "{soon:?} each, then {late:?}");
-    // They come all the same.
+    // All messages are still delivered.
     setup.wait_for(90).await;
 }
 
-/// Plain messages behind one that takes long wait for it.
+/// Plain messages wait for an earlier message whose security checks are slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn order_is_kept_between_messages_that_are_examined_and_others() {
     let setup = Setup::start("", "").await;
@@ -392,7 +392,7 @@ async fn order_is_kept_between_messages_that_are_examined_and_others() {
     assert_eq!(ordinals, (1..=60).collect::<Vec<_>>());
 }
 
-/// A directory that can't be asked is no reason to refuse, nor to accept.
+/// While the directory is unavailable, messages are neither accepted nor refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_decided_while_the_directory_can_t_be_asked() {
     let setup = Setup::start("insecure_nacks = true", "").await;

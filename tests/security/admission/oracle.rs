@@ -1,4 +1,4 @@
-//! What the bridge gives away of an encrypted body to somebody who sends altered copies of it.
+//! The bridge must not act as a padding oracle for a sender of altered copies of an encrypted body.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use test_support::vectors::{certificate, key, message, sign, sign_with};
 use super::setup::Setup;
 use super::{log, numbered, sealed, sealing_key, without_sender};
 
-/// A message whose body opens well, or does not.
+/// Returns an encrypted message that decrypts successfully only if `opens` is set.
 fn probe(source: Guid, sealing: &BodyEncryptionKey, opens: bool, sign: impl FnOnce(&mut UserMessage)) -> UserMessage {
     let mut message = message(b"two blocks with padding");
     message.user.source_queue_manager = source;
@@ -29,14 +29,15 @@ fn sign_as_somebody_else(message: &mut UserMessage) {
     sign_with(message, &key, &certificate, SignatureForm::Wire);
 }
 
-/// Where only signed messages are taken, nobody else's body is opened: no answer, and no time, depends on it.
+/// If authentication is required, bodies from unauthorized signers are not decrypted, so neither the reply nor its
+/// timing depends on them.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_body_is_opened_for_a_signature_that_can_t_count() {
     log::install();
     let setup = Setup::start("", "authenticate = \"required\"").await;
     let source = Guid::from_random([0xC1; 16]);
     let sealing = sealing_key("qm-local-2048", Cipher::Aes256);
-    // Its key is known.
+    // Put the symmetric key in the cache.
     setup.send(&[numbered(probe(source, &sealing, true, |message| sign(message, SignatureVersion::V2)), 1)]).await;
     assert_eq!(setup.wait_for(1).await.len(), 1);
     let before = setup.opened();
@@ -70,8 +71,8 @@ async fn no_body_is_opened_for_a_signature_that_can_t_count() {
     assert_eq!(setup.opened(), before, "no key was looked for");
 }
 
-/// Where bodies are opened for everybody, trying takes time, and neither what opens nor what does not is told from the other
-/// by it.
+/// If any sender's bodies are decrypted, repeated failures are throttled. Valid bodies are delayed too, so timing does
+/// not reveal which is which.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_ones_too() {
     log::install();
@@ -84,7 +85,8 @@ async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_one
     setup.send(&probes(true, 1..51)).await;
     assert!(log::lines("bodies_slowed").is_empty());
     let began = Instant::now();
-    // What opens and is not what was signed has failed as well: its sender has learned that it opens.
+    // A body that decrypts but fails the signature check also counts as a failure, because the sender learns that it
+    // decrypts.
     let not_signed = (109..117).map(|n| {
         let sign = |message: &mut UserMessage| {
             sign(message, SignatureVersion::V2);
@@ -94,7 +96,7 @@ async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_one
     });
     let failing: Vec<_> = probes(false, 101..109).into_iter().chain(not_signed).collect();
     setup.send(&failing).await;
-    // One more may fail after each five seconds: on a machine that stood still there may be some left.
+    // One more failure is allowed every five seconds, so a stalled machine may have some left.
     for ordinal in 200..300 {
         if !log::lines("bodies_slowed").is_empty() {
             break;
@@ -102,7 +104,7 @@ async fn whoever_sends_many_bodies_that_don_t_open_has_to_wait_with_the_good_one
         assert!(began.elapsed() >= Duration::from_secs(5), "16 have failed");
         setup.send(&probes(false, ordinal..ordinal + 1)).await;
     }
-    // The good one has to wait for the time of two: so long as that the plain one overtakes it in any case.
+    // The valid message waits for two intervals, long enough for the plain one to overtake it.
     let sealed = [probes(false, 119..120), probes(true, 117..118)].concat();
     let plain = [numbered(without_sender(message(b"plain")), 118)];
     tokio::join!(setup.send(&sealed), setup.send(&plain));

@@ -1,4 +1,5 @@
-//! A bridge with one route, a directory that knows the people of the vectors, and a machine for acknowledgments.
+//! Test setup: a bridge with one route, a directory with the test vectors' users, and a peer that receives
+//! acknowledgments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,11 +24,11 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// With these keys below `[queue_manager]` and `[from]`.
+    /// Starts a bridge with the extra keys `process` in `[queue_manager]` and `from` in `[from]`.
     pub(crate) async fn start(process: &str, from: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
         let process = format!("retry_interval = \"100ms\"\n{process}\n[directory]\nkind = \"file\"");
-        // Keys behind "[[queue]]" are of the directory's entry for the queue.
+        // Keys after "[[queue]]" go into the queue's directory entry.
         let (from, queue) = from.split_once("[[queue]]").unwrap_or((from, ""));
         let queue = match queue {
             "" => String::new(),
@@ -67,7 +68,7 @@ impl Setup {
         Self { home, system, machine, directory, running }
     }
 
-    /// What the process does for SIGHUP, after this change of the directory's file.
+    /// Replaces `from` with `to` in the directory file and reloads it, as SIGHUP does.
     pub(crate) async fn reload(&self, from: &str, to: &str) {
         let file = self.path().join("directory.toml");
         let text = std::fs::read_to_string(&file).unwrap();
@@ -99,7 +100,7 @@ impl Setup {
         self.try_send_packets(messages.iter().map(|message| message.to_packet().unwrap()).collect()).await
     }
 
-    /// Sends what may be no packets as recoverable messages.
+    /// Sends raw, possibly malformed packets as recoverable messages.
     pub(crate) async fn try_send_packets(&self, packets: Vec<Bytes>) -> Result<(), DialError> {
         let packets = packets.into_iter().map(|packet| (packet, true));
         bridge::send_packets(Guid::from_random([9; 16]), self.running.address, packets).await
@@ -113,24 +114,24 @@ impl Setup {
         self.running.bridge.view().figures()
     }
 
-    /// How many messages are in the queue of the route.
+    /// Returns the number of messages in the route's queue.
     pub(crate) fn waiting(&self) -> u64 {
         let queues = self.running.bridge.view().report().queues;
         queues.iter().filter(|queue| queue.kind == "route").map(|queue| queue.messages).sum()
     }
 
-    /// What `status` says that senders can call the queue of the route besides its direct name.
+    /// Returns the format names that `status` lists for the route's queue, other than its direct name.
     pub(crate) fn format_names(&self) -> Vec<String> {
         self.running.bridge.view().report().routes[0].format_names.clone()
     }
 
-    /// The same of a route by its name.
+    /// Like `format_names`, for the route named `route`.
     pub(crate) fn names_of(&self, route: &str) -> Vec<String> {
         let routes = self.running.bridge.view().report().routes;
         routes.into_iter().find(|found| found.name == route).unwrap().format_names
     }
 
-    /// How often a key was looked for, to open a body with it.
+    /// Returns the number of key cache lookups, which equals the number of decryption attempts.
     pub(crate) fn opened(&self) -> u64 {
         let cache = self.running.bridge.view().report().key_cache;
         cache.hits + cache.misses + cache.joined
@@ -141,7 +142,8 @@ impl Setup {
     }
 }
 
-/// The message with a request for negative acknowledgments, which a signature covers: it is signed after this.
+/// Makes the message request negative acknowledgments. Call this before signing, because the signature covers the
+/// request.
 pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
     let admin: FormatName = r"DIRECT=OS:win-a\private$\acks".parse().unwrap();
     message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();

@@ -1,4 +1,4 @@
-//! `from.trust`: whose certificates count.
+//! `from.trust`: which certificates are accepted.
 
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
@@ -11,7 +11,7 @@ use super::{numbered, without_sender};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
 
-/// Signed by whoever has the certificate, and asking for a negative acknowledgment.
+/// Signs the message with the given key and certificate, and requests negative acknowledgments.
 fn signed_with(message: UserMessage, key_name: &str, certificate: &Certificate) -> UserMessage {
     let mut message = asking(message);
     sign_with(&mut message, &key(key_name), certificate, SignatureForm::Property);
@@ -31,7 +31,7 @@ fn flags(message: &Message) -> (bool, bool) {
     (flag("msmq-authenticated"), flag("msmq-certificate-verified"))
 }
 
-/// `from.trust` with these files, each of which the folder has.
+/// Returns a `trust` setting that lists the named certificate files of `pki`.
 fn trusting(pki: &Pki, names: &[&str]) -> String {
     let files: Vec<_> = names.iter().map(|name| format!("'{}'", pki.path(name).display())).collect();
     format!("trust = [{}]", files.join(", "))
@@ -50,13 +50,13 @@ fn issued(pki: &Pki, request: &CertificateRequest<'_>, issuer: Option<(&str, &st
     pki.certificate("leaf")
 }
 
-/// Whether a message is marked as authenticated and as verified by its certificate, `None` for refused.
+/// The expected (authenticated, certificate verified) flags, or `None` if the message is refused.
 type Expected = Option<(bool, bool)>;
 
-/// What it is, and what becomes of it.
+/// A description, a message and the expected result.
 type Case = (&'static str, UserMessage, Expected);
 
-/// Sends messages one by one: what passes is marked so, what doesn't is refused as a bad signature.
+/// Sends each message and checks that it is either delivered with the expected flags or refused for a bad signature.
 async fn judge(setup: &Setup, cases: Vec<Case>) {
     let (mut passed, mut refused) = (0, 0);
     for (ordinal, (what, message, expected)) in (1..).zip(cases) {
@@ -116,7 +116,7 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
     judge(&Setup::start("insecure_nacks = true", &required).await, cases(false)).await;
 }
 
-/// Owner and issuer are two questions: where both are asked, both are answered.
+/// Ownership and issuer are separate checks; if both apply, both must pass.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
     let pki = authorities();
@@ -138,7 +138,7 @@ async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
     judge(&setup, cases).await;
 }
 
-/// Without `trust` nothing has changed: who issued a certificate is not looked at, and proves nothing.
+/// Without `trust` the issuer is not checked and has no effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_trust_nobody_asks_for_authorities() {
     let pki = authorities();
@@ -148,7 +148,7 @@ async fn without_trust_nobody_asks_for_authorities() {
     judge(&Setup::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
 }
 
-/// A transparent route verifies what it can read, and so does it with authorities.
+/// A transparent route verifies unencrypted messages, including their certificate chain.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_asks_where_it_can_verify() {
     let pki = authorities();

@@ -1,4 +1,4 @@
-//! Signatures of a form that nobody has published. What can't be read says nothing against its message.
+//! A signature in an undocumented format is not by itself a reason to refuse a message.
 
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
@@ -33,7 +33,7 @@ async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
     let (first, rest) = messages.split_first().unwrap();
     setup.send(rest).await;
     setup.wait_for(4).await;
-    // What could not be read on arrival is kept with the message.
+    // The reason why the signature was unreadable is stored with the message.
     setup.system.disconnect("away");
     setup.send(std::slice::from_ref(first)).await;
     let counted = setup.figures().signatures;
@@ -54,7 +54,7 @@ async fn what_can_t_be_read_is_delivered_as_not_authenticated_and_says_why() {
     }
 }
 
-/// As Windows has it between an application and its queue manager.
+/// Windows uses this layout between an application and its queue manager.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_behind_four_zero_octets_or_another_one_is_genuine() {
     let setup = Setup::start("", "authenticate = \"required\"").await;
@@ -68,7 +68,8 @@ async fn a_signature_behind_four_zero_octets_or_another_one_is_genuine() {
     }
 }
 
-/// Only the form of a signature may be unknown: what is wrong beside it is refused, and so is everything where proof is wanted.
+/// Only an unknown signature format is tolerated. Other errors are still refused, as is the message if authentication
+/// is required.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unread_signature_excuses_nothing_else() {
     log::install();
