@@ -89,7 +89,7 @@ pub async fn arrived(system: &MemoryBroker, count: usize) -> Vec<Message> {
     eventually(&format!("{count} messages"), || Some(system.arrived()).filter(|all| all.len() >= count)).await
 }
 
-/// An empty recoverable message for a direct name, sent now.
+/// Returns an empty recoverable message for a direct format name, with the current time as its send time.
 pub fn message(source: Guid, direct: &str, ordinal: u32) -> UserMessage {
     let destination = QueueField::Direct(DirectField { name: WideText::from_text(direct), ..Default::default() });
     let now = Clock::start().unix_now() as u32;

@@ -22,7 +22,7 @@ impl Event {
     }
 }
 
-/// The tables of [`DOCUMENT`]: any table whose head begins `| Event | Level | Fields |`.
+/// Returns the events in all tables of [`DOCUMENT`] whose header starts with `| Event | Level | Fields |`.
 pub fn events_of_document() -> BTreeMap<String, Event> {
     let mut events = BTreeMap::new();
     for row in rows("| Event | Level | Fields |") {
@@ -42,7 +42,7 @@ pub fn events_of_document() -> BTreeMap<String, Event> {
     events
 }
 
-/// The fields that the glossary explains.
+/// Returns the field names that the glossary defines.
 pub fn glossary() -> BTreeSet<String> {
     let names =
         |row: &String| quoted(row.split('|').nth(1).unwrap()).into_iter().map(|(_, name)| name).collect::<Vec<_>>();

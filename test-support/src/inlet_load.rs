@@ -38,7 +38,7 @@ pub async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
 /// After a close the next consumer gets exactly the unsettled messages, unchanged and in order.
 #[expect(clippy::print_stdout, reason = "a failure shows its case")]
 pub async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
-    // The first message stays open, so that no acknowledgment can cover several.
+    // The first message stays unsettled, so that no acknowledgment can cover several.
     let is_settled = |number: usize| (1..300).contains(&number) && !number.is_multiple_of(50);
     for (count, closes_connector) in [(PREFETCH + 400, false), (400, false), (400, true)] {
         println!("{count} messages, closing the connector: {closes_connector}");
@@ -93,7 +93,7 @@ pub async fn check_byte_limit(writer: &dyn Connector, reader: &dyn Connector, pr
     }
     timeout(TIMEOUT, inlet.close()).await.unwrap();
     let mut inlet = subscribe(reader, queue).await;
-    // Deliveries that are handed out do not count.
+    // Deliveries that the consumer has received do not count toward the limit.
     let mut open = Vec::new();
     for number in 40..80 {
         open.push(expect(&mut *inlet, number).await);

@@ -34,15 +34,15 @@ struct State {
     synced: Vec<u8>,
     /// The writes since the last sync.
     unsynced: Vec<(usize, Vec<u8>)>,
-    /// Operations so far: writes, changes of the length and syncs.
+    /// The number of writes, length changes and syncs so far.
     operations: u64,
-    /// Reads so far.
+    /// The number of reads so far.
     reads: u64,
     /// The operation at which power is lost: it and all later ones fail.
     dies_at: Option<u64>,
     /// The one operation that fails. It may have taken effect anyway.
     fails_at: Option<u64>,
-    /// This read fails.
+    /// The one read that fails.
     read_fails_at: Option<u64>,
     /// Writes beyond this offset fail with `ENOSPC`.
     capacity: Option<usize>,
@@ -206,7 +206,7 @@ impl Medium for MemoryDisk {
         if state.capacity.is_some_and(|capacity| start + data.len() > capacity) {
             return Err(io::Error::from_raw_os_error(28 /* ENOSPC */));
         }
-        // A failed write may have written a part.
+        // A failed write may be partial.
         let data = if fails { &data[..data.len() / 2] } else { data };
         let place = state.live.get_mut(start..start + data.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         place.copy_from_slice(data);
@@ -236,7 +236,7 @@ impl Medium for MemoryDisk {
     }
 }
 
-/// `SplitMix64`: the same numbers for the same seed, always.
+/// A seeded `SplitMix64` random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(pub u64);
 
@@ -359,7 +359,7 @@ pub fn stored(outcome: &Result<Enqueued, StoreError>) -> Position {
     }
 }
 
-/// Waits for one answer of the store.
+/// Waits for one store request, with a timeout.
 pub fn block_on<T>(outcome: impl Future<Output = T>) -> T {
     run(async { tokio::time::timeout(TIMEOUT, outcome).await.expect("the store answers") })
 }

@@ -15,7 +15,7 @@ use crate::setup::{RunningBridge, Setup};
 pub const ORDERS: &str = r"private$\orders";
 pub const FAILED: &str = r"private$\orders;failed";
 
-/// A route from `private$\orders` to the address `orders`/`x`.
+/// Returns a route from `private$\orders` to the exchange `orders` with routing key `x`.
 pub fn orders(from: &str, rest: &str) -> (&'static str, String) {
     route("orders", from, rest)
 }

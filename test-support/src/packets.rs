@@ -78,7 +78,7 @@ pub fn message(delivery: DeliveryMode) -> UserMessage {
     }
 }
 
-/// The first message of a sequence.
+/// Returns the delivery mode of the first message of a transactional sequence.
 pub fn transactional() -> DeliveryMode {
     DeliveryMode::Transactional(TransactionHeader {
         flags: TransactionHeader::FIRST | TransactionHeader::LAST,
@@ -104,7 +104,7 @@ pub const fn guid(last: u8) -> Guid {
     Guid::from_wire([0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xAA, 0xBB, 0xCC, 0xDD, 0xEE, 0xFF, last])
 }
 
-/// `SplitMix64`: small, fast, and the same everywhere.
+/// A seeded `SplitMix64` random number generator.
 pub struct SeededRng(u64);
 
 impl SeededRng {
@@ -120,17 +120,17 @@ impl SeededRng {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`.
+    /// Returns a number below `bound`.
     pub const fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.next() % bound }
     }
 
-    /// A number from `least` to `most`.
+    /// Returns a number from `least` to `most`, inclusive.
     pub const fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.below(most - least + 1)
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns `true` with a probability of `percent` percent.
     pub const fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

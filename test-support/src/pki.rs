@@ -7,7 +7,7 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::security::Certificate;
 
-/// A folder with certificates.
+/// A temporary folder of test certificates.
 pub struct Pki {
     folder: tempfile::TempDir,
 }
@@ -17,7 +17,7 @@ pub struct CertificateRequest<'a> {
     pub subject: &'a str,
     /// The name of a key in the test vectors.
     pub key: &'a str,
-    /// Extensions as in OpenSSL's configuration; without any it makes a certificate of version 1.
+    /// Extensions in OpenSSL's configuration syntax. If empty, a version 1 certificate is issued.
     pub extensions: &'a str,
     pub hash: &'a str,
     /// The first year of validity.

@@ -16,7 +16,7 @@ pub use crate::wait::TIMEOUT;
 /// A broker URI at which nothing listens.
 pub const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";
 
-/// A directory with a configuration, whose bridge can be started, killed and started again.
+/// A temporary folder with a configuration, from which a bridge can be started repeatedly.
 pub struct Setup {
     directory: tempfile::TempDir,
 }
@@ -85,12 +85,12 @@ repeat_limit = 100000
 /// Settings for a bridge that sends to other machines: a file directory and short retry intervals.
 pub const RETURNING: &str = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\n[directory]\nkind = \"file\"";
 
-/// A route from an AMQP queue to a format name, everything else at its default.
+/// Returns a route from an AMQP queue to a format name, with extra keys for `[from]` and `[to]`.
 pub fn return_route(queue: &str, destination: &str, from: &str, to: &str) -> String {
     format!("[from]\nconnector = \"rabbit\"\nqueue = \"{queue}\"\n{from}\n[to]\nqueue = '{destination}'\n{to}\n")
 }
 
-/// A route from `private$\name` to an exchange, everything else at its default.
+/// Returns a route from `private$\name` to an exchange, with extra keys for `[from]` and `[to]`.
 pub fn route(name: &str, exchange: &str, routing_key: &str, from: &str, to: &str) -> String {
     format!(
         r#"
@@ -171,7 +171,7 @@ impl BridgeProcess {
         Self { child, log, follower: Some(follower), address: SocketAddr::from(([127, 0, 0, 1], 0)) }
     }
 
-    /// Waits for a line of the log.
+    /// Waits for a log line that matches `wanted`.
     pub fn wait_for(&self, wanted: impl Fn(&Value) -> bool) -> Value {
         self.wait_for_count(1, wanted).pop().unwrap()
     }
@@ -297,7 +297,7 @@ impl Drop for BridgeProcess {
     }
 }
 
-/// `mqbridge status --json`.
+/// Runs `mqbridge status --json` and returns the parsed output.
 pub fn status(setup: &Setup) -> Value {
     let output = mqbridge(&["status", "--json", "--config", setup.config().to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

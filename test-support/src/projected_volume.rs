@@ -13,7 +13,7 @@ pub struct ProjectedVolume {
 }
 
 impl ProjectedVolume {
-    /// An empty volume whose files only this process's user can read.
+    /// Creates an empty volume whose files only this process's user can read.
     pub fn at(directory: &Path) -> Self {
         create_public_dir(directory);
         Self { directory: directory.to_owned(), mode: 0o400, group: None, version: 0 }

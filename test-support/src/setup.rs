@@ -108,12 +108,12 @@ impl RunningBridge {
     }
 }
 
-/// A route from the queue `out` to `destination`.
+/// Returns a route from the broker queue `out` to `destination`.
 pub fn route(destination: &str, from: &str, to: &str) -> String {
     format!("[from]\nconnector = \"memory\"\nqueue = \"out\"\n{from}\n[to]\nqueue = '{destination}'\n{to}\n")
 }
 
-/// A route from a queue of the bridge to the address `exchange`/`x`.
+/// Returns a route from a private queue of the bridge to `exchange` with routing key `x`.
 pub fn inward(queue: &str, exchange: &str, from: &str) -> String {
     format!(
         "[from]\nqueue = 'private$\\{queue}'\n{from}\n[to]\nconnector = \"memory\"\nexchange = \"{exchange}\"\nrouting_key = \"x\"\n"

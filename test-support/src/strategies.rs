@@ -22,7 +22,7 @@ fn bytes(size: impl Into<prop::collection::SizeRange>) -> impl Strategy<Value = 
     prop::collection::vec(any::<u8>(), size).prop_map(Bytes::from)
 }
 
-/// As many bytes as bring `length` to a multiple of 4.
+/// Returns the padding that aligns `length` to a multiple of 4.
 fn padding(length: usize, noise: [u8; 3]) -> Padding {
     Padding::new(&noise[..(4 - length % 4) % 4])
 }
@@ -238,7 +238,7 @@ pub fn session_header() -> impl Strategy<Value = SessionHeader> {
     any::<[u8; SessionHeader::SIZE]>().prop_map(|bytes| SessionHeader::decode(&bytes))
 }
 
-/// Any message with any headers.
+/// Generates messages with any combination of headers.
 pub fn user_message() -> impl Strategy<Value = UserMessage> {
     let headers = (
         option::of(security_header()),
@@ -261,7 +261,7 @@ pub fn user_message() -> impl Strategy<Value = UserMessage> {
     )
         .prop_map(
             |(base, user, delivery, properties, (security, debug, soap, multi_queue), mut trailer, session)| {
-                // Of 16 bytes or more that are left, the last 16 are the session header.
+                // If 16 or more bytes remain, the last 16 are read as the session header.
                 if session.is_some_and(|session| !session.counted_in_packet_size) {
                     trailer.truncate(15);
                 }
@@ -362,7 +362,7 @@ pub fn internal_packet() -> impl Strategy<Value = Packet> {
     prop_oneof![establish, parameters, session_ack]
 }
 
-/// Any name, apart from commas, which separate names.
+/// Generates format names without commas, which separate names in a list.
 pub fn format_name() -> impl Strategy<Value = FormatName> {
     let id = prop_oneof![0..100_u32, any::<u32>()];
     let multicast = (224..=239_u8, any::<[u8; 3]>(), any::<u16>())
@@ -419,7 +419,7 @@ fn system_queue() -> impl Strategy<Value = SystemQueue> {
     prop_oneof![Just(SystemQueue::Journal), Just(SystemQueue::DeadLetter), Just(SystemQueue::TransactionalDeadLetter)]
 }
 
-/// Text made of the pieces of names, in any order.
+/// Generates text from fragments of format names in random order.
 pub fn text_like_a_name() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         prop::sample::select(vec![

@@ -59,7 +59,7 @@ fn folder() -> PathBuf {
     crate::root().join("tests/fixtures/vectors")
 }
 
-/// A file that the vectors name, such as `keys/user-a-1024.pem`.
+/// Reads a file that the vectors refer to, such as `keys/user-a-1024.pem`.
 pub fn file(name: &str) -> Bytes {
     fs::read(folder().join(name)).unwrap().into()
 }
@@ -72,7 +72,7 @@ pub fn certificate(name: &str) -> Certificate {
     Certificate::from_der(file(&format!("keys/{name}.der"))).unwrap()
 }
 
-/// The keys of the receiving queue manager: the vectors use each size with each provider.
+/// Returns the receiving queue manager's keys. The vectors use each key size with each provider.
 pub fn keyring() -> Keyring {
     let mut ring = Keyring::default();
     for provider in Provider::ALL {
@@ -92,7 +92,7 @@ pub fn any_cipher() -> CipherPolicy {
 pub const ANY_HASH: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
 
-/// The directory of the vectors: certificates by sender.
+/// The vectors' directory, which maps senders to their certificates.
 pub struct Directory(BTreeMap<String, Vec<Bytes>>);
 
 impl Directory {
@@ -120,7 +120,7 @@ impl Directory {
     }
 }
 
-/// A recoverable message of user A from source A to a private queue, with every field that a signature covers.
+/// Returns a recoverable message from user A at source A to a private queue, with every signed field set.
 pub fn message(body: &[u8]) -> UserMessage {
     let direct = |text| QueueField::direct(&FormatName::parse_direct(text).unwrap());
     let source: Guid = "a9110b98-378a-46cb-b7b6-af622cc5e71a".parse().unwrap();

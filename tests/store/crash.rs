@@ -1,5 +1,5 @@
-//! The power goes, or the process is killed: what was acknowledged is there, nothing is half there, order and counters
-//! are right.
+//! After a power loss or a kill, acknowledged messages are present, none is partly written, and order and counters are
+//! correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
@@ -16,19 +16,19 @@ use test_support::memory_store::{
     MemoryDisk, NOW, Random, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
 };
 
-/// What a user of the store knows.
+/// The state that a client of the store expects, based on its requests and their results.
 #[derive(Default)]
 struct Knowledge {
     queues: Vec<QueueId>,
-    /// Acknowledged, and no removal asked for.
+    /// Messages whose storage was acknowledged and whose removal was not requested.
     stored: BTreeMap<(QueueId, Position), Bytes>,
-    /// Asked to be stored, and not answered.
+    /// Messages that were submitted but not acknowledged.
     maybe_stored: BTreeMap<Bytes, MessageId>,
-    /// Asked to be removed, and not answered.
+    /// Messages whose removal was requested but not acknowledged.
     maybe_removed: BTreeMap<(QueueId, Position), Bytes>,
-    /// Asked to be moved, and not answered.
+    /// Messages whose move was requested but not acknowledged.
     maybe_moved: BTreeMap<(QueueId, Position), Bytes>,
-    /// Acknowledged to be moved to the last queue.
+    /// Messages whose move to the last queue was acknowledged.
     moved: BTreeSet<Bytes>,
     removed: BTreeSet<Bytes>,
     ids: BTreeMap<Bytes, MessageId>,
@@ -38,7 +38,7 @@ struct Knowledge {
 
 const QUEUES: [&str; 3] = ["a", "b", "dead"];
 
-/// Works with the store until something fails; at most `steps` steps.
+/// Runs up to `steps` random operations, stopping at the first failure.
 fn work(store: &Store, random: &mut Random, steps: usize) -> Knowledge {
     let mut known = Knowledge::default();
     for name in QUEUES {
@@ -106,7 +106,7 @@ impl Knowledge {
         self.told(&new, &outcomes)
     }
 
-    /// Some of one queue, out of what is left of it.
+    /// Picks a queue and some of its remaining messages.
     fn choose(&mut self, random: &mut Random) -> (QueueId, Vec<(Position, Bytes)>) {
         let queue = self.queues[random.below(2)];
         let of_queue = self.stored.iter().filter(|((q, _), _)| *q == queue);
@@ -167,7 +167,8 @@ impl Knowledge {
         result.is_ok()
     }
 
-    /// Compares with what is in the store. `after_restart`: the store was opened anew after an unclean end.
+    /// Compares the expected state with the store. `after_restart` is set if the store was reopened after an unclean
+    /// shutdown.
     fn check(&self, store: &Store, after_restart: bool) {
         let mut expected = self.stored.clone();
         let mut seen = BTreeSet::new();
@@ -208,7 +209,8 @@ impl Knowledge {
         }
     }
 
-    /// What was acknowledged is a duplicate now; what was not is one when it is there; and no arrival comes again.
+    /// Checks that acknowledged messages are now duplicates, that unacknowledged ones are duplicates only if stored,
+    /// and that no arrival number is reused.
     fn check_what_comes_next(&self, store: &Store) {
         let [a, ..] = self.queues[..] else { return };
         let before: BTreeSet<Bytes> =
@@ -241,7 +243,7 @@ impl Knowledge {
     }
 }
 
-/// What is in the store, and what its counters say.
+/// A snapshot of the store's messages and counters.
 #[derive(PartialEq)]
 struct Look {
     queues: [Option<Found>; QUEUES.len()],
@@ -255,8 +257,8 @@ struct Found {
     messages: Vec<StoredMessage>,
 }
 
-/// A writer that has just failed opens the database anew after it has told whoever asked. What it finds there may come
-/// in the middle of a look; so the look counts that is the same twice.
+/// Reads snapshots until two in a row are equal. After reporting a failure, the writer reopens the database, which can
+/// change the contents during a read.
 fn look(store: &Store) -> Look {
     let mut before = look_once(store);
     for _ in 0..10 {
@@ -277,7 +279,7 @@ fn look_once(store: &Store) -> Look {
     Look { queues, total: store.total_depth() }
 }
 
-/// Runs `test` for each number below `count`, on several threads: it waits more than it computes.
+/// Runs `test` for each seed below `count`. It uses several threads because the tests mostly wait.
 fn for_each_seed(count: u64, test: impl Fn(u64) + Sync) {
     let next = AtomicU64::new(0);
     thread::scope(|scope| {
@@ -313,7 +315,7 @@ fn after_a_loss_of_power_at_any_point_what_was_acknowledged_is_there() {
     let checked = AtomicU64::new(0);
     for_each_seed(2000, |seed| {
         let mut random = Random(seed);
-        // From when the file is made to after all the work.
+        // The power loss falls anywhere between file creation and the end of the workload.
         let Some((disk, store)) = create_before_power_loss(random.below(600) as u64) else { return };
         let known = work(&store, &mut random, 25);
         drop(store);
@@ -359,7 +361,7 @@ fn an_operation_that_fails_leaves_nothing_half_done_and_the_store_goes_on() {
         let mut known = work(&store, &mut random, 25);
         known.check(&store, false);
         disk.heal();
-        // Without a restart.
+        // The store recovers without a restart.
         if known.queues.len() < QUEUES.len() {
             known.queues = QUEUES.iter().map(|name| store.queue(name).unwrap()).collect();
         }
@@ -367,17 +369,17 @@ fn an_operation_that_fails_leaves_nothing_half_done_and_the_store_goes_on() {
         known.check(&store, false);
         known.check_what_comes_next(&store);
         drop(store);
-        // What was not told may have reached the disk; what was told has.
+        // Unacknowledged writes may be on disk; acknowledged ones must be.
         let found = disk.after_power_loss(&mut random);
         known.check(&Store::open_on(found, options()).unwrap(), false);
     });
 }
 
-// --- A real process, killed
+// --- Killing a real process
 
 const CHILD: &str = "MQBRIDGE_TEST_STORE_CHILD";
 
-/// What the killed process does. On its own this test does nothing.
+/// The body of the child process. It does nothing when run as an ordinary test.
 #[test]
 fn child_that_is_killed() {
     let Some(path) = std::env::var_os(CHILD) else { return };
@@ -394,7 +396,7 @@ fn child_that_is_killed() {
     (0..under_way).for_each(submit);
     let mut out = std::io::stdout().lock();
     let mut to_remove = Vec::new();
-    // More than it lives to see.
+    // The process is killed long before this limit.
     for (next, (number, outcome)) in (under_way..10_000_000).zip(&outcomes) {
         let Ok(Enqueued::Stored(position)) = outcome else { panic!("{outcome:?}") };
         writeln!(out, "stored {number}").unwrap();
@@ -443,7 +445,7 @@ fn after_kill_9_what_was_acknowledged_is_there() {
                     panic!("it says nothing for {TIMEOUT:?}, after {} messages", stored.len());
                 }
             };
-            // Only whole lines count: the last may have been cut.
+            // The last line may be truncated, so use only complete lines.
             let mut words = line.split(' ');
             match (words.next(), words.next().and_then(|number| number.parse::<u32>().ok())) {
                 (Some("stored"), Some(number)) => drop(stored.insert(number)),
@@ -471,7 +473,7 @@ fn after_kill_9_what_was_acknowledged_is_there() {
             assert!(message.may_be_repeated);
             assert!(found.insert(number), "{number} is there once");
         }
-        // The last line may be cut to a number that is the beginning of the right one.
+        // The number on the last line may be truncated.
         let last = stored.iter().next_back().copied();
         for number in stored.difference(&removed).filter(|number| Some(**number) != last) {
             let asked = number % 3 == 0;
@@ -486,7 +488,7 @@ fn after_kill_9_what_was_acknowledged_is_there() {
     }
 }
 
-/// The seeds of a run are independent of each other and of the machine.
+/// Checks the simulated disk itself. The seeds are independent of each other and of the machine.
 #[test]
 fn the_disk_loses_what_was_not_synced() {
     use mqbridge::store::Medium;

@@ -1,4 +1,5 @@
-//! Disks that fill up, fail and rot: the store says so, loses nothing that was acknowledged, and goes on when it can.
+//! With a full, failing or corrupted disk, the store reports the error, loses no acknowledged message and recovers when
+//! it can.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use test_support::memory_store::{
     Random, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
 };
 
-/// Tries until it succeeds.
+/// Retries `attempt` until it succeeds.
 fn eventually<T>(mut attempt: impl FnMut() -> Result<T, StoreError>) -> T {
     let start = Instant::now();
     loop {
@@ -49,7 +50,7 @@ fn a_full_disk_refuses_and_goes_on_when_there_is_room_without_a_restart() {
     disk.set_capacity(None);
     let mut last = None;
     for (_, new) in refusals {
-        // It may have reached the disk the first time.
+        // The first attempt may have reached the disk.
         last = Some(eventually(|| submit(&store, new.clone())));
         kept.push(new.frame);
     }
@@ -85,8 +86,8 @@ fn while_the_disk_fails_submissions_are_refused_soon_and_the_depth_is_still_know
         })
         .collect();
     assert!(block_on(store.remove(queue, Vec::new())).is_err());
-    // Most of them: whoever waits for the writer to try again waits for seconds by then, and the machine may stand still for
-    // some of them.
+    // Check the median, because a stalled machine can delay single requests. Waiting for the writer's retry would take
+    // seconds.
     waits.sort_unstable();
     assert!(waits[10] < Duration::from_secs(1), "{waits:?}");
     assert_eq!(store.depth(queue), Depth { messages: 1, bytes: 1 });
@@ -107,7 +108,7 @@ fn a_store_whose_disk_fails_closes_with_an_error_and_ends() {
     let error = block_on(store.close(true)).unwrap_err();
     assert!(matches!(error, StoreError::Disk(_)), "{error}");
     drop(store);
-    // It was not closed clean.
+    // The shutdown was not clean.
     disk.heal();
     let store = Store::open_on(disk, options()).unwrap();
     assert_eq!(store.depth(queue), Depth::default());
@@ -135,7 +136,7 @@ fn a_read_that_fails_passes_and_disturbs_no_one_for_long() {
             put(&store, message(queue, 3, frame.clone()));
         }
         drop(store);
-        // Nothing is in the engine's cache now.
+        // Reopen the store so that the engine's cache is empty.
         let store = Store::open_on(disk.clone(), options()).unwrap();
         let mut reader = store.reader(queue);
         disk.fail_read_in(reads);
@@ -154,8 +155,7 @@ fn a_read_that_fails_passes_and_disturbs_no_one_for_long() {
     }
 }
 
-/// Several senders that send again what was not acknowledged, a reader that removes what it has read, and a disk that
-/// fails again and again.
+/// Several senders resend unacknowledged messages and a reader removes what it reads, while the disk fails repeatedly.
 #[test]
 fn with_a_disk_that_fails_now_and_then_every_message_is_read_once() {
     const SENDERS: u8 = 3;
@@ -208,7 +208,7 @@ fn with_a_disk_that_fails_now_and_then_every_message_is_read_once() {
 #[test]
 fn a_damaged_message_is_named_and_can_be_skipped_moved_past_and_removed() {
     let (disk, store, queue) = memory();
-    // One frame is in its row, one in slices.
+    // One frame is stored inline and the other in slices.
     let inline = Random(1).bytes(500);
     let sliced = Random(2).bytes(50_000);
     let sent = [b"first".to_vec(), inline.clone(), b"third".to_vec(), sliced.clone(), b"fifth".to_vec()];
@@ -237,7 +237,7 @@ fn a_damaged_message_is_named_and_can_be_skipped_moved_past_and_removed() {
     let latest = store.latest(queue, 4, usize::MAX).unwrap();
     assert_eq!((frames(&latest.messages), latest.unreadable), (vec![&b"fifth"[..], b"third"], 2));
 
-    // It is still there, until somebody removes it.
+    // The damaged message stays until it is removed.
     reader.rewind();
     assert_eq!(reader.next(1, usize::MAX).unwrap().len(), 1);
     assert!(reader.next(1, usize::MAX).is_err());
@@ -255,7 +255,7 @@ fn a_damaged_head_is_noticed_and_the_books_are_right_again_when_the_queue_is_emp
     let bad = put(&store, message(queue, 3, frame.clone()));
     let good = put(&store, message(queue, 3, "good"));
     drop(store);
-    // The length, in the head before the frame: 24 bytes before the checksums begin.
+    // Corrupt the length in the row header, 24 bytes before the checksums.
     let mut head = vec![1, 0, 0, 0];
     head.extend(300_u32.to_be_bytes());
     assert!(disk.damage(&head, |bytes| bytes[7] ^= 1));

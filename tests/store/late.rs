@@ -44,7 +44,7 @@ impl OfferCallback for Listener {
     }
 }
 
-/// A session of a sender. Those with odd numbers send transactional messages.
+/// A sender's session. Sources with odd numbers send transactional messages.
 struct Session {
     source: u8,
     queue: QueueId,
@@ -89,7 +89,7 @@ impl Session {
         refuse(Refusal { sequence, received_at: NOW, stream, companions: Vec::new() }, waiter);
     }
 
-    /// The messages that it may forget.
+    /// Returns the messages that the sender may delete.
     fn acknowledged(&self) -> Vec<u32> {
         let outcomes = self.outcomes.lock().unwrap();
         let is_safe = |outcome: &Result<_, _>| {
@@ -99,7 +99,7 @@ impl Session {
     }
 }
 
-/// Lets the writer do all that it can, without asking it for a commit. What is parked takes some turns.
+/// Lets the writer finish its pending work without forcing a commit. Parked requests need several iterations.
 fn catch_up(store: &Store) {
     let enough = store.pulse().turns + 12;
     while store.pulse().turns < enough {
@@ -116,7 +116,7 @@ fn waiting(store: &Store, queue: QueueId) -> Vec<u32> {
     read_all(store, queue).iter().map(number).collect()
 }
 
-/// The broker confirms these.
+/// Simulates broker confirms for these messages.
 fn confirm(store: &Store, queue: QueueId, numbers: &[u32]) {
     let confirmed = read_all(store, queue).into_iter().filter(|message| numbers.contains(&number(message)));
     block_on(store.remove(queue, confirmed.map(|message| message.position).collect())).unwrap();
@@ -303,7 +303,7 @@ fn rule_8_what_may_have_been_published_without_a_row_is_marked_after_a_crash() {
     block_on(store.expire_history(NOW + 100)).unwrap();
     for writing in [WritePolicy::AtOnce, WritePolicy::Late, WritePolicy::Never] {
         let crashed = disk.copy();
-        // An orderly run in between ends no doubt.
+        // A clean run in between does not clear the redelivery marks.
         block_on(Store::open_on(crashed.clone(), options()).unwrap().close(true)).unwrap();
         assert_eq!(marks(&after_crash(&crashed), queue, writing), [true, false, false]);
     }
@@ -368,7 +368,7 @@ fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
         store.offer(offer);
         catch_up(&store);
     }
-    // A repeat waits for its original.
+    // A duplicate waits for its original.
     let healthy = Session::new(PLAIN, queue, WritePolicy::Never);
     healthy.send(&store, [1]);
     healthy.send(&store, [1]);

@@ -1,4 +1,4 @@
-//! How the store lives: opening and closing, one writer with readers beside it, waiting and being woken.
+//! The store's lifecycle: opening and closing, concurrent readers and the writer, and wake-ups.
 
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,7 +28,7 @@ fn a_reader_that_waits_is_woken_by_a_message_and_by_closing() {
         tokio::time::timeout(TIMEOUT, reader.wait()).await.expect("it has not looked yet");
         assert!(reader.next(9, usize::MAX).unwrap().is_empty());
         assert!(tokio::time::timeout(soon, reader.wait()).await.is_err(), "nothing has come");
-        // It is there when that is looked at.
+        // A message in another queue does not end the wait.
         put(&store, message(other, 3, "elsewhere"));
         assert!(tokio::time::timeout(soon, reader.wait()).await.is_err(), "nothing has come here");
         store.submit(message(queue, 3, "a"), |outcome| expect_stored(&outcome));
@@ -39,7 +39,7 @@ fn a_reader_that_waits_is_woken_by_a_message_and_by_closing() {
         tokio::time::timeout(TIMEOUT, async {
             while reader.next(9, 9).map(drop) != Err(StoreError::Closed) {
                 reader.wait().await;
-                // While it closes that waits for nothing, and the deadline is looked at only when something does.
+                // While the store is closing, the wait returns at once. Yield so that the timeout can fire.
                 tokio::task::yield_now().await;
             }
             closing.await.unwrap();
@@ -97,7 +97,7 @@ fn no_wakeup_is_missed_whenever_the_reader_looks() {
         let mut random = Random(3);
         for _ in 0..3000 {
             ask.send(()).unwrap();
-            // Looks at any time before, while and after the message is committed.
+            // Start reading at a random time before, during or after the commit.
             for _ in 0..random.below(30_000) {
                 std::hint::spin_loop();
             }
@@ -135,7 +135,7 @@ fn a_wait_that_is_cancelled_loses_nothing() {
     feed.join().unwrap();
 }
 
-// --- One writer, and what happens beside it
+// --- Concurrency with the writer
 
 #[test]
 fn while_one_commit_is_synced_the_next_batch_gathers_and_readers_read() {
@@ -148,8 +148,8 @@ fn while_one_commit_is_synced_the_next_batch_gathers_and_readers_read() {
         let told = told.clone();
         store.submit(message(queue, 3, frame), move |outcome| told.send(outcome).unwrap());
     };
-    // The writer has taken that one when it writes to the disk. What it had written before is counted first: it may write
-    // at once, and then waits at the gate.
+    // The writer has taken the message once it writes to the disk. Count the operations first, because it may write at
+    // once and then block at the gate.
     let operations = disk.operations();
     submit(b"alone".to_vec());
     wait_until("the writer writes", || disk.operations() > operations);
@@ -178,7 +178,7 @@ fn submitting_waits_when_very_much_waits_already() {
         }
     });
     run(async {
-        // Room is there as long as some thousands wait, and then no more.
+        // The store stays ready until several thousand requests are waiting.
         let filling = async {
             while tokio::time::timeout(Duration::from_millis(20), store.ready()).await.is_ok() {
                 tokio::task::yield_now().await;
@@ -186,7 +186,7 @@ fn submitting_waits_when_very_much_waits_already() {
         };
         tokio::time::timeout(TIMEOUT, filling).await.expect("there is an end to the room");
         let waiting = submitted.load(Ordering::SeqCst);
-        // A batch under way besides.
+        // The count includes one batch in progress.
         assert!((8000..13_000).contains(&waiting), "{waiting}");
         drop(held);
         tokio::time::timeout(TIMEOUT, store.ready()).await.expect("there is room again");
@@ -210,7 +210,7 @@ fn a_file_that_was_half_made_is_made_anew() {
     assert!(path.exists() && !unfinished.exists());
     drop(store);
     assert_eq!(read_all(&Store::open(&path, options()).unwrap(), queue).len(), 1);
-    // Somebody else is at it.
+    // Another process is creating the file.
     fs::remove_file(&path).unwrap();
     let other = fs::File::create(&unfinished).unwrap();
     other.lock().unwrap();
@@ -235,7 +235,7 @@ fn a_store_is_opened_once_at_a_time() {
             path.display()
         )
     );
-    // Who it is helps, and is not what keeps others out.
+    // The PID file only improves the error message; it is not the lock.
     fs::write(directory.path().join("store.pid"), "nobody").unwrap();
     let error = Store::open(&path, options()).unwrap_err();
     assert_eq!(error, StoreError::InUse { place: path.display().to_string(), pid: None });
@@ -259,7 +259,7 @@ fn a_file_that_was_taken_away_takes_no_more_messages_and_gives_up_those_it_has()
     fs::rename(&state, &elsewhere).unwrap();
     assert_eq!(store.look_for_file(), Err(missing.clone()));
     assert_eq!(submit(&store, message(queue, 3, "second")).unwrap_err(), missing);
-    // Another one in its place is not the one that is written to.
+    // A copy at the same path is not the file that the store has open.
     fs::create_dir(&state).unwrap();
     fs::copy(elsewhere.join("store.redb"), &path).unwrap();
     assert_eq!(submit(&store, message(queue, 3, "second")).unwrap_err(), missing);
@@ -316,8 +316,7 @@ fn a_damaged_file_says_what_to_do() {
     drop(store);
     let whole = fs::read(&path).unwrap();
     let mut random = Random(7);
-    // Whatever is broken: an error, when there is one, has its remedy. That messages themselves are damaged shows when
-    // they are read.
+    // Wherever the damage is, any error must include a remedy. Damaged messages are detected only when read.
     let mut refused = 0;
     let begin = |from: usize| from..(from + 4096).min(whole.len());
     for range in (0..whole.len()).step_by(4096).map(begin).chain([0..9, 64..128, 0..whole.len()]) {
@@ -382,12 +381,13 @@ fn what_is_called_back_may_submit_panic_and_hold_the_last_handle() {
     });
     drop(store);
     stored(&answer(&outcomes));
-    // The thread ends by itself: the file is free shortly after.
+    // The writer thread exits by itself and then releases the file.
     wait_until("the file is free", || Arc::strong_count(&disk) == 1);
     assert_eq!(Store::open_on(disk, options()).unwrap().depth(queue).messages, 3);
 }
 
-/// At once: before a tenth of the time has passed that it takes to read all of them, which a busy machine makes longer as well.
+/// Opening must take less than a tenth of the time needed to read all messages. A relative limit also holds on a busy
+/// machine.
 #[test]
 fn a_store_with_a_long_backlog_opens_at_once_after_a_crash() {
     const COUNT: usize = 200_000;
@@ -401,7 +401,7 @@ fn a_store_with_a_long_backlog_opens_at_once_after_a_crash() {
         submit_all(&store, messages.collect());
     }
     let mut tries = (0..5).map(|_| {
-        // What a crash leaves is the disk as it is now.
+        // A copy of the disk is the state after a crash.
         let crashed = disk.copy();
         let start = Instant::now();
         let reopened = Store::open_on(crashed, options()).unwrap();

@@ -1,5 +1,4 @@
-//! Messages that keep their position in another queue, and the lives of a store: what the numbering of transactional messages
-//! stands on.
+//! Position-preserving moves and store epochs, on which the numbering of transactional messages depends.
 
 use mqbridge::store::{Depth, Position, Store};
 use test_support::memory_store::{MemoryDisk, Random, block_on, message, options, put, read_all};
@@ -11,7 +10,7 @@ fn a_message_that_keeps_its_position_is_found_by_it() {
     let (outgoing, sent) = (store.queue("outgoing").unwrap(), store.queue("sent").unwrap());
     let frames: Vec<_> = (0..6).map(|n| Random(n).bytes(if n % 2 == 0 { 20 } else { 70_000 })).collect();
     let positions: Vec<_> = frames.iter().map(|frame| put(&store, message(outgoing, 0, frame.clone()))).collect();
-    // Not in order, and some while others come.
+    // Move the messages out of order while others arrive.
     for n in [3, 0, 5, 1] {
         block_on(store.shift(outgoing, positions[n], sent)).unwrap();
         put(&store, message(outgoing, 0, "another"));
@@ -46,7 +45,7 @@ fn each_life_is_later_than_the_one_before_and_is_known_while_anything_of_it_is_t
     let second = first.arrival() + 1;
     assert_eq!(begin(&store, 200), [(1, 100), (second, 200)]);
     drop(store);
-    // Nothing has come. But that can't be known of a store that was restored.
+    // No message has arrived, but a restored store cannot know that.
     let store = open();
     assert_eq!(begin(&store, 50), [(1, 100), (second, 201)], "the clock was set back");
     let later = put(&store, message(queue, 0, "b"));

@@ -1,4 +1,4 @@
-//! The store against a model of a few lines: any sequence of operations, restarts and losses of power between them.
+//! Compares the store with a simple model for random sequences of operations, restarts and power losses.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -15,7 +15,7 @@ use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, Random, block_on, id
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;
 const QUEUE_QUOTA: u64 = 30_000;
-/// A run of ordinals is forgotten as a whole, at most a minute after the message.
+/// A run of ordinals expires as a whole, at most this many seconds later than a single message would.
 const RUN: u64 = 60;
 
 #[derive(Clone, Debug)]
@@ -28,9 +28,9 @@ struct New {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// In one commit.
+    /// Stores messages in one commit.
     Store(Vec<New>),
-    /// Messages by their number among all that are there, some of them perhaps gone already.
+    /// Removes messages chosen by index, some of which may already be removed.
     Remove(Vec<usize>),
     SetAside(usize, usize),
     Requeue(usize, usize),
@@ -42,7 +42,7 @@ enum Step {
     Rewind(usize),
     Later(u64),
     Expire,
-    /// Closed clean, closed with messages in flight, the power gone.
+    /// Restarts after a clean close, a close with messages in flight, or a power loss.
     Restart(u8),
 }
 
@@ -86,7 +86,7 @@ struct Model {
     readers: Vec<Reader>,
     given: Vec<BTreeSet<Position>>,
     messages: BTreeMap<(QueueId, Position), Message>,
-    /// Positions that are gone.
+    /// The positions of removed messages.
     gone: Vec<(QueueId, Position)>,
     seen: HashMap<MessageId, u64>,
     now: u64,
@@ -231,7 +231,7 @@ impl Model {
     fn remove(&mut self, chosen: &[usize]) {
         let mut by_queue: BTreeMap<QueueId, Vec<Position>> = BTreeMap::new();
         for which in chosen {
-            // One in five is gone already.
+            // One removal in five targets a message that is already removed.
             let places: Vec<_> =
                 if which % 5 == 0 { self.gone.clone() } else { self.messages.keys().copied().collect() };
             if let Some((queue, position)) = places.get(which % places.len().max(1)).copied() {
@@ -264,7 +264,7 @@ impl Model {
         self.messages.remove(&(from, position));
         self.gone.push((from, position));
         message.reason = reason;
-        // It is the last of its priority; where, only the store knows.
+        // The message is now last in its priority, at a position that the store chose.
         let last = block_on(async { self.last_of(to, position.priority()) });
         self.arrived(last);
         assert!(self.messages.insert((to, last), message).is_none());
@@ -280,7 +280,7 @@ impl Model {
         let mut expected = Vec::new();
         let mut left = bytes;
         for ((_, position), message) in self.messages.iter().filter(|((q, _), _)| *q == self.queues[queue]) {
-            // What is behind a cursor was given, or was not there when it passed.
+            // Skip messages that the reader has already returned.
             if self.given[queue].contains(position) {
                 continue;
             }
@@ -314,7 +314,7 @@ impl Model {
             0 => block_on(store.close(true)).unwrap(),
             1 => block_on(store.close(false)).unwrap(),
             _ => {
-                // Everything was acknowledged.
+                // All writes were acknowledged, so the power loss loses none.
                 let found = self.disk.after_power_loss(&mut self.random);
                 drop(store);
                 self.disk = found;

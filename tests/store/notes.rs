@@ -1,4 +1,4 @@
-//! What the store keeps of the world outside.
+//! Notes: key-value records that the store keeps for other modules.
 
 use mqbridge::store::{Note, NoteCategory, Store};
 use test_support::memory_store::{MemoryDisk, block_on, options};

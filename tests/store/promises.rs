@@ -1,4 +1,4 @@
-//! What the store promises beside what the model (`model.rs`) says: order, limits, quotas, restarts and repeats are there.
+//! Store guarantees beyond those of `model.rs`, which covers order, limits, quotas, restarts and duplicates.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -31,7 +31,7 @@ fn messages_are_read_by_priority_and_then_as_they_came() {
     assert_eq!(priorities, [7, 7, 5, 3, 3, 0, 0]);
 }
 
-// --- What is kept
+// --- Durability
 
 #[test]
 fn what_was_stored_is_there_after_a_restart() {
@@ -60,7 +60,7 @@ fn frames_of_any_length_come_back_byte_for_byte() {
     let (disk, store, queue) = memory();
     let mut random = Random(1);
     let mut lengths = vec![0, 1, 100, 1024, 300_000, 4 << 20];
-    // Around each length at which a frame is cut in another way.
+    // Test the lengths around each point where the slicing changes.
     for page in [2048, 4096, 8192, 16_384, 32_768, 65_536, 131_072] {
         lengths.extend((page - 120)..(page + 8));
     }
@@ -80,7 +80,7 @@ fn frames_of_any_length_come_back_byte_for_byte() {
     assert_eq!(store.depth(queue), Depth::default());
 }
 
-/// What a file takes of the disk.
+/// Returns the disk space allocated to a file.
 fn on_disk(path: &Path) -> u64 {
     fs::metadata(path).unwrap().blocks() * 512
 }
@@ -142,7 +142,7 @@ fn a_message_set_aside_keeps_its_frame_and_says_why() {
     assert_eq!(set_aside.reason, Some(aside(r"private$\orders")));
     assert_eq!(set_aside.position.priority(), 5);
     assert_eq!(set_aside.received_at, NOW);
-    // Again, as after an answer that was lost.
+    // Repeat the request, as after a lost reply.
     block_on(store.set_aside(queue, bad, failed, aside("again"))).unwrap();
     assert_eq!(store.depth(failed).messages, 1);
 
@@ -177,7 +177,7 @@ fn a_duplicate_is_told_by_source_and_ordinal_within_its_batch_too() {
     assert_eq!(submit(&store, keyed(2, 7, "b")), Ok(Enqueued::Duplicate));
     assert_eq!(store.commits(), commits + 1, "nothing has changed");
     stored(&submit(&store, keyed(2, 8, "d")));
-    // Those without a key are told by other means.
+    // Messages without a duplicate key are not checked here.
     put(&store, message(queue, 3, "e"));
     put(&store, message(queue, 3, "e"));
 }
@@ -193,7 +193,7 @@ fn a_message_is_forgotten_a_lifetime_after_it_came_last() {
     };
     stored(&submit(&store, at(NOW)));
     assert_eq!(submit(&store, at(NOW + LIFETIME)), Ok(Enqueued::Duplicate));
-    // That one lives on from then, on disk too.
+    // The extended lifetime is persisted.
     drop(store);
     let store = Store::open_on(disk.clone(), options()).unwrap();
     assert_eq!(block_on(store.expire_history(NOW + 2 * LIFETIME)), Ok(0));
@@ -238,14 +238,15 @@ fn the_history_keeps_the_newest_rows() {
 
 // --- Quotas
 
-/// As seen when it is judged, not when it was asked: what goes from one to the other in between changes nothing.
+/// The quota is checked when the request is executed, so a concurrent move between the two queues does not change the
+/// total.
 #[test]
 fn what_has_gone_on_to_the_queue_that_counts_too_still_counts() {
     let (_, store, queue) = memory();
     let sent = store.queue("sent").unwrap();
     let next = || NewMessage { queue_quota: 1000, counts_too: Some(sent), ..message(queue, 3, vec![0; 100]) };
     let positions: Vec<_> = submit_together(&store, (0..10).map(|_| next()).collect()).iter().map(stored).collect();
-    // All of them at once, so that no reader sees the books in between.
+    // Submit all moves at once, so that no intermediate state is visible.
     let shifts: Vec<_> = positions.into_iter().map(|position| store.shift(queue, position, sent)).collect();
     assert_eq!(submit(&store, next()), Err(StoreError::QueueFull { used: 1000, quota: 1000 }));
     for shift in shifts {
@@ -259,11 +260,11 @@ fn what_has_gone_on_to_the_queue_that_counts_too_still_counts() {
     assert_eq!(outcomes[3], Err(StoreError::QueueFull { used: 1000, quota: 1000 }));
 }
 
-// --- Repeated after a crash
+// --- Redelivery after a crash
 
 // --- Acknowledgments and ordinals
 
-/// What happens to a message for which an acknowledgment is stored.
+/// The operation that is committed together with an acknowledgment.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Stored,
@@ -283,7 +284,7 @@ fn an_acknowledgment_is_stored_exactly_when_what_it_acknowledges_has_happened() 
             let first = put(&store, message(queue, 3, "first"));
             disk.die_in(seed / 2);
             let acknowledgment = vec![message(acknowledgments, 3, "acknowledgment")];
-            // The power may have gone; what counts is what is found.
+            // The power may have failed, so check only what is on disk afterwards.
             let told = match fate {
                 Fate::Stored => {
                     let second = NewMessage { companions: acknowledgment, ..message(queue, 3, "second") };

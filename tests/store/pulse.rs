@@ -1,4 +1,4 @@
-//! What the writer's thread is found doing, by whoever has to say whether it is alive.
+//! The liveness of the store's writer thread, as reported to health checks.
 
 use std::io;
 use std::sync::mpsc;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use mqbridge::store::{Medium, Store, WriterLiveness};
 use test_support::memory_store::{MemoryDisk, TIMEOUT, answer, message, options};
 
-/// A disk whose syncs hang as long as it is told to.
+/// A disk whose syncs can be made to hang.
 #[derive(Debug)]
 struct Hanging {
     disk: Arc<MemoryDisk>,
@@ -20,7 +20,7 @@ struct Hanging {
 #[derive(Debug, Default)]
 struct State {
     hangs: bool,
-    /// Somebody waits for a sync.
+    /// Whether a sync is currently blocked.
     is_waited_for: bool,
 }
 
@@ -58,7 +58,7 @@ impl Medium for Hanging {
         let mut state = self.state.lock().unwrap();
         state.is_waited_for = true;
         self.changed.notify_all();
-        // Not for ever: when the test fails the store is dropped, and waits for this.
+        // Time out, because a failing test drops the store, which waits for this sync.
         state = self.changed.wait_timeout_while(state, TIMEOUT, |state| state.hangs).unwrap().0;
         state.is_waited_for = false;
         drop(state);
@@ -78,7 +78,7 @@ fn until(store: &Store, what: &str, is_so: impl Fn(WriterLiveness) -> bool) -> W
     }
 }
 
-/// Two looks at a thread that does nothing else meanwhile.
+/// Returns two liveness samples taken 100 ms apart.
 fn twice(store: &Store) -> [WriterLiveness; 2] {
     let first = store.pulse();
     thread::sleep(Duration::from_millis(100));
@@ -90,14 +90,14 @@ fn a_thread_that_turns_one_that_waits_for_the_disk_and_one_that_is_stuck_look_di
     let disk = Arc::new(Hanging { disk: MemoryDisk::new(), state: Mutex::default(), changed: Condvar::new() });
     let store = Store::open_on(disk.clone(), options()).unwrap();
     let queue = store.queue("q").unwrap();
-    // With nothing to do it turns all the same, when it is looked at.
+    // An idle writer still advances its counter when it is probed.
     let first = store.pulse();
     until(&store, "turning", |pulse| pulse.turns > first.turns + 2 && !pulse.is_at_disk);
 
     disk.hang(true);
     let (done, outcome) = mpsc::channel();
     store.submit(message(queue, 3, b"x".to_vec()), move |result| done.send(result.is_ok()).unwrap());
-    // To see it at the disk is not enough: it is there for a moment before each batch as well, and turns after that.
+    // `is_at_disk` alone is not enough, because it is also set briefly before each batch.
     disk.wait_until_it_is_waited_for();
     let [before, after] = twice(&store);
     assert_eq!((before.turns, after.turns, after.is_at_disk), (before.turns, before.turns, true));
@@ -105,7 +105,7 @@ fn a_thread_that_turns_one_that_waits_for_the_disk_and_one_that_is_stuck_look_di
     assert!(answer(&outcome));
     until(&store, "turning again", |pulse| pulse.turns > after.turns + 1 && !pulse.is_at_disk);
 
-    // Whoever is told keeps the thread: that is no disk's fault.
+    // A blocking callback stalls the thread without a disk wait.
     let (free, held) = mpsc::channel::<()>();
     let (told, is_told) = mpsc::channel();
     store.submit(message(queue, 3, b"y".to_vec()), move |_| {

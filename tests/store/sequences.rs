@@ -1,5 +1,5 @@
-//! Sequences of transactional messages in the store: whatever is cut short and however often, each message is stored or
-//! refused once, in order, and nothing that was said to be is missing.
+//! Transactional sequences in the store. Despite interruptions, each message is stored or refused exactly once and in
+//! order, and no acknowledged message is lost.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,10 +23,10 @@ fn in_sequence(source: u8, previous: u32, number: u32) -> InSequence {
     }
 }
 
-/// One sender that keeps what it was not told of.
+/// A sender that keeps its messages until they are acknowledged.
 struct Sender {
     source: u8,
-    /// What it has been told of: stored, refused or known.
+    /// The highest number that was acknowledged as stored, refused or duplicate.
     told: u32,
     made: u32,
 }
@@ -51,12 +51,12 @@ impl Bench {
         format!("{source}:{number}")
     }
 
-    /// Every fifth is refused.
+    /// Returns whether the test refuses this message, as it does every fifth.
     fn is_refused(number: u32) -> bool {
         number.is_multiple_of(5)
     }
 
-    /// Sends everything that the sender was not told of, in order, as one session; and sees what it is told.
+    /// Sends all unacknowledged messages in order in one session and records the results.
     fn send(&self, sender: &mut Sender) {
         let stream = Stream::new();
         let (told, outcomes) = mpsc::channel();
@@ -102,7 +102,7 @@ impl Bench {
         self.disk = found;
     }
 
-    /// What is there of each source, in order.
+    /// Returns the stored message numbers of each source, in order.
     fn numbers(&self, queue: QueueId) -> BTreeMap<u8, Vec<u32>> {
         let mut numbers: BTreeMap<u8, Vec<u32>> = BTreeMap::new();
         for message in read_all(&self.store, queue) {
@@ -181,7 +181,7 @@ fn a_message_out_of_turn_changes_nothing() {
     assert_eq!(bench.store.depth(bench.queue).messages, 1);
 }
 
-/// A message for which there is no room takes no turn, unless its route says that it is refused then.
+/// A message that exceeds the quota does not advance the sequence, unless its route refuses such messages.
 #[test]
 fn a_full_queue_takes_a_turn_only_when_it_refuses() {
     let bench = Bench::new(1);
@@ -200,7 +200,8 @@ fn a_full_queue_takes_a_turn_only_when_it_refuses() {
     assert!(matches!(submit(&bench.store, place(2, 100, None)), Ok(Enqueued::Stored(_))));
 }
 
-/// Whoever sends in another machine's name from elsewhere can have a message refused, and must not end its sequence.
+/// A sender that spoofs another machine from a different address must not end that machine's sequence through a refused
+/// message.
 #[test]
 fn a_refusal_from_elsewhere_begins_no_other_sequence() {
     let bench = Bench::new(1);
@@ -225,7 +226,7 @@ fn a_refusal_from_elsewhere_begins_no_other_sequence() {
     assert_eq!(refuse(later), Ok(refused), "the machine itself may");
 }
 
-/// A sender has nothing older than the first message that it sends in a session. A later gap is one.
+/// A sender has nothing older than its first message in a session, so only later gaps are real.
 #[test]
 fn the_first_message_of_a_sequence_in_a_stream_is_taken_whatever_is_missing_before_it() {
     let bench = Bench::new(1);
@@ -251,7 +252,7 @@ fn the_first_message_of_a_sequence_in_a_stream_is_taken_whatever_is_missing_befo
     assert!(matches!(stored(&third, 109, 110), (Enqueued::Stored(_), Some(late)) if late == last(102)));
 }
 
-/// One that comes from a new address brings its sequence no further when it is refused. It has been seen all the same.
+/// A refused message from a new address does not advance its sequence, but still counts as seen in its stream.
 #[test]
 fn a_refused_message_holds_up_nothing_in_its_stream() {
     let bench = Bench::new(1);
@@ -281,7 +282,7 @@ fn a_refused_message_holds_up_nothing_in_its_stream() {
     assert!(matches!(store(anew(2, 3)), Ok(Enqueued::Stored(_))));
 }
 
-/// What is said of refusals keeps to the quotas: else anybody could fill the store with them.
+/// Acknowledgments of refusals count toward the quotas; otherwise any sender could fill the store with them.
 #[test]
 fn a_refusal_without_room_for_its_answer_takes_no_turn() {
     let bench = Bench::new(1);
@@ -293,7 +294,7 @@ fn a_refusal_without_room_for_its_answer_takes_no_turn() {
     assert!(bench.store.sequences().unwrap().is_empty());
 }
 
-/// A store of the first format has no sequences, and keeps everything else.
+/// A store in format 1 has no sequences, and its other data is kept.
 #[test]
 fn a_store_without_sequences_is_opened() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! From one queue into another: in order, within quotas, and whole whenever the power goes.
+//! Transfers between queues keep the order, respect quotas and are atomic under power loss.
 
 use mqbridge::store::{
     Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
@@ -15,7 +15,7 @@ fn transfer(from: QueueId, to: QueueId, positions: &[Position]) -> Transfer {
     Transfer { from, to, items, reason: Reason::KeepOr(why("moved")), quota: u64::MAX, if_full: IfFull::Stop }
 }
 
-/// Small ones, ones of several slices, and two priorities.
+/// Stores a mix of small and sliced messages with two priorities.
 fn some(store: &Store, queue: QueueId) -> Vec<Position> {
     let sizes = [10, 3000, 5000, 70_000, 1, 20_000];
     (0..).zip(sizes).map(|(number, size)| put(store, message(queue, 3 + number % 2, vec![number; size]))).collect()
@@ -40,7 +40,7 @@ fn order_frames_marks_and_times_stay_and_reasons_are_kept() {
         assert_eq!((now.marks, now.received_at, now.may_be_repeated), (then.marks, then.received_at, false));
         assert_eq!(now.reason, Some(why("moved")));
     }
-    // A second move keeps the first reason, and one into a queue where they wait drops it.
+    // A second move keeps the first reason, and a move back to an ordinary queue clears it.
     let positions: Vec<_> = there.iter().map(|message| message.position).collect();
     let again = Transfer { reason: Reason::KeepOr(why("again")), ..transfer(b, c, &positions) };
     block_on(store.transfer(again)).unwrap();
@@ -92,7 +92,7 @@ fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
     let kept = read_all(&store, journal);
     assert_eq!(kept.iter().map(|message| message.frame[0]).collect::<Vec<_>>(), [0, 1, 2]);
     assert!(kept.iter().all(|message| message.may_be_repeated && message.reason.is_none()));
-    // Asked again, as after a failure that was none.
+    // Repeat the request, as after a commit that reported failure but succeeded.
     assert_eq!(block_on(store.remove_keeping(a, positions, Vec::new(), keep)).unwrap(), 0);
     assert_eq!(store.depth(journal).messages, 3);
 }
@@ -159,7 +159,7 @@ fn what_is_set_aside_keeps_to_the_limit_of_its_queue() {
     assert_eq!(frames(&read_all(&store, a)), [&[1; 1000]], "it stays where it is");
 }
 
-/// Each is in exactly one of the queues, whole, and in order.
+/// After a power loss, each message is intact, in order and in exactly one queue.
 #[test]
 fn the_power_may_go_at_any_moment_of_a_transfer() {
     let mut random = Random(7);

@@ -1,4 +1,4 @@
-//! What earlier versions have stored is read by this one, whole and in order; what later ones have stored is left alone.
+//! Stores of earlier versions are read completely and in order. Stores of later versions are not modified.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use test_support::memory_store::{MemoryDisk, Random, block_on, message, options, read_all, submit};
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
-/// The store in a copy of the state of that name.
+/// Unpacks the named fixture and returns its folder and the store's path.
 fn unpacked(name: &str) -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     unpack(name, directory.path());
@@ -26,7 +26,7 @@ fn decoded(stored: &StoredMessage) -> UserMessage {
     }
 }
 
-/// As a line of the manifest.
+/// Formats a message as a line of the manifest.
 fn described(stored: &StoredMessage) -> String {
     let message = decoded(stored);
     let delivery = match message.delivery {
@@ -41,7 +41,7 @@ fn described(stored: &StoredMessage) -> String {
     format!("{id}\t{priority}\t{delivery}\t{}\t{hash}\t{class:#06x}\t{reason}", body.len())
 }
 
-/// A history that forgets nothing: how long ago these messages came is another matter.
+/// Returns options with a duplicate history that never expires, so that the fixtures' age does not matter.
 fn patient() -> StoreOptions {
     StoreOptions { history_lifetime: std::time::Duration::from_secs(1 << 40), ..options() }
 }
@@ -81,7 +81,7 @@ fn every_message_of_every_earlier_version_is_there_in_its_order() {
         block_on(store.close(true)).unwrap();
         drop(store);
         assert_eq!(meta(&path)["version"], 3, "{name}: an earlier version must not open it any more");
-        // And once more, now that it is of this version.
+        // Check again after the conversion.
         let store = Store::open(&path, patient()).unwrap();
         for (queue, messages) in &expected {
             let stored = read_all(&store, store.queue(queue).unwrap());
@@ -124,13 +124,13 @@ fn what_an_earlier_version_has_seen_is_known() {
             let duplicate_key = Some(MessageId { source: source(machine), ordinal });
             submit(&store, NewMessage { duplicate_key, ..message(orders, 3, "again") }).unwrap()
         };
-        // Those that wait, and dead letters.
+        // Queued messages and dead letters.
         for ordinal in [1, 77, 150, 201, 212] {
             assert_eq!(again(7, ordinal), Enqueued::Duplicate, "{name}: {ordinal}");
         }
         assert!(matches!(again(7, 151), Enqueued::Stored(_)), "{name}");
         if name.starts_with("format-1") {
-            // Forwarded long ago.
+            // Messages that were already forwarded.
             for ordinal in [1, 10, 11, 100] {
                 assert_eq!(again(8, ordinal), Enqueued::Duplicate, "{name}: {ordinal}");
             }
@@ -176,7 +176,7 @@ fn a_store_of_a_later_version_keeps_its_messages_and_its_version() {
     assert_eq!(meta(&path), rows);
     let now = fs::read(&path).unwrap();
     assert_eq!(now.len(), written.len());
-    // Back where it can be read, everything is there.
+    // With the version number restored, all messages are readable.
     let database = redb::Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(table).unwrap().insert("version", 2).unwrap();

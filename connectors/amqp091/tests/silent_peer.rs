@@ -1,6 +1,6 @@
-//! A peer that accepts connections and never says a word costs an attempt now and then, and nothing that stays.
+//! Connection attempts to a peer that accepts but never responds leak no threads.
 //!
-//! A test program of its own: it counts the threads of this process.
+//! This is a separate test binary because it counts the threads of the process.
 #![cfg(test)]
 
 use std::fs;
@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The name that lapin gives the thread in which it serves a connection, as far as Linux keeps it.
+/// The name of lapin's per-connection I/O thread, as Linux reports it.
 const LAPIN_THREAD: &str = "lapin-io-loop";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,7 +22,7 @@ async fn attempts_at_a_silent_peer_leave_no_threads_behind() {
     let uri = format!("amqp://guest:guest@{}/%2f?connection_timeout=100", peer.local_addr().unwrap());
     let connector = Amqp091Connector::for_broker("silent", BrokerConfig::new(vec![uri.parse().unwrap()])).unwrap();
     let mut status = connector.status();
-    // On a busy machine one of them may not come as far as the handshake.
+    // On a busy machine an attempt may time out before the handshake.
     let many = |status: &Status| {
         let Status::Connecting { attempt: 5.., reason: Some(reason) } = status else { return false };
         reason.contains("no answer to the AMQP handshake within 0.1 s")
@@ -35,7 +35,7 @@ async fn attempts_at_a_silent_peer_leave_no_threads_behind() {
     wait_for_threads(0, "after closing").await;
 }
 
-/// They end a moment later. Attempts go on meanwhile, and threads that stay would become more and more.
+/// Waits until at most `most` lapin threads remain. Attempts continue meanwhile, so leaked threads would accumulate.
 async fn wait_for_threads(most: usize, when: &str) {
     let wait = async {
         while lapin_threads() > most {

@@ -1,7 +1,7 @@
-//! Sessions that the bridge opens, against peers that answer as a script says: what is handed to a lane is sent within
-//! the window, acknowledged or given back, and whoever calls is told why nothing came of it.
+//! Outgoing sessions against scripted peers. Messages are sent within the window and are either acknowledged or
+//! returned, and connection failures are reported with their cause.
 //!
-//! Sockets are real, on loopback; time is virtual: it goes on when nobody has anything to do.
+//! The tests use real loopback sockets and virtual time, which advances when all tasks are idle.
 #![cfg(test)]
 
 mod calling;
@@ -26,19 +26,19 @@ use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMes
 use test_support::thread_log;
 use tokio::sync::mpsc;
 
-/// The queue manager that calls.
+/// The GUID of the local queue manager.
 const OURS: Guid = Guid::from_wire(*b"the one we are..");
-/// The one that is called.
+/// The GUID of the remote queue manager.
 const THEIRS: Guid = Guid::from_wire(*b"the one we call.");
-/// How long a machine is not called after a first failure.
+/// The retry delay after the first failed connection attempt.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
 
-/// A queue manager that calls others.
+/// A queue manager that opens outgoing sessions.
 struct Caller {
     lanes: SessionPool,
     sessions: Sessions,
     clock: Clock,
-    /// Dropped, it ends the sessions.
+    /// Dropping this ends the sessions.
     _switch: StopSwitch,
 }
 
@@ -47,7 +47,7 @@ impl Caller {
         Self::asking(None)
     }
 
-    /// One that asks by ping before it calls.
+    /// Creates a queue manager that pings `ping_port` before it connects.
     fn asking(ping_port: Option<u16>) -> Self {
         Self::with(ping_port, Arc::new(TestHandler))
     }
@@ -78,19 +78,19 @@ impl Caller {
         Self { lanes, sessions, clock, _switch: switch }
     }
 
-    /// A session with the machine at `address`, for a direct name.
+    /// Opens a session to `address` as for a direct format name.
     async fn open(&self, address: SocketAddr) -> Result<SessionHandle, Unreachable> {
         self.open_for(address, Guid::NULL).await
     }
 
-    /// A session with the machine at `address`, for this queue manager.
+    /// Opens a session to the queue manager `server` at `address`.
     async fn open_for(&self, address: SocketAddr, server: Guid) -> Result<SessionHandle, Unreachable> {
         let located = PeerLocation { addresses: vec![address], server };
         self.lanes.open("there", server, || std::future::ready(Ok(located))).await
     }
 }
 
-/// Takes whatever comes.
+/// A handler that accepts every message.
 struct TestHandler;
 
 impl SessionHandler for TestHandler {
@@ -109,7 +109,7 @@ impl MessageHandler for TestHandler {
     }
 }
 
-/// Somebody who sends, with a token for each message that is its ordinal.
+/// A test sender that uses each message's ordinal as its token.
 struct Sender {
     acknowledged: mpsc::UnboundedSender<u64>,
     tokens: mpsc::UnboundedReceiver<u64>,
@@ -131,19 +131,19 @@ impl Sender {
         }
     }
 
-    /// Hands a message over.
+    /// Submits a message to the session.
     async fn send(&self, lane: &SessionHandle, ordinal: u32) {
         lane.send(self.consignment(ordinal)).await.expect("the session is open");
     }
 
-    /// The token of the next message acknowledged.
+    /// Waits for the next acknowledgment and returns its token.
     async fn token(&mut self) -> u64 {
         let patience = Duration::from_mins(10);
         let token = tokio::time::timeout(patience, self.tokens.recv()).await.expect("nothing is acknowledged");
         token.expect("we have a sending end ourselves")
     }
 
-    /// Nothing more is acknowledged, now that the session is over.
+    /// Returns whether no further acknowledgment arrived. Call this after the session has ended.
     fn has_no_more(mut self) -> bool {
         drop(self.acknowledged);
         self.tokens.try_recv().is_err()

@@ -1,4 +1,4 @@
-//! A machine that is called, and answers as the test says.
+//! A scripted peer that accepts sessions.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
@@ -13,16 +13,16 @@ use tokio::time::timeout;
 
 use crate::THEIRS;
 
-/// After this, in virtual time, nothing will come.
+/// The virtual-time timeout for expected events.
 const TIMEOUT: Duration = Duration::from_mins(10);
 
-/// Nobody listens there, and the system gives that port to nobody else meanwhile.
+/// An address with no listener, whose port the system never assigns automatically.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
 
-/// Where the machine listens.
+/// The listening socket of the scripted peer.
 pub(crate) struct Place(TcpListener);
 
-/// A connection that came.
+/// A connection accepted by the scripted peer.
 pub(crate) struct Peer {
     stream: TcpStream,
     cutter: FrameSplitter,
@@ -39,15 +39,15 @@ impl Place {
         self.0.local_addr().unwrap()
     }
 
-    /// Somebody calls.
+    /// Accepts the next connection.
     pub(crate) async fn connection(&self) -> Peer {
         let (stream, _) = timeout(TIMEOUT, self.0.accept()).await.expect("nobody calls").unwrap();
-        // The system's own patience with small segments is real time.
+        // Nagle's algorithm would delay small segments in real time.
         stream.set_nodelay(true).unwrap();
         Peer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
     }
 
-    /// Somebody calls, and gets a session with this window.
+    /// Accepts the next connection and completes the handshake with this window size.
     pub(crate) async fn session(&self, window: u16) -> Peer {
         let mut peer = self.connection().await;
         peer.window = window;
@@ -61,14 +61,14 @@ impl Place {
         peer
     }
 
-    /// Nobody calls.
+    /// Returns whether no connection arrives within 100 ms.
     pub(crate) async fn is_left_alone(&self) -> bool {
         timeout(Duration::from_millis(100), self.0.accept()).await.is_err()
     }
 }
 
 impl Peer {
-    /// The next packet; `None` at the end of the connection.
+    /// Reads the next packet, or returns `None` at the end of the connection.
     pub(crate) async fn packet(&mut self) -> Option<Packet> {
         loop {
             if let Some(frame) = self.cutter.cut(&mut self.input).unwrap() {
@@ -92,7 +92,7 @@ impl Peer {
         self.write(&bytes).await;
     }
 
-    /// The ordinal of the next message.
+    /// Reads the next message and returns its ordinal.
     pub(crate) async fn ordinal(&mut self) -> u32 {
         match self.packet().await {
             Some(Packet::User(message)) => message.id().ordinal,
@@ -100,22 +100,22 @@ impl Peer {
         }
     }
 
-    /// Nothing comes for a second, in which nobody else has anything to do.
+    /// Returns whether no packet arrives within one second of virtual time.
     pub(crate) async fn hears_nothing(&mut self) -> bool {
         timeout(Duration::from_secs(1), self.packet()).await.is_err()
     }
 
-    /// Acknowledges recoverable messages: all up to this number, and the storage of the `count` last of them.
+    /// Acknowledges receipt of all messages up to `number`, and storage of the last `count` of them.
     pub(crate) async fn acknowledge(&mut self, number: u16, count: u16) {
         self.say(self.header(number, number + 1 - count, (1 << count) - 1)).await;
     }
 
-    /// Acknowledges that all up to this number came, and that the recoverable ones up to `stored` are on disk.
+    /// Acknowledges receipt of all messages up to `number`, and storage of the recoverable ones up to `stored`.
     pub(crate) async fn acknowledge_storage(&mut self, number: u16, stored: u16) {
         self.say(self.header(number, 1, (1 << stored) - 1)).await;
     }
 
-    /// Acknowledges one recoverable message, having sent one as well.
+    /// Acknowledges one recoverable message and reports one as sent.
     pub(crate) async fn acknowledge_one_having_sent_one(&mut self) {
         self.say(SessionHeader { user_sequence_number: 1, recoverable_sequence_number: 1, ..self.header(1, 1, 1) })
             .await;
@@ -144,5 +144,5 @@ impl Peer {
     }
 }
 
-/// Another queue manager than the one that is called.
+/// A GUID other than that of the expected peer.
 pub(crate) const STRANGER: Guid = Guid::from_wire(*b"somebody else...");

@@ -1,4 +1,4 @@
-//! Replays the corpus of the fuzz target `session` on every ordinary test run, and inputs made by chance.
+//! Replays the corpus of the fuzz target `session`, and random inputs, in every test run.
 
 use test_support::oracles::session;
 use test_support::packets::SeededRng;

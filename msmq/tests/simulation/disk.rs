@@ -1,4 +1,4 @@
-//! What a machine still has after a crash, and what is on its way there.
+//! The durable state of a simulated machine, and its pending writes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -10,10 +10,10 @@ use msmq::session::Receipt;
 use msmq::wire::{DeliveryMode, DirectField, Guid, MessageId, Padding, QueueField, UserMessage, WideText};
 use test_support::packets::{SeededRng, encode, message};
 
-/// Queues at either machine that the other one sends to.
+/// The number of destination queues on each machine.
 pub(crate) const DESTINATIONS: usize = 4;
 
-/// A message, as its sender knows it.
+/// A simulated message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Letter {
     pub(crate) ordinal: u32,
@@ -23,42 +23,42 @@ pub(crate) struct Letter {
 
 #[derive(Default)]
 pub(crate) struct Disk {
-    /// Recoverable messages that are not known to have arrived, in the order in which they were made.
+    /// Unacknowledged recoverable messages for each destination, in order of creation.
     pub(crate) outgoing: [VecDeque<Letter>; DESTINATIONS],
-    /// Ordinals from here on were never given out.
+    /// The first ordinal that has not been reserved.
     next_ordinal: u32,
-    /// What came, in the order in which it became safe: here or with the broker, which no crash concerns.
+    /// Received messages in the order in which they became safe, on disk or at the broker. They survive crashes.
     pub(crate) inbox: Vec<(MessageId, Letter)>,
-    /// What ever came.
+    /// The IDs of all received messages, for duplicate detection.
     history: BTreeSet<MessageId>,
-    /// The part of the history that a crash takes away: the broker has confirmed these, and no row was written since.
+    /// History entries that a crash loses: the broker confirmed these messages, and no row has been written since.
     unwritten: Vec<MessageId>,
 }
 
-/// What settles a message.
+/// The point at which a received message is settled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acknowledge {
-    /// The disk.
+    /// When it is on disk.
     Stored,
-    /// The first of disk and broker.
+    /// When it is on disk or confirmed by the broker, whichever is first.
     Safe,
-    /// The broker. All that the receiver knows vanishes with a crash.
+    /// When the broker has confirmed it. The receiver keeps nothing across a crash.
     Confirmed,
 }
 
-/// How fast a store and its broker are.
+/// The simulated latency of a store and its broker.
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
     pub(crate) usual: Duration,
     pub(crate) worst: Duration,
     pub(crate) slow_percent: u64,
     pub(crate) acknowledge: Acknowledge,
-    /// How many confirms in a hundred take minutes.
+    /// The percentage of confirms that take minutes.
     pub(crate) outage_percent: u64,
 }
 
-/// The writers of one life of a machine, one for each queue: one write after the other, each durable some time after it
-/// was submitted. So messages of one session become durable out of their order, but not those for one queue.
+/// The write queues of a machine between two crashes, one per destination. Each completes its writes in order after a
+/// delay, so a session's messages can become durable out of order, but only across destinations.
 pub(crate) struct Writers {
     pace: Pace,
     queues: [WriteQueue; DESTINATIONS],
@@ -71,31 +71,31 @@ struct WriteQueue {
 }
 
 pub(crate) enum Write {
-    /// A message that came on a connection.
+    /// Stores a received message.
     Arrival { id: MessageId, letter: Letter, slip: Slip, has_row: bool },
-    /// A message of ours has arrived where it was sent to.
+    /// Removes an outgoing message that was acknowledged.
     Removal(Letter),
 }
 
-/// What a message leaves with the session that brought it.
+/// The data needed to settle a received message with its session.
 pub(crate) struct Slip {
     pub(crate) connection: u64,
-    /// Which message of its connection it is.
+    /// The index of the message on its connection.
     pub(crate) place: usize,
     pub(crate) receipt: Receipt,
 }
 
-/// What a write has done.
+/// The result of a write.
 pub(crate) enum Written {
-    /// It is there for the first time, or refused.
+    /// The message was stored for the first time, or refused.
     Settled(Letter, Slip),
-    /// It had come before.
+    /// The message is a duplicate.
     Duplicate(Slip),
     Removed,
 }
 
 impl Disk {
-    /// How many ordinals are set aside by one write.
+    /// The number of ordinals that one write reserves.
     const BLOCK: u32 = 8;
 
     pub(crate) fn reserve_ordinals(&mut self) -> Range<u32> {
@@ -104,7 +104,7 @@ impl Disk {
         first..self.next_ordinal
     }
 
-    /// The machine crashes. Gives the messages that it will not know again.
+    /// Drops the unwritten history, as a crash does. Returns the forgotten IDs.
     pub(crate) fn forget(&mut self) -> Vec<MessageId> {
         for id in &self.unwritten {
             self.history.remove(id);
@@ -112,7 +112,7 @@ impl Disk {
         std::mem::take(&mut self.unwritten)
     }
 
-    /// A write becomes durable: the message and the history in one transaction.
+    /// Makes a write durable, updating the message and the history atomically.
     pub(crate) fn commit(&mut self, write: Write) -> Written {
         match write {
             Write::Arrival { id, letter, slip, has_row } => {
@@ -164,14 +164,14 @@ impl Writers {
         self.queues.iter().filter_map(WriteQueue::next_due).min()
     }
 
-    /// The next write that is durable by now.
+    /// Takes the next write that is due at `now`.
     pub(crate) fn take_due(&mut self, now: Moment) -> Option<Write> {
         let queue =
             self.queues.iter_mut().min_by_key(|queue| queue.next_due().map_or((true, now), |due| (false, due)))?;
         queue.waiting.pop_front_if(|(due, _)| *due <= now).map(|(_, write)| write)
     }
 
-    /// The machine stops: some of what waits is durable nevertheless, though nobody was told.
+    /// Returns a random part of the pending writes, which become durable in a crash without being reported.
     pub(crate) fn take_some(&mut self, chance: &mut SeededRng) -> Vec<Write> {
         let mut durable = Vec::new();
         for WriteQueue { waiting, .. } in &mut self.queues {
@@ -181,8 +181,8 @@ impl Writers {
         durable
     }
 
-    /// A message can't be stored. Nothing of its connection that is behind it in its queue is, either: order holds.
-    /// Gives the connection.
+    /// Fails one write and, to keep the order, all later writes of its connection in that queue. Returns the
+    /// connection.
     pub(crate) fn fail_one(&mut self, chance: &mut SeededRng) -> Option<u64> {
         let busy = self.queues.iter_mut().filter(|queue| !queue.waiting.is_empty()).collect::<Vec<_>>();
         let chosen = chance.below(busy.len() as u64) as usize;
@@ -206,7 +206,7 @@ impl WriteQueue {
 }
 
 impl Letter {
-    /// One of the queues does not take everything.
+    /// Returns whether the receiver refuses this message. One of the queues refuses every fourth.
     pub(crate) const fn is_refused(self) -> bool {
         self.destination == 3 && self.ordinal.is_multiple_of(4)
     }

@@ -1,4 +1,4 @@
-//! A queue manager in two parts: a disk, and a memory that a crash takes away.
+//! A simulated queue manager, with durable state and with memory that a crash erases.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -15,38 +15,38 @@ use crate::ledger::Ledger;
 
 pub(crate) struct Machine {
     pub(crate) settings: SessionSettings,
-    /// What its applications will send, and when: to which queue, and whether recoverable.
+    /// The messages to send, as (time, destination, recoverable).
     pub(crate) plan: VecDeque<(Moment, usize, bool)>,
     pub(crate) disk: Disk,
-    /// None while it is down.
+    /// `None` while the machine is down.
     pub(crate) memory: Option<Memory>,
     pub(crate) up_at: Option<Moment>,
-    /// How often it has crashed.
+    /// The number of crashes so far.
     pub(crate) life: u64,
     pace: Pace,
 }
 
-/// What a crash takes away.
+/// The state that is lost in a crash.
 pub(crate) struct Memory {
     queues: [Queue; DESTINATIONS],
     ordinals: Range<u32>,
     writers: Writers,
-    /// The next receipt gets lost.
+    /// Whether the next receipt is dropped.
     loses_receipt: bool,
     ends: BTreeMap<u64, End>,
-    /// The connection that messages are sent on: all queues share its window.
+    /// The connection used for sending. All queues share its window.
     lane: Option<u64>,
-    /// Failures since something last went through.
+    /// The number of failures since the last success.
     failures: u32,
-    /// The other machine is not called before.
+    /// The earliest time of the next connection attempt.
     call_at: Moment,
 }
 
-/// One destination's messages.
+/// The outgoing queue of one destination.
 #[derive(Default)]
 struct Queue {
     letters: VecDeque<Letter>,
-    /// How many of them, from the first on, were sent on the lane.
+    /// The number of leading messages already sent on the current connection.
     sent: usize,
 }
 
@@ -58,20 +58,20 @@ struct End {
     received: Vec<Received>,
 }
 
-/// A message that came on a connection.
+/// A message received on a connection.
 struct Received {
     recoverable: bool,
-    /// Its receipt is back.
+    /// Whether its receipt has been settled.
     settled: bool,
 }
 
-/// The two directions of messages.
+/// The ledgers for both directions, as seen from one machine.
 pub(crate) struct Ledgers<'a> {
     pub(crate) sending: &'a mut Ledger,
     pub(crate) receiving: &'a mut Ledger,
 }
 
-/// What is to be put on the wires.
+/// Output of a machine to the network.
 pub(crate) enum Said {
     Packet(u64, Bytes),
     Closed(u64, CloseCause),
@@ -88,7 +88,7 @@ impl Machine {
         Self { settings, plan, disk: Disk::default(), memory, up_at: None, life: 0, pace }
     }
 
-    /// The earliest moment at which it does something by itself, calls aside.
+    /// Returns the time of the machine's next scheduled action, other than connecting.
     pub(crate) fn next_moment(&self) -> Option<Moment> {
         let Some(memory) = &self.memory else { return self.up_at };
         let deadlines = memory.ends.values().filter_map(|end| end.session.deadline());
@@ -96,14 +96,14 @@ impl Machine {
         deadlines.chain(planned).chain(memory.writers.next_due()).min()
     }
 
-    /// When it wants to call the other machine.
+    /// Returns when the machine next wants to connect to its peer.
     pub(crate) fn wants_to_call_at(&self) -> Option<Moment> {
         let memory = self.memory.as_ref()?;
         let has_work = memory.queues.iter().any(|queue| !queue.letters.is_empty());
         (has_work && memory.ends.is_empty()).then_some(memory.call_at)
     }
 
-    /// Nothing is left to be sent or written.
+    /// Returns whether nothing is left to send or write.
     pub(crate) fn is_done(&self) -> bool {
         let Some(memory) = &self.memory else { return false };
         self.plan.is_empty()
@@ -111,7 +111,7 @@ impl Machine {
             && memory.queues.iter().all(|queue| queue.letters.is_empty())
     }
 
-    /// Does what is due by now.
+    /// Runs all actions that are due at `now`.
     pub(crate) fn advance(&mut self, now: Moment, ledgers: &mut Ledgers<'_>) {
         if self.up_at.is_some_and(|at| at <= now) {
             self.up_at = None;
@@ -126,7 +126,7 @@ impl Machine {
             let letter = Letter { ordinal, destination, recoverable };
             ledgers.sending.made(letter, self.life);
             memory.queues[destination].letters.push_back(letter);
-            // The application is told when it is on disk.
+            // A recoverable message is on disk before the application's send returns.
             self.disk.outgoing[destination].extend(recoverable.then_some(letter));
         }
         while let Some(write) = memory.writers.take_due(now) {
@@ -151,7 +151,7 @@ impl Machine {
                 end.received[slip.place].settled = true;
                 end.session.settle(now, slip.receipt, settled);
             } else if let Some(other) = memory.ends.values_mut().next() {
-                // To another session it means nothing.
+                // Another session must ignore this receipt.
                 other.session.settle(now, slip.receipt, settled);
             }
         }
@@ -170,7 +170,7 @@ impl Machine {
         }
     }
 
-    /// The other machine could not be called.
+    /// Records a failed connection attempt.
     pub(crate) fn call_failed(&mut self, now: Moment) {
         if let Some(memory) = &mut self.memory {
             memory.fail(now);
@@ -181,7 +181,7 @@ impl Machine {
         self.memory.as_ref().is_some_and(|memory| memory.ends.contains_key(&connection))
     }
 
-    /// Bytes came on a connection.
+    /// Handles bytes received on a connection.
     pub(crate) fn hears(&mut self, now: Moment, connection: u64, bytes: &[u8]) {
         let Some(end) = self.memory.as_mut().and_then(|memory| memory.ends.get_mut(&connection)) else { return };
         end.buffer.extend_from_slice(bytes);
@@ -190,14 +190,14 @@ impl Machine {
         }
     }
 
-    /// The other side has closed a connection.
+    /// Handles the peer closing a connection.
     pub(crate) fn hears_end(&mut self, now: Moment, connection: u64) {
         if let Some(memory) = &mut self.memory {
             memory.leave(now, connection);
         }
     }
 
-    /// Closes a session for a reason of its own.
+    /// Closes a randomly chosen session from the local side.
     pub(crate) fn close_one(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         let at = chance.below(memory.ends.len() as u64) as usize;
@@ -206,7 +206,7 @@ impl Machine {
         true
     }
 
-    /// A message can't be stored: the session that brought it is closed.
+    /// Fails a pending write and closes the session that received the message.
     pub(crate) fn fail_write(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         let Some(connection) = memory.writers.fail_one(chance) else { return false };
@@ -216,7 +216,7 @@ impl Machine {
         true
     }
 
-    /// The receipt of a message that is being stored gets lost. That closes its session, and at times another.
+    /// Drops the receipt of a message that is being stored. This closes its session, and sometimes another.
     pub(crate) fn lose_receipt(&mut self, now: Moment, chance: &mut SeededRng) -> bool {
         let Some(memory) = &mut self.memory else { return false };
         memory.loses_receipt = memory.writers.next_due().is_some();
@@ -227,7 +227,7 @@ impl Machine {
         is_lost
     }
 
-    /// The machine stops until then. Gives the connections that it had.
+    /// Crashes the machine, which stays down until `until`. Returns its connections.
     pub(crate) fn crash(&mut self, until: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<u64> {
         let Some(mut memory) = self.memory.take() else { return Vec::new() };
         self.up_at = Some(until);
@@ -243,7 +243,7 @@ impl Machine {
         memory.ends.into_keys().collect()
     }
 
-    /// Sends what there is room for, and does what the sessions say, until they have nothing more to say.
+    /// Fills the send window and handles session events until none are left. Returns the output for the network.
     pub(crate) fn speaks(&mut self, now: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<Said> {
         let mut said = Vec::new();
         let Some(memory) = &mut self.memory else { return said };
@@ -276,7 +276,7 @@ impl Machine {
 }
 
 impl End {
-    /// What goes out now. Each acknowledgment is true for every way to read it.
+    /// Returns the packets to transmit, checking that each acknowledgment is correct under every interpretation.
     fn packets(&mut self) -> impl Iterator<Item = Bytes> {
         std::iter::from_fn(|| {
             let packet = self.session.poll_transmit()?;
@@ -308,7 +308,7 @@ impl End {
 }
 
 impl Memory {
-    /// A machine starts: what is on disk is to be sent.
+    /// Creates the state after a start, with the outgoing queues loaded from disk.
     fn new(disk: &Disk, pace: Pace, now: Moment) -> Self {
         Self {
             queues: disk.outgoing.each_ref().map(|letters| Queue { letters: letters.clone(), sent: 0 }),
@@ -357,7 +357,7 @@ impl Memory {
         None
     }
 
-    /// All queues share the window, in no particular order.
+    /// Fills the shared window from the queues in random order.
     fn pump(&mut self, now: Moment, settings: SessionSettings, chance: &mut SeededRng) {
         let Some(end) = self.lane.and_then(|lane| self.ends.get_mut(&lane)) else { return };
         let mut turn = chance.below(DESTINATIONS as u64) as usize;
@@ -376,8 +376,7 @@ impl Memory {
         }
     }
 
-    /// A connection is no more. What was sent on it and not acknowledged is sent again, on another one that is open or
-    /// on a new one.
+    /// Removes a closed connection. Its unacknowledged messages are resent on another open connection or a new one.
     fn leave(&mut self, now: Moment, connection: u64) {
         if self.ends.remove(&connection).is_none() {
             return;

@@ -1,5 +1,5 @@
-//! Two machines that crash, and the connections between them. Several may be there at once: a machine that learned of
-//! the end of one calls again while the other machine still has it, with bytes on the way.
+//! Two machines that crash, and the connections between them. Connections can overlap: one machine may reconnect while
+//! the other still holds the old connection with bytes in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -23,17 +23,17 @@ pub(crate) struct Network {
     chance: SeededRng,
     now: Moment,
     machines: [Machine; 2],
-    /// Whether each of them calls the other. The first one does.
+    /// Whether each machine opens connections. The first always does.
     calls: [bool; 2],
-    /// Whether a session is asked for by the other's identifier.
+    /// Whether sessions are requested by the peer's GUID.
     by_identifier: bool,
-    /// Of each connection, the wires from either machine.
+    /// The two directions of each connection.
     connections: BTreeMap<u64, [Wire; 2]>,
-    /// Of the messages that each machine sends.
+    /// One ledger for the messages that each machine sends.
     ledgers: [Ledger; 2],
     latency: Duration,
     next_fault: Option<Moment>,
-    /// Milliseconds from one fault to the next, on average.
+    /// The average time between faults, in milliseconds.
     fault_pace: u64,
     faults_end: Moment,
     last_progress: Moment,
@@ -137,7 +137,8 @@ impl Network {
         machines.chain(calls).chain(wires).chain(self.next_fault).chain(end).min()
     }
 
-    /// A machine that does not call may have to wait until it is called: the other one does so now and then.
+    /// Returns when machine `at` next gets a connection. If it opens none itself, it waits for the peer's periodic
+    /// attempt.
     fn call_moment(&self, at: usize) -> Option<Moment> {
         let caller = if self.calls[at] { at } else { 1 - at };
         let wanted = self.machines[at].wants_to_call_at()?;
@@ -190,7 +191,7 @@ impl Network {
         act(&mut self.machines[at], self.now, &mut Ledgers { sending, receiving }, &mut self.chance)
     }
 
-    /// `wanting` needs a connection.
+    /// Opens a connection for machine `wanting`.
     fn call(&mut self, wanting: usize) {
         let caller = if self.calls[wanting] { wanting } else { 1 - wanting };
         let called = 1 - caller;
@@ -246,7 +247,7 @@ impl Network {
                 let ended = self.with_ledgers(at, |machine, _, ledgers, chance| machine.crash(until, ledgers, chance));
                 self.report.crashes += 1;
                 for connection in ended {
-                    // What has left the machine flies on, or some of it.
+                    // All or some of the bytes already sent still arrive.
                     if let Some(wires) = self.connections.get_mut(&connection) {
                         if self.chance.percent(50) { wires[at].finish() } else { wires[at].cut(&mut self.chance) }
                     }
@@ -279,7 +280,7 @@ impl Report {
     }
 }
 
-/// What one machine's applications will send, and when.
+/// Generates the schedule of messages that one machine sends.
 fn plan(chance: &mut SeededRng) -> VecDeque<(Moment, usize, bool)> {
     let count = match chance.below(10) {
         0 => 0,

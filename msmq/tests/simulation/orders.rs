@@ -1,9 +1,8 @@
-//! Transactional messages between two machines that crash, over connections that break: a sender that keeps each message
-//! until it was told what became of it, a receiver that takes each once and in order, and an application behind it that gets
-//! each at least once. An auditor looks at both disks after every step.
+//! Simulates transactional messages between two machines that crash, over connections that break. The sender keeps each
+//! message until its final acknowledgment, the receiver accepts each once and in order, and its application gets each
+//! at least once. An auditor checks both disks after every step.
 //!
-//! What is simulated below is the order of things: sessions, with their own acknowledgments, are simulated elsewhere, and a
-//! connection here is a line of messages that loses its end when it breaks.
+//! Sessions are simulated elsewhere. Here a connection is a queue of messages that loses its tail when it breaks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -35,7 +34,7 @@ crate::report::report! {
     finals_first: "a final acknowledgment before the order acknowledgment",
 }
 
-/// What becomes of a message in the end.
+/// The final outcome of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Read,
@@ -60,25 +59,25 @@ enum Back {
     Final { arrival: u64, fate: Fate },
 }
 
-/// What the sender still has after a crash.
+/// The sender's durable state.
 #[derive(Default)]
 struct Outbox {
-    /// Not acknowledged in order.
+    /// Messages without an order acknowledgment.
     waiting: BTreeSet<u64>,
-    /// Acknowledged in order, without a final acknowledgment.
+    /// Messages with an order acknowledgment but no final acknowledgment.
     sent: BTreeSet<u64>,
     finals: BTreeMap<u64, Fate>,
     expired: BTreeSet<u64>,
     next_arrival: u64,
 }
 
-/// What the receiver still has after a crash.
+/// The receiver's durable state.
 #[derive(Default)]
 struct Inbox {
     sequence: IncomingSequence,
-    /// Each with the moment from which on the application may take it.
+    /// Accepted messages, each with the earliest time at which the application may receive it.
     waiting: VecDeque<(u64, Moment)>,
-    /// Final acknowledgments that the sender has not taken.
+    /// Final acknowledgments that the sender has not yet stored.
     owed: BTreeMap<u64, Fate>,
 }
 
@@ -89,7 +88,7 @@ enum Write {
         arrival: u64,
         place: SequencePosition,
     },
-    /// The application has it.
+    /// Removes a message that the application has received.
     Remove {
         arrival: u64,
     },
@@ -100,10 +99,10 @@ enum Write {
 
 struct Receiver {
     disk: Inbox,
-    /// One after the other, each durable at its moment.
+    /// Pending writes in order, each with the time at which it becomes durable.
     writes: VecDeque<(Moment, Write)>,
     schedule: OrderAckSchedule,
-    /// With the application, in memory: it is told of each once in a life.
+    /// Messages passed to the application since the last crash. Each is passed once per epoch.
     publishing: BTreeSet<u64>,
     /// Final acknowledgments sent on this connection.
     told: BTreeSet<u64>,
@@ -119,7 +118,7 @@ pub(crate) struct Orders {
     now: Moment,
     outbox: Outbox,
     sequence: OutgoingSequence,
-    /// Where the queue is read.
+    /// The read position in the outgoing queue.
     cursor: u64,
     plan: VecDeque<Moment>,
     receiver: Receiver,
@@ -129,11 +128,11 @@ pub(crate) struct Orders {
     write_time: u64,
     refuse_percent: u64,
     expire_percent: u64,
-    /// Milliseconds that the application takes at most.
+    /// The application's maximum processing time, in milliseconds.
     application_time: u64,
-    /// What the application has got, in order.
+    /// The messages that the application received, in order.
     published: Vec<u64>,
-    /// What the receiver was made to take, in order, whatever its fate.
+    /// The messages that the receiver accepted, in order, whatever their outcome.
     taken: Vec<u64>,
     refused: BTreeSet<u64>,
     next_fault: Option<Moment>,
@@ -247,7 +246,7 @@ impl Orders {
         while self.plan.front().is_some_and(|at| *at <= self.now) {
             self.plan.pop_front();
             self.outbox.waiting.insert(self.outbox.next_arrival);
-            // Other queues have numbers between.
+            // Leave gaps, because other queues share the arrival counter.
             self.outbox.next_arrival += self.chance.between(1, 3);
         }
         self.hear_forth();
@@ -266,7 +265,7 @@ impl Orders {
         self.sequence.begin();
     }
 
-    /// Everything that waits, in its order.
+    /// Sends all waiting messages in order.
     fn send(&mut self) {
         let Some(connection) = &mut self.connection else { return };
         while let Some(arrival) = self.outbox.waiting.range(self.cursor + 1..).next().copied() {
@@ -274,9 +273,9 @@ impl Orders {
                 SendAction::Wait => return,
                 SendAction::Skip => {}
                 SendAction::Send(_) if self.chance.percent(self.expire_percent) => {
-                    // It is given up instead, and the gap is bridged.
+                    // The message expires instead, and the sequence skips it.
                     self.outbox.waiting.remove(&arrival);
-                    // What was sent before may have been taken.
+                    // An earlier transmission may already have been accepted.
                     self.outbox.expired.insert(arrival);
                     self.sequence.finish(arrival, self.now);
                     self.report.expired += 1;
@@ -310,7 +309,7 @@ impl Orders {
         self.receiver.writes.push_back((last, write));
     }
 
-    /// What is durable by now.
+    /// Applies the writes that are due.
     fn write(&mut self) {
         while let Some((_, write)) = self.receiver.writes.pop_front_if(|(at, _)| *at <= self.now) {
             match write {
@@ -353,7 +352,7 @@ impl Orders {
         }
     }
 
-    /// The receiver acknowledges what is due, and its application takes what it likes.
+    /// Sends the acknowledgments that are due and passes messages to the application.
     fn receive(&mut self) {
         let receiver = &mut self.receiver;
         if receiver.schedule.due().is_some_and(|due| due <= self.now) {
@@ -377,7 +376,7 @@ impl Orders {
             if receiver.publishing.contains(arrival) {
                 continue;
             }
-            // In order: nothing overtakes one that has to wait.
+            // No message overtakes one that is still waiting.
             if *at > self.now {
                 break;
             }
@@ -431,7 +430,7 @@ impl Orders {
     fn fault(&mut self) {
         match self.chance.below(4) {
             3 => {
-                // No network does that, and a queue manager with a fault might.
+                // TCP never drops a message in mid-stream, but a faulty queue manager might.
                 let Some(connection) = &mut self.connection else { return };
                 let victim = self.chance.below(connection.forth.len() as u64 + 1) as usize;
                 if matches!(connection.forth.get(victim), Some((_, Forth::Message { .. }))) {
@@ -451,7 +450,7 @@ impl Orders {
             _ => {
                 self.report.receiver_crashes += 1;
                 self.cut();
-                // Some of what was being written is there nevertheless.
+                // Some of the pending writes still become durable.
                 let durable = self.chance.below(self.receiver.writes.len() as u64 + 1) as usize;
                 for (at, _) in self.receiver.writes.iter_mut().take(durable) {
                     *at = self.now;
@@ -464,7 +463,7 @@ impl Orders {
         }
     }
 
-    /// What flies is lost, from some point on.
+    /// Breaks the connection, losing the in-flight messages from a random point on.
     fn cut(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
         let heard = self.chance.below(connection.forth.len() as u64 + 1) as usize;
@@ -480,7 +479,8 @@ impl Orders {
         self.connect_at = self.now + Duration::from_millis(self.chance.between(1, self.fault_pace));
     }
 
-    /// In the store exactly once and in order; in the application in order, and nothing that is not from the store.
+    /// Checks that messages are stored exactly once and in order, and that the application gets only stored messages,
+    /// in order.
     fn audit(&self) {
         assert!(self.taken.is_sorted_by(|a, b| a < b), "{:?}", self.taken);
         let mut last = 0;
@@ -504,7 +504,7 @@ impl Orders {
             assert_eq!(published.contains(arrival), fate == Fate::Read, "{arrival}");
             assert_eq!(self.outbox.finals.get(arrival), Some(&fate), "{arrival}");
         }
-        // Everything was taken, or given up by its sender.
+        // Every message was accepted or expired at its sender.
         for arrival in self.outbox.finals.keys().chain(&self.outbox.expired) {
             assert!(*arrival < self.outbox.next_arrival);
         }

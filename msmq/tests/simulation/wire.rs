@@ -1,4 +1,5 @@
-//! One direction of a TCP connection: bytes arrive in order, later, in pieces that respect no packet, until they don't.
+//! One direction of a simulated TCP connection. Bytes arrive in order, delayed and split at arbitrary points, until it
+//! breaks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,19 +15,19 @@ pub(crate) struct Wire {
     end: End,
 }
 
-/// How the direction ends.
+/// Whether and how this direction has closed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum End {
-    /// Not at all yet.
+    /// Still open.
     #[default]
     Open,
-    /// The receiver is told after the last byte.
+    /// The receiver sees the end of the stream after the last byte.
     Told,
-    /// The receiver never learns of it; only its timers help.
+    /// The receiver sees no close and must rely on its timers.
     Silent,
 }
 
-/// What a wire brings.
+/// An event at the receiving end of a simulated connection.
 pub(crate) enum Arrival {
     Bytes(Bytes),
     End,
@@ -46,14 +47,14 @@ impl Wire {
         }
     }
 
-    /// Nothing more will be put; what flies arrives.
+    /// Closes this direction after the bytes in flight have arrived.
     pub(crate) fn finish(&mut self) {
         if self.end == End::Open {
             self.end = End::Told;
         }
     }
 
-    /// The connection breaks: some of what flies arrives, up to any byte.
+    /// Breaks the connection. Only a random prefix of the bytes in flight arrives.
     pub(crate) fn cut(&mut self, chance: &mut SeededRng) {
         let survivors = chance.below(self.flying.len() as u64 + 1) as usize;
         self.flying.truncate(survivors);

@@ -53,7 +53,7 @@ fn descriptor(value: &[u8]) {
     assert!(list.entries().len() <= value.len() / 16 + 1, "no more than there is");
     assert!(!list.to_string().is_empty(), "it can be shown");
     if list == AccessList::everyone() {
-        // A list of that entry, or none at all.
+        // The descriptor has no access list, or one with just that entry.
         return;
     }
     let names = |text: &str| text.parse::<Sid>().is_ok_and(|sid| holds(value, sid.as_wire()));

@@ -18,7 +18,7 @@ use crate::packets::{Packets, guid, start};
 
 /// The message limit for one run. Beyond it the sequence numbers wrap, which the checks below do not model.
 const MOST_MESSAGES: usize = 60_000;
-/// The most that either side may leave unacknowledged.
+/// The maximum number of unacknowledged messages on either side.
 const MOST_UNACKNOWLEDGED: usize = 0x7FFF;
 
 /// Runs the operations of the input.
@@ -256,7 +256,7 @@ impl Driver {
             }
         }
         if keeps {
-            // Whatever came before it has its place before it.
+            // Handle earlier events first to preserve the order.
             self.drain();
             if let Err(packet) = self.session.handle_readable_frame(self.now, frame) {
                 self.keep(&packet);

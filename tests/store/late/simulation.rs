@@ -1,4 +1,5 @@
-//! Four senders, a reader and a broker around a store whose disk fails and loses power, with each way of writing.
+//! Simulates four senders, a reader and a broker around a store whose disk fails and loses power, for each write
+//! policy.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -13,9 +14,9 @@ const WRITINGS: [WritePolicy; 3] = [WritePolicy::AtOnce, WritePolicy::Late, Writ
 
 struct Sender {
     session: Session,
-    /// What it has not been told of.
+    /// The messages that are not yet acknowledged.
     kept: BTreeSet<u32>,
-    /// The last one sent in this session.
+    /// The number of the last message sent in this session.
     sent: u32,
 }
 
@@ -28,7 +29,7 @@ struct World {
     reader: Reader,
     senders: Vec<Sender>,
     unconfirmed: Vec<Position>,
-    /// The highest number that the broker has of each sender, and which messages came without a mark.
+    /// The highest number that the broker has received from each sender.
     highest: HashMap<u8, u32>,
     unmarked: HashSet<(u8, u32)>,
 }
@@ -66,7 +67,7 @@ impl World {
     }
 
     fn publish(&mut self, count: usize) {
-        // A store that overcomes an error is read at a later step.
+        // If the store is recovering from an error, a later step reads the messages.
         for message in self.reader.next(count, usize::MAX).unwrap_or_default() {
             let (seed, source, number) = (self.seed, message.frame[4], number(&message));
             let highest = self.highest.entry(source).or_default();
@@ -78,7 +79,7 @@ impl World {
         }
     }
 
-    /// Confirms come in any order. A removal that fails is tried again.
+    /// Confirms a random subset of the published messages. Failed removals are retried.
     fn confirm(&mut self) {
         let confirmed: Vec<_> = self.unconfirmed.extract_if(.., |_| self.random.below(4) > 0).collect();
         if block_on(self.store.remove(self.queue, confirmed.clone())).is_err() {
@@ -96,7 +97,7 @@ impl World {
 
     fn step(&mut self, changes_writing: bool) {
         let (count, sender) = (1 + self.random.below(6), &mut self.senders[self.random.below(4)]);
-        // Writes that nobody waits for may fail: the senders are told, or wait.
+        // Background writes may fail; the senders then get an error or keep waiting.
         match self.random.below(40) {
             0 => self.lose_power(),
             1 => self.disk.fail_in(self.random.below(12) as u64),

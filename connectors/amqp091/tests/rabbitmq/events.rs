@@ -1,4 +1,4 @@
-//! The log is the monitor: one line for each change of state, with stable names.
+//! Each state change is logged as one line with stable names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,11 +22,10 @@ struct Log {
 }
 
 impl Log {
-    /// Listens to this thread.
+    /// Starts capturing this thread's log events.
     fn begin() -> (Self, DefaultGuard) {
-        // With a single subscriber in the process, the thread that comes first to a line of log decides whether it is of
-        // interest, and in other tests' threads nobody listens. The second one wants nothing, so that no line is decided
-        // while it is the only one.
+        // With only one subscriber, the first thread to reach a call site decides whether it is enabled, and other
+        // tests' threads have none. A second, disabled subscriber prevents that.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| Dispatch::new(Self { lines: Arc::default(), level: LevelFilter::OFF }));
         let log = Self { lines: Arc::default(), level: LevelFilter::INFO };
@@ -74,7 +73,7 @@ impl Visit for Line {
     }
 }
 
-/// On one thread, so that everything is logged through this test's subscriber.
+/// Runs on one thread, so that all events reach this test's subscriber.
 #[tokio::test]
 async fn each_change_of_state_is_one_line() {
     let peer = Peer::shared().await;

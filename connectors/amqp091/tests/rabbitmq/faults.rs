@@ -1,4 +1,4 @@
-//! Brokers that crash, freeze, block, are not there, or throw everybody out.
+//! Brokers that crash, freeze, block, are unreachable or close all connections.
 
 use std::time::Duration;
 
@@ -30,12 +30,12 @@ async fn a_crash_loses_nothing_that_was_confirmed() {
     const BURST: usize = 50;
     let fragile = Fragile::turn().await;
     let peer = Peer::at(fragile.broker.uri());
-    // An index of a classic queue that was just being written could keep this broker from starting again.
+    // Use a quorum queue, because a half-written classic queue index could prevent the broker from restarting.
     let address = peer.queue(&[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
-    // A queue that was declared a moment before a crash may be gone with it.
+    // Sync the metadata, because a crash can lose a queue that was just declared.
     let sync = ["eval", "[dets:sync(Table) || Table <- dets:all()], mnesia:sync_log()."];
     fragile.act(move |broker| drop(broker.rabbitmqctl(&sync).unwrap())).await;
-    // What a queue without a leader has lost is published again after that.
+    // Messages lost by a queue without a leader are republished after this timeout.
     let connector = connector_that_waits(Duration::from_secs(10), &fragile.broker.uri());
     let mut outlet = open(&connector, "crash").await;
     let mut settlements = Vec::new();
@@ -43,12 +43,12 @@ async fn a_crash_loses_nothing_that_was_confirmed() {
         let burst = (start..start + BURST).map(|number| numbered(&address, number)).collect();
         settlements.extend(outlet.deliver(burst).await);
         if start == TOTAL / 4 {
-            // Some confirms have come, others are on their way.
+            // Kill the broker while some confirms are still outstanding.
             settlements[..BURST].iter_mut().last().unwrap().await.unwrap();
             fragile.act(|broker| broker.kill().unwrap()).await;
         }
     }
-    // That one is spent: it was confirmed.
+    // This settlement was already awaited above.
     drop(settlements.remove(BURST - 1));
     let mut outcomes = settle(settlements).await;
     outcomes.insert(BURST - 1, Ok(()));
@@ -61,7 +61,7 @@ async fn a_crash_loses_nothing_that_was_confirmed() {
     assert!(is_up(&connector.status().borrow().clone()));
     let mut again: Vec<_> = (0..TOTAL).filter(|number| is_retry(&outcomes[*number])).collect();
     assert_eq!(again.len(), TOTAL - confirmed, "all others are to be delivered again");
-    // Until the queue has a leader again nothing is confirmed.
+    // Nothing is confirmed until the queue has a leader again.
     let end = Instant::now() + TIMEOUT;
     while !again.is_empty() {
         assert!(Instant::now() < end, "{} are not taken", again.len());
@@ -115,7 +115,7 @@ async fn a_frozen_broker_is_given_up_after_two_heartbeats() {
     assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
 
     fragile.act(|broker| broker.pause().unwrap()).await;
-    // In time, that is: TCP alone would never notice.
+    // The heartbeats detect this; TCP alone never would.
     let outcomes = deliver(&mut *outlet, (1..100).map(|number| numbered(&address, number)).collect()).await;
     assert!(outcomes.iter().all(is_retry), "{outcomes:?}");
     let Err(DeliveryError::Retry { reason }) = &outcomes[0] else { panic!() };
@@ -133,7 +133,7 @@ async fn a_block_outlasts_the_heartbeats() {
     let fragile = Fragile::turn().await;
     let peer = Peer::at(fragile.broker.uri());
     let address = peer.queue(&[]).await;
-    // A broker that has said that it takes nothing owes no confirm.
+    // The confirm timeout does not apply while the broker reports that it is blocked.
     let limits = BrokerConfig {
         heartbeat: SHORT_HEARTBEAT,
         confirm_timeout: SHORT_HEARTBEAT,
@@ -164,7 +164,7 @@ async fn a_block_outlasts_the_heartbeats() {
     connector.close().await;
 }
 
-/// As a queue does that has lost its leader or its disk. The connection is as good as ever, and other routes use it.
+/// Simulates a queue that has lost its leader or its disk. The connection stays healthy for other routes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_that_answers_nothing_costs_its_route_a_channel_and_is_tried_again() {
     const LIMIT: Duration = Duration::from_secs(6);
@@ -188,7 +188,7 @@ async fn a_queue_that_answers_nothing_costs_its_route_a_channel_and_is_tried_aga
         let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcomes:?}") };
         assert!(reason.contains("neither confirmed nor refused anything for 6 s"), "{reason}");
     }
-    // What comes behind hears it at once.
+    // Later messages fail immediately.
     assert!(is_retry(&deliver_one(&mut *outlet, numbered(&address, 4)).await));
     let mut of_other = open(&connector, "other").await;
     assert!(deliver_one(&mut *of_other, numbered(&other, 0)).await.is_ok());
@@ -198,7 +198,7 @@ async fn a_queue_that_answers_nothing_costs_its_route_a_channel_and_is_tried_aga
     let mut outlet = open(&connector, "silent").await;
     let outcomes = deliver(&mut *outlet, (1..=4).map(|number| numbered(&address, number)).collect()).await;
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-    // An idle outlet owes nothing, however long.
+    // The confirm timeout does not apply to an idle outlet.
     sleep(LIMIT + Duration::from_secs(1)).await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 5)).await.is_ok());
     connector.close().await;

@@ -1,4 +1,4 @@
-//! Inlets where RabbitMQ has ways of its own.
+//! RabbitMQ-specific behavior of inlets.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn expect_error(inlet: &mut dyn Inlet) -> InletError {
     timeout(TIMEOUT, inlet.receive()).await.expect("receiving ends").expect_err("the inlet fails")
 }
 
-/// Sends messages that consist of these headers.
+/// Publishes one message for each raw header table.
 async fn send_raw(port: u16, queue: &str, tables: Vec<Vec<u8>>) {
     let queue = queue.to_owned();
     let sending = tokio::task::spawn_blocking(move || {
@@ -131,7 +131,7 @@ async fn every_property_arrives_whatever_bytes_it_has() {
     connector.close().await;
 }
 
-/// lapin by itself would end this process by stack overflow.
+/// Without the connector's protection, lapin would overflow the stack.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hostile_headers_do_no_harm() {
     let peer = Peer::shared().await;
@@ -171,7 +171,7 @@ async fn hostile_headers_do_no_harm() {
     assert_eq!(peer.drain(&numbered_address(&queue)).await, []);
 }
 
-/// The broker delivers them in one frame all the same, and lapin would end the connection of all inlets over it.
+/// The broker sends oversized headers in one frame, which would make lapin close the connection that all inlets share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_larger_than_a_frame_arrive_and_disturb_nobody() {
     let peer = Peer::shared().await;
@@ -180,7 +180,7 @@ async fn headers_larger_than_a_frame_arrive_and_disturb_nobody() {
     let mut of_other = open_inlet(&connector, &other).await;
     let mut inlet = open_inlet(&connector, &queue).await;
     let table = |length| [short(b"text"), vec![b'S'], long(&vec![b'x'; length])].concat();
-    // With as much room as frames of 128 KiB leave: the properties have flags, the table a length, and so on.
+    // The largest length fills a 128 KiB frame, less the property flags and length fields.
     let lengths = [10, 8192, 100_000, 131_072 - 50];
     send_raw(peer.port(), &queue, lengths.iter().map(|length| table(*length)).collect()).await;
     for length in lengths {
@@ -198,7 +198,7 @@ fn numbered_address(queue: &str) -> connector_api::Address {
     connector_api::Address { exchange: String::new(), routing_key: queue.to_owned() }
 }
 
-/// Resolves when so many messages wait in a queue.
+/// Waits until the queue holds exactly `messages` messages.
 async fn is_back(channel: &lapin::Channel, queue: &str, messages: u32) {
     let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
     while channel.queue_declare(queue.into(), passive, FieldTable::default()).await.unwrap().message_count() != messages
@@ -207,7 +207,7 @@ async fn is_back(channel: &lapin::Channel, queue: &str, messages: u32) {
     }
 }
 
-/// A quorum queue without a delivery limit puts what is rejected behind everything else.
+/// A quorum queue without a delivery limit requeues rejected messages at the back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     const TOTAL: usize = 30;
@@ -225,7 +225,7 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     let number =
         |delivery: &Delivery| numbers(&[connector_api::conformance::ArrivedMessage::from(&delivery.message)])[0];
 
-    // Whoever ends it may drop what it has before or after, and wait for the end or not.
+    // Vary whether deliveries are dropped before or after closing, and whether the close is awaited.
     for round in 0..12 {
         let mut inlet = open_inlet(&connector, queue).await;
         let mut deliveries = Vec::new();
@@ -248,7 +248,7 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
             _ => {
                 drop(inlet);
                 drop(deliveries);
-                // Nobody has waited for what goes back: whoever comes at once may find what is behind it.
+                // The requeue was not awaited, so an immediate consumer could get later messages first.
                 let left = u32::try_from(TOTAL - round - 1).unwrap();
                 timeout(TIMEOUT, is_back(&channel, queue, left)).await.unwrap();
             }
@@ -359,7 +359,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
     let consumers = fragile.broker.rabbitmqctl(&["list_consumers", "consumer_tag", "prefetch_count"]).unwrap();
     assert!(consumers.contains("mqbridge inward\t10"), "{consumers}");
 
-    // Whatever ends it is told in the words of whoever did.
+    // The error includes the broker's reason for closing the connection.
     fragile.act(|broker| drop(broker.rabbitmqctl(&["close_all_connections", "maintenance tonight"]).unwrap())).await;
     let error = expect_error(&mut *inlet).await;
     assert!(error.reason.contains("320") && error.reason.contains("maintenance tonight"), "{error}");
@@ -374,7 +374,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
     connector.close().await;
 }
 
-/// The names of the connector's connections, once there are so many.
+/// Waits for `count` connections of the connector and returns their names.
 async fn await_names(fragile: &Fragile, count: usize) -> Vec<String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

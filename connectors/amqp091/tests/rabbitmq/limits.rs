@@ -1,4 +1,4 @@
-//! Brokers that allow a user or a node only so many channels. They close the whole connection over one more.
+//! Per-user and per-node channel limits. The broker closes the whole connection when one is exceeded.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,18 +16,18 @@ use crate::peer::{Fragile, Peer, TIMEOUT, await_status, connector, deliver_one, 
 
 const ALLOWED: usize = 3;
 
-/// Those who wait have asked several times while a route delivers so many messages.
+/// Enough deliveries on one route for the waiting routes to retry several times.
 const MANY: usize = 300;
 const PACE: Duration = Duration::from_millis(20);
 
-/// How many messages each route has delivered since it has its outlet.
+/// The number of messages that each route has delivered on its current outlet.
 type Runs = Arc<Mutex<BTreeMap<usize, usize>>>;
 
 fn name(route: usize) -> String {
     format!("route {route}")
 }
 
-/// As a route does: it opens the next outlet when one fails.
+/// Publishes like a route, opening a new outlet whenever one fails.
 async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Address, runs: Runs) {
     loop {
         let mut outlet = connector.outlet(options(&name(route))).await;
@@ -39,7 +39,8 @@ async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Addres
     }
 }
 
-/// Waits until at least so many of the routes go on undisturbed, and all others say why they don't. Gives how many wait.
+/// Waits until at least `going` routes deliver steadily and all others report why they wait. Returns the number that
+/// wait.
 async fn settled(connector: &Amqp091Connector, runs: &Runs, routes: usize, going: usize, words: &str) -> usize {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -59,7 +60,8 @@ async fn try_limit(fragile: &Fragile, uri: &str, words: &str, limit: impl AsyncF
     let connector = Arc::new(connector(&[uri]));
     limit(&ALLOWED.to_string()).await;
     let (runs, mut routes) = (Runs::default(), JoinSet::new());
-    // The broker counts a channel a moment after it has opened it, so that some may slip past its limit: then more ask.
+    // The broker counts a channel shortly after opening it, so some may exceed the limit. Add routes until one is
+    // refused.
     loop {
         assert!(routes.len() < 5 * ALLOWED, "the broker refuses nobody");
         for route in routes.len()..routes.len().max(ALLOWED) + 2 {

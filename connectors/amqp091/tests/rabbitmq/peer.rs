@@ -1,4 +1,4 @@
-//! The brokers, and what a test does with them besides the connector.
+//! Test brokers, and direct access to them without the connector.
 
 use std::collections::BTreeMap;
 use std::process;
@@ -24,17 +24,17 @@ use testkit::{BrokerOptions, PrivateBroker, Release, SharedBroker, Tls};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-/// How long a test waits for what must happen, on a machine that does other things as well.
+/// The timeout for expected events, long enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// So that a frozen broker is noticed within the test, after two to two and a half of them. One that is busy for so long is
-/// taken for frozen, too.
+/// A frozen broker is detected after two to two and a half heartbeats. A broker that is merely busy for that long also
+/// counts as frozen.
 pub(crate) const SHORT_HEARTBEAT: Duration = Duration::from_secs(4);
 
-/// Queues of a broker that outlives this run go away by themselves.
+/// Test queues expire, in case the broker outlives this run.
 const QUEUE_LIFETIME_MS: i32 = 600_000;
 
-/// A broker for tests that crash, freeze or block theirs, one at a time. It also takes TLS with client certificates.
+/// Exclusive access to a broker that a test may crash, freeze or block. It also accepts TLS with client certificates.
 pub(crate) struct Fragile {
     pub(crate) broker: &'static PrivateBroker,
     _turn: MutexGuard<'static, ()>,
@@ -48,7 +48,7 @@ impl Fragile {
         let broker = tokio::task::spawn_blocking(|| {
             let options = BrokerOptions { tls: Tls::Mutual, ..BrokerOptions::default() };
             let broker = BROKER.get_or_init(|| PrivateBroker::new(options).unwrap());
-            // Whatever the test before left.
+            // Undo any kill or freeze by the previous test.
             broker.start().unwrap();
             broker.resume().unwrap();
             broker
@@ -56,7 +56,7 @@ impl Fragile {
         Self { broker: broker.await.unwrap(), _turn: turn }
     }
 
-    /// Runs something slow on the broker without holding up the test's runtime.
+    /// Runs a blocking action on the broker without stalling the test's runtime.
     pub(crate) async fn act(&self, action: impl FnOnce(&PrivateBroker) + Send + 'static) {
         let broker = self.broker;
         tokio::task::spawn_blocking(move || action(broker)).await.unwrap();
@@ -82,7 +82,7 @@ impl Peer {
         &self.uri
     }
 
-    /// The port of a broker on loopback.
+    /// Returns the broker's loopback port.
     pub(crate) fn port(&self) -> u16 {
         self.uri.parse::<BrokerUri>().unwrap().port()
     }
@@ -94,16 +94,16 @@ impl Peer {
         (connection, channel)
     }
 
-    /// An address that is in no broker.
+    /// Returns an unroutable address.
     pub(crate) fn nowhere() -> Address {
         Address { exchange: String::new(), routing_key: fresh_name() }
     }
 
-    /// A fresh durable queue, addressed through the default exchange.
+    /// Declares a new durable queue and returns its address on the default exchange.
     pub(crate) async fn queue(&self, arguments: &[(&str, AMQPValue)]) -> Address {
         let mut table = FieldTable::default();
         table.insert("x-expires".into(), AMQPValue::LongInt(QUEUE_LIFETIME_MS));
-        // Classic ones are what the oldest release has by default; whoever runs the newest one is told to use these.
+        // Test the oldest release with its default classic queues, and the newest with the recommended quorum queues.
         if Release::of_this_run() == Release::Newest {
             table.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
         }
@@ -117,7 +117,7 @@ impl Peer {
         Address { exchange: String::new(), routing_key: name }
     }
 
-    /// A fresh queue with another one for its dead letters.
+    /// Declares a new queue and its dead-letter queue.
     pub(crate) async fn source(&self) -> SourceQueue {
         let dead_letters = self.queue(&[]).await;
         let key = AMQPValue::LongString(dead_letters.routing_key.as_str().into());
@@ -132,7 +132,7 @@ impl Peer {
         channel.queue_delete(queue.into(), QueueDeleteOptions::default()).await.unwrap();
     }
 
-    /// A durable exchange with a queue behind it under the routing key `key`; goes away with the queue.
+    /// Declares a durable exchange bound to `queue` with the routing key `key`. It is deleted with the queue.
     pub(crate) async fn exchange(&self, name: &str, queue: &Address) {
         let options = ExchangeDeclareOptions { durable: true, auto_delete: true, ..ExchangeDeclareOptions::default() };
         let (none, bind, to) = (FieldTable::default(), QueueBindOptions::default(), queue.routing_key.as_str());
@@ -141,14 +141,15 @@ impl Peer {
         channel.queue_bind(to.into(), name.into(), "key".into(), bind, none).await.unwrap();
     }
 
-    /// A queue that is full: it confirms negatively. A quorum queue takes some messages before it says so.
+    /// Declares a full queue that nacks every publish. It is classic because a quorum queue accepts a few messages
+    /// first.
     pub(crate) async fn full_queue(&self) -> Address {
         let [overflow, classic] = ["reject-publish", "classic"].map(|word| AMQPValue::LongString(word.into()));
         let none = AMQPValue::LongInt(0);
         self.queue(&[("x-queue-type", classic), ("x-max-length", none), ("x-overflow", overflow)]).await
     }
 
-    /// Takes out everything.
+    /// Removes and returns all messages of the queue.
     pub(crate) async fn drain(&self, address: &Address) -> Vec<ArrivedMessage> {
         let (_connection, channel) = self.channel().await;
         let mut arrived = Vec::new();
@@ -166,17 +167,17 @@ pub(crate) fn fresh_name() -> String {
     format!("test-{now}-{}-{}", process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A connector that gives no broker up for being busy.
+/// Returns a connector with timeouts long enough for a busy broker.
 pub(crate) fn connector(uris: &[&str]) -> Amqp091Connector {
     make(config(uris))
 }
 
-/// One with short heartbeats.
+/// Returns a connector with short heartbeats.
 pub(crate) fn connector_that_listens(uri: &str) -> Amqp091Connector {
     make(BrokerConfig { heartbeat: SHORT_HEARTBEAT, ..config(&[uri]) })
 }
 
-/// One that waits so long for confirms.
+/// Returns a connector with the given confirm timeout.
 pub(crate) fn connector_that_waits(confirm_timeout: Duration, uri: &str) -> Amqp091Connector {
     make(BrokerConfig { confirm_timeout, ..config(&[uri]) })
 }

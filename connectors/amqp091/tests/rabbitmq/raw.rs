@@ -10,7 +10,7 @@ const HEADER: u8 = 2;
 const BODY: u8 = 3;
 const FRAME_END: u8 = 0xCE;
 
-/// Properties, by the bit that says that they are there; to be given from the highest to the lowest.
+/// The flag bit of each message property. List properties from the highest bit to the lowest.
 #[derive(Clone, Copy)]
 pub(crate) enum Flag {
     ContentType = 15,
@@ -28,11 +28,11 @@ pub(crate) enum Flag {
     AppId = 3,
 }
 
-/// A connection with one open channel.
+/// A raw AMQP connection with one open channel.
 pub(crate) struct RawSender(TcpStream);
 
 impl RawSender {
-    /// Logs in at a broker on loopback.
+    /// Connects and logs in to a broker on loopback.
     pub(crate) fn connect(port: u16) -> Self {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -64,7 +64,7 @@ impl RawSender {
         }
     }
 
-    /// Waits until the broker has taken everything.
+    /// Closes the channel, which waits until the broker has processed all publishes.
     pub(crate) fn finish(mut self) {
         self.method(1, (20, 40), &[0, 200, 0, 0, 0, 0, 0]);
         self.expect((20, 41));
@@ -91,17 +91,17 @@ impl RawSender {
     }
 }
 
-/// A short string.
+/// Encodes a short string.
 pub(crate) fn short(text: &[u8]) -> Vec<u8> {
     [&[text.len() as u8], text].concat()
 }
 
-/// A long string, a table or a list: anything with a length of four bytes.
+/// Prefixes `bytes` with a four-byte length, as for a long string, a table or a list.
 pub(crate) fn long(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
-/// A list in a list in a list.
+/// Encodes lists nested `depth` levels deep.
 pub(crate) fn nested_lists(depth: usize) -> Vec<u8> {
     (0..depth).fold(vec![b'V'], |value, _| [vec![b'A'], long(&value)].concat())
 }

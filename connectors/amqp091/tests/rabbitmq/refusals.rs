@@ -1,4 +1,4 @@
-//! Messages and logins that the broker does not take.
+//! Messages and logins that the broker refuses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::peer::{Fragile, Peer, TIMEOUT, connector, deliver, deliver_one, fresh_name, open, settle};
 
-/// What RabbitMQ offers unless configured otherwise.
+/// RabbitMQ's default maximum frame size.
 const FRAME_MAX: usize = 131_072;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +50,7 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
     let connector = connector(&[peer.uri()]);
     let mut other = open(&connector, "healthy").await;
 
-    // A caller that opens the next outlet at once, as a route does, and hands over more than is written at once.
+    // Like a route, reopen the outlet immediately and submit more than one write can hold.
     let mut opened = 0;
     let two_seconds = Instant::now() + Duration::from_secs(2);
     while Instant::now() < two_seconds || opened < 5 {
@@ -158,7 +158,7 @@ async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
     };
     let refused = |outcome: &Result<(), DeliveryError>| matches!(outcome, Err(DeliveryError::Refused { .. }));
 
-    // The largest that passes is found by trying, and the broker must agree.
+    // Find the largest size that the connector accepts; the broker must accept it too.
     let mut length = FRAME_MAX - 300;
     let last = loop {
         let outcome = deliver_one(&mut *outlet, with_extension(0, length)).await;
@@ -288,7 +288,7 @@ async fn a_probe_says_in_one_sentence_what_is_wrong() {
     assert_eq!(several.probe(TIMEOUT).await, Ok(()), "one of several addresses is enough");
 }
 
-/// The broker closes the channel over it, and the confirms of those before it are lost.
+/// The broker closes the channel because of one message, which loses the confirms of earlier ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_closes_the_channel_is_found_and_refused() {
     const BEFORE: usize = 50;
@@ -316,7 +316,7 @@ async fn a_message_that_closes_the_channel_is_found_and_refused() {
     let forbidden = numbered(&address("secret.new"), BEFORE);
     for (bad, words) in [(too_large, "message size 6000"), (forbidden, "access to topic 'secret.new'")] {
         let message = |number| if number == BEFORE { bad.clone() } else { good(number) };
-        // As a route does: what is not settled is handed over again, in order.
+        // Like a route, resubmit unsettled messages in order.
         let mut left: Vec<_> = (0..TOTAL).collect();
         let (mut opened, mut refused) = (0, Vec::new());
         while !left.is_empty() {
@@ -346,7 +346,7 @@ async fn a_message_that_closes_the_channel_is_found_and_refused() {
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "seller"]).unwrap())).await;
 }
 
-/// For channels that are opened from now on. Where the limit is kept depends on the release.
+/// Sets the maximum message size for new channels. Where the limit is stored depends on the release.
 fn limit_messages(broker: &PrivateBroker, bytes: usize) {
     let code = format!(
         "application:set_env(rabbit, max_message_size, {bytes}), persistent_term:put(max_message_size, {bytes})."

@@ -1,4 +1,4 @@
-//! What only releases do that can't be had here.
+//! Uses a scripted broker for the behavior of RabbitMQ releases that are not available to the tests.
 
 use connector_api::{BrokerEntity, Connector, InletOptions};
 use testkit::{Call, ScriptedBroker};
@@ -14,7 +14,7 @@ const DELIVER: (u16, u16) = (60, 60);
 /// The consumer tag, as a short string.
 const TAG: &[u8] = b"\x0fmqbridge inward";
 
-/// One message without properties.
+/// Encodes the delivery of one message without properties.
 fn delivery(call: &Call) -> Vec<u8> {
     let deliver = [TAG, &[0, 0, 0, 0, 0, 0, 0, 1, 0], b"\0\x05queue"].concat();
     let header = [0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0];
@@ -25,7 +25,7 @@ fn options() -> InletOptions {
     InletOptions { route: "inward".to_owned(), address: "queue".to_owned(), prefetch: 10 }
 }
 
-/// RabbitMQ 4.3 cancels the consumer where others close the channel, and a cancellation has no reason.
+/// RabbitMQ 4.3 cancels the consumer, without giving a reason, where other releases close the channel.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_open_delivery() {
     for takes_long in [true, false] {
@@ -51,7 +51,7 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
     }
 }
 
-/// RabbitMQ 4.2.6 and 4.3.0 want the right to configure for a passive declaration.
+/// RabbitMQ 4.2.6 and 4.3.0 require the configure permission for a passive declaration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_that_one_may_not_look_at_can_be_taken_from() {
     const REFUSAL: &str = "ACCESS_REFUSED - configure access to queue 'queue' in vhost '/' refused for user 'reader'";

@@ -1,4 +1,4 @@
-//! Encrypted connections.
+//! TLS connections to the broker.
 
 use std::sync::OnceLock;
 
@@ -40,7 +40,8 @@ async fn delivers(connector: &Amqp091Connector, peer: &Peer) {
     connector.close().await;
 }
 
-/// Says so to the prober and in the status. An alert that tells more may be lost with the connection.
+/// Asserts that both the probe and the status report the failure. A more specific TLS alert may be lost with the
+/// connection.
 async fn fails(connector: &Amqp091Connector, words: &[&str]) {
     let sentence = connector.probe(TIMEOUT).await.unwrap_err();
     let status = await_status(connector, |status| matches!(status, Status::Connecting { reason: Some(_), .. })).await;

@@ -43,7 +43,7 @@ async fn inlets_open_and_close_while_another_has_filled_the_buffer() {
     let peer = Peer::shared().await;
     let [full, other] = [peer.queue(&[]).await.routing_key, peer.queue(&[]).await.routing_key];
     let connector = connector(&[peer.uri()]);
-    // RabbitMQ 4 takes no message above the limit of the buffer.
+    // RabbitMQ 4 rejects messages larger than the buffer's limit.
     let size = if Release::of_this_run() == Release::Newest { 9 << 20 } else { 17 << 20 };
     publish(&connector, &full, 0, 4, size).await;
     let mut stalled = subscribe(&connector, &full).await;

@@ -1,4 +1,4 @@
-//! Short ways to use the connector.
+//! Helpers for using the connector in tests.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Qpid Proton, also with the habits that the documents of Service Bus describe.
+//! Tests against Qpid Proton, including the behavior that Azure Service Bus documents.
 
 use std::time::Duration;
 

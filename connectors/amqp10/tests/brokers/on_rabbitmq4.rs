@@ -20,7 +20,7 @@ async fn rig(check: &str) -> Proxied<Rabbit> {
     Proxied::new(if check.contains("blocked") { Rabbit::own().await } else { Rabbit::shared().await }, check)
 }
 
-/// For tests that change their broker, one at a time.
+/// A broker for tests that disrupt it, used by one at a time.
 static OWN: LazyLock<PrivateBroker> = LazyLock::new(|| {
     let options = BrokerOptions { tls: Tls::Mutual, release: Some(Release::Newest), ..BrokerOptions::default() };
     let broker = PrivateBroker::new(options).unwrap();
@@ -60,7 +60,7 @@ impl Rabbit {
         self.channel.queue_declare(name.into(), durable, table).await.unwrap();
     }
 
-    /// A queue that gets `NAME.…` from `amq.topic`.
+    /// Declares a queue that is bound to `amq.topic` for the routing keys `NAME.…`.
     async fn bound_queue(&self) -> String {
         let (name, options) = (fresh_name(), QueueBindOptions::default());
         self.declare(&name, false).await;

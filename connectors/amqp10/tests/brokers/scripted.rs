@@ -1,4 +1,4 @@
-//! A peer that plays what no broker of the tests does.
+//! A scripted peer for behavior that none of the test brokers shows.
 
 use std::io;
 
